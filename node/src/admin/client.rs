@@ -1,16 +1,17 @@
 //! `tributary ctl status` and `tributary ctl edge`: tables for people, JSON for programs.
 
-use anyhow::Result;
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::json;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Response, Status};
 use tributary_proto::Clock;
+use tributary_proto::admin::admin_client::AdminClient;
 use tributary_proto::admin::{
-    CoreStatus, EdgeStatus, LIST_EDGES, ListEdgesAnswer, ListEdgesRequest, REMOVE_EDGE,
-    RemoveEdgeAnswer, RemoveEdgeRequest, ReplicaStatus, STATUS, ShardStatus, StatusAnswer,
-    StatusRequest,
+    CoreStatus, EdgeStatus, ListEdgesRequest, RemoveEdgeRequest, ReplicaStatus, ShardStatus,
+    StatusAnswer, StatusRequest,
 };
 
-use super::call::ask;
 use super::cluster_json::{cores_to_json, given, name, shards_to_json};
 use super::edges::to_json;
 use crate::clock::SystemClock;
@@ -24,6 +25,37 @@ pub struct AdminArgs {
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     output: Output,
+}
+
+impl AdminArgs {
+    async fn status(&self) -> Result<StatusAnswer> {
+        self.call(async |core| core.status(StatusRequest {}).await).await
+    }
+
+    /// Connects to the core and makes one call. Errors say what to do.
+    async fn call<A>(
+        &self,
+        call: impl AsyncFnOnce(&mut AdminClient<Channel>) -> Result<Response<A>, Status>,
+    ) -> Result<A> {
+        let address = &self.address;
+        let wrong =
+            || format!("{address:?} is not the address of an admin port, such as localhost:7444");
+        let plain = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
+        if !plain.contains(':') {
+            bail!("{}", wrong());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{plain}")).with_context(wrong)?;
+        let channel = endpoint.connect().await.with_context(|| {
+            format!("cannot reach a core at {address}: is it running? --address names another one")
+        })?;
+        let answer = call(&mut AdminClient::new(channel)).await;
+        answer.map(Response::into_inner).map_err(|status| match status.code() {
+            Code::Cancelled | Code::Unknown => {
+                anyhow!("{address} is no admin port: the core prints its own at the start")
+            }
+            _ => anyhow!("{}", status.message()),
+        })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -71,7 +103,7 @@ pub enum ShardCommand {
 }
 
 pub async fn status(admin: AdminArgs) -> Result<()> {
-    let status: StatusAnswer = ask(&admin.address, STATUS, StatusRequest {}).await?;
+    let status = admin.status().await?;
     if admin.output == Output::Json {
         print_json(&json!({
             "cluster": status.cluster,
@@ -100,7 +132,7 @@ pub async fn status(admin: AdminArgs) -> Result<()> {
 
 pub async fn node_command(command: NodeCommand) -> Result<()> {
     let NodeCommand::List { admin } = command;
-    let status: StatusAnswer = ask(&admin.address, STATUS, StatusRequest {}).await?;
+    let status = admin.status().await?;
     match admin.output {
         Output::Json => print_json(&cores_to_json(&status)),
         Output::Table => print!("{}", table_of_cores(&status)),
@@ -110,7 +142,7 @@ pub async fn node_command(command: NodeCommand) -> Result<()> {
 
 pub async fn shard_command(command: ShardCommand) -> Result<()> {
     let ShardCommand::List { admin } = command;
-    let status: StatusAnswer = ask(&admin.address, STATUS, StatusRequest {}).await?;
+    let status = admin.status().await?;
     if admin.output == Output::Json {
         print_json(&shards_to_json(&status));
         return Ok(());
@@ -151,13 +183,13 @@ fn table_of_cores(status: &StatusAnswer) -> String {
 pub async fn edge_command(command: EdgeCommand) -> Result<()> {
     match command {
         EdgeCommand::List { admin } => {
-            let listed: ListEdgesAnswer =
-                ask(&admin.address, LIST_EDGES, ListEdgesRequest {}).await?;
+            let listed =
+                admin.call(async |core| core.list_edges(ListEdgesRequest {}).await).await?;
             print_edges(&listed.edges, admin.output);
         }
         EdgeCommand::Remove { edge, force, admin } => {
             let request = RemoveEdgeRequest { edge, force };
-            let answer: RemoveEdgeAnswer = ask(&admin.address, REMOVE_EDGE, request).await?;
+            let answer = admin.call(async |core| core.remove_edge(request).await).await?;
             if admin.output == Output::Json {
                 print_edges(&answer.removed, Output::Json);
             } else {

@@ -1,6 +1,5 @@
 //! The admin API: gRPC on port 7444, which listens on loopback only. `tributary ctl` uses it.
 
-mod call;
 mod client;
 mod cluster_json;
 mod edges;

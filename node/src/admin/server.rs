@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use axum::Router;
-use tonic::Status;
+use tonic::service::Routes;
+use tonic::{Request, Response, Status};
+use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::{
-    LIST_EDGES, ListEdgesAnswer, ListEdgesRequest, REMOVE_EDGE, RemoveEdgeAnswer,
-    RemoveEdgeRequest, STATUS, StatusRequest,
+    ListEdgesAnswer, ListEdgesRequest, RemoveEdgeAnswer, RemoveEdgeRequest, StatusAnswer,
+    StatusRequest,
 };
 use tributary_raft::{Cluster, EdgeReports, MetaCommand};
 
-use super::call::route;
 use super::edges::EdgeDirectory;
 
 pub(crate) struct AdminService {
@@ -18,28 +20,30 @@ pub(crate) struct AdminService {
     pub(crate) edges: Arc<EdgeDirectory>,
 }
 
+#[async_trait]
+impl Admin for AdminService {
+    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusAnswer>, Status> {
+        Ok(Response::new(self.cluster.status().await))
+    }
+
+    async fn list_edges(
+        &self,
+        _: Request<ListEdgesRequest>,
+    ) -> Result<Response<ListEdgesAnswer>, Status> {
+        Ok(Response::new(ListEdgesAnswer { edges: self.edges.list().await }))
+    }
+
+    async fn remove_edge(
+        &self,
+        request: Request<RemoveEdgeRequest>,
+    ) -> Result<Response<RemoveEdgeAnswer>, Status> {
+        self.remove(request.into_inner()).await.map(Response::new)
+    }
+}
+
 impl AdminService {
     pub(crate) fn router(self) -> Router {
-        let service = Arc::new(self);
-        Router::new()
-            .route(
-                STATUS,
-                route(&service, |service, _: StatusRequest| async move {
-                    Ok(service.cluster.status().await)
-                }),
-            )
-            .route(
-                LIST_EDGES,
-                route(&service, |service, _: ListEdgesRequest| async move {
-                    Ok(ListEdgesAnswer { edges: service.edges.list().await })
-                }),
-            )
-            .route(
-                REMOVE_EDGE,
-                route(&service, |service, request: RemoveEdgeRequest| async move {
-                    service.remove(request).await
-                }),
-            )
+        Routes::new(AdminServer::new(self)).into_axum_router()
     }
 
     /// Removes edges for good. Their producers are closed first, so that a repeated call finishes an interrupted one.

@@ -1,0 +1,19 @@
+//! Generates the Rust types of the `.proto` files. `protox` parses them, so nobody has to install `protoc`.
+
+use std::error::Error;
+
+const FILES: &[&str] = &["tributary/admin/v1/admin.proto"];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed=tributary");
+    let descriptors = protox::compile(FILES, ["."])?;
+    let mut messages = prost_build::Config::new();
+    // A decoded field of bytes then shares the buffer in which it arrived.
+    messages.bytes(["."]);
+    let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
+    tonic_prost_build::configure()
+        .build_client(has_grpc)
+        .build_server(has_grpc)
+        .compile_fds_with_config(descriptors, messages)?;
+    Ok(())
+}
