@@ -33,7 +33,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install test conformance e2e crash clients faults dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-queries bench-scale bench-storage fmt lint
+.PHONY: help dev cluster build install test conformance e2e crash clients faults dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-queries bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -138,11 +138,6 @@ bench-queries: $(if $(TRIBUTARY_BIN),,build) ## query times beside VictoriaMetri
 	@.ci/setup bench-queries; $(WITH_ENV); \
 	    testing/bench/peers/queries --rounds $(if $(filter file,$(origin ROUNDS)),7,$(ROUNDS)) \
 	    $(if $(filter file,$(origin SCENARIOS)),,--scenarios $(SCENARIOS)) $(ARGS)
-
-# GROUPS is 1000000 here unless it is given.
-bench-scale: ## the store under very many groups: GROUPS=1000000 MINUTES=30, ARGS="--kill" for how soon it is back, "--find 7" for how soon groups are found, "--cut", "--move" or "--open" for months and shards
-	@.ci/setup bench; $(WITH_ENV); cargo bench $(CARGO_FLAGS) -p tributary-bench --bench store_scale -- \
-	    --groups $(if $(filter file,$(origin GROUPS)),1000000,$(GROUPS)) --minutes $(MINUTES) $(ARGS)
 
 bench-storage: ## bytes on disk beside VictoriaMetrics and Prometheus: GROUPS=600 HOURS=48 VARIANT=usual (full, sparse)
 	@.ci/setup bench-storage; $(WITH_ENV); \

@@ -12,11 +12,7 @@ pub fn of_process() -> anyhow::Result<f64> {
 /// Of all threads but the one that asks. A runtime's tasks run on its workers, never on the thread that waits for
 /// them in `block_on`.
 pub fn of_other_threads() -> anyhow::Result<f64> {
-    Ok(of_process()? - of_this_thread()?)
-}
-
-pub fn of_this_thread() -> anyhow::Result<f64> {
-    seconds("/proc/thread-self/stat")
+    Ok(of_process()? - seconds("/proc/thread-self/stat")?)
 }
 
 fn seconds(path: &str) -> anyhow::Result<f64> {

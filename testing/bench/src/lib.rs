@@ -4,13 +4,11 @@
 //! - [`spans`] makes OTLP trace requests and tells, by its own arithmetic, what must come out of them.
 //! - [`load`] sends them over loopback and counts what was acknowledged.
 //! - [`series`] makes what is counted of spans, for stores, and tells what they must answer.
-//! - [`crowd`] does so for a million groups at a time, at next to no cost.
 //! - [`cpu`] tells what a process used, [`folder`] what is on disk.
 //!
 //! Nothing here uses the code under test: a mistake in it cannot hide in both.
 
 pub mod cpu;
-pub mod crowd;
 pub mod folder;
 pub mod load;
 mod rng;

@@ -69,11 +69,11 @@ const FIELDS: [&str; 20] = [
     "search", "session", "stock",
 ];
 const ROLES: [&str; 5] = ["api", "worker", "store", "cache", "proxy"];
-pub(crate) const THINGS: [&str; 10] = [
+const THINGS: [&str; 10] = [
     "items", "lists", "users", "prices", "orders", "events", "quotes", "labels", "offers", "tokens",
 ];
 /// Method, the status code of success, the kind that a span of it has.
-pub(crate) const DOINGS: [(&str, u16, Kind); 8] = [
+const DOINGS: [(&str, u16, Kind); 8] = [
     ("GET", 200, Kind::Server),
     ("GET", 200, Kind::Client),
     ("POST", 201, Kind::Server),
@@ -147,7 +147,7 @@ impl Catalogue {
     }
 }
 
-pub(crate) fn service_name(number: usize) -> String {
+fn service_name(number: usize) -> String {
     let (field, role) = (FIELDS[number % FIELDS.len()], ROLES[number / FIELDS.len() % ROLES.len()]);
     match number / (FIELDS.len() * ROLES.len()) {
         0 => format!("{field}-{role}"),

@@ -25,7 +25,6 @@ mod shape;
 mod tally;
 
 pub use catalogue::{Catalogue, Group, GroupIndex, Kind, Status};
-pub(crate) use catalogue::{DOINGS, THINGS, service_name};
 pub use generator::{Batch, Generator, requests};
 pub use recording::{Encoder, SEED as RECORDED_SEED};
 pub use request::{GRPC_HEAD_BYTES, Request};
