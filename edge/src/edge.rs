@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shutdown};
 use tributary_spanmetrics::codec::DecodeError;
-use tributary_spanmetrics::{Config, Groups};
+use tributary_spanmetrics::{Config, GroupTable};
 use tributary_store::disk::{DiskError, Files};
 use tributary_store::log::streams::{StreamError, StreamsService};
 use tributary_store::log::{self, Index, LogError, SegmentLog};
@@ -226,7 +226,7 @@ impl Edge {
         let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
         let dir = format!("{}/outbox", options.dir);
         let (outbox_service, outbox) = Outbox::open(files, dir, options.outbox_limit_bytes).await?;
-        let groups = Arc::new(Groups::new(options.groups, options.config.external.clone()));
+        let groups = Arc::new(GroupTable::new(options.groups, options.config.external.clone()));
         let mut journal_state = JournalState::new(groups.clone());
         let replayed = replay(&log, &recovered, &mut journal_state, &dedup).await?;
         metrics.observe_damage(

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use tributary_proto::ShardId;
 use tributary_spanmetrics::{
-    Exemplar, ExemplarsByGroup, GroupId, Groups, RequestDeltas, encode_exemplars,
+    Exemplar, ExemplarsByGroup, GroupId, GroupTable, RequestDeltas, encode_exemplars,
 };
 
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl OpenExemplars {
         &mut self,
         deltas: &RequestDeltas,
         exemplars: &[Exemplar],
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> u64 {
         let (mut left_out, definitions) = (0, groups.read());
         let of_cells = deltas.cells.iter().zip(exemplars);
@@ -63,7 +63,7 @@ impl OpenExemplars {
         &mut self,
         over_ms: i64,
         shards: u16,
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> BTreeMap<ShardId, Vec<u8>> {
         if self.by_minute.is_empty() {
             return BTreeMap::new();
@@ -93,15 +93,15 @@ mod tests {
     use super::*;
 
     /// A table with this number of groups, whose indexes start at 0.
-    fn groups(count: u32) -> Groups {
-        let groups = Groups::new(usize::MAX, Labels::default());
+    fn groups(count: u32) -> GroupTable {
+        let groups = GroupTable::new(usize::MAX, Labels::default());
         let encoded: Vec<_> = (0..count).map(u32::to_be_bytes).collect();
         let wanted = (0..).map(GroupId).zip(encoded.iter().map(|encoded| &encoded[..]));
         groups.intern(&Tenant::default(), wanted, |_, _| {});
         groups
     }
 
-    fn add(open: &mut OpenExemplars, groups: &Groups, spans: &[(u32, u64, i64)]) -> u64 {
+    fn add(open: &mut OpenExemplars, groups: &GroupTable, spans: &[(u32, u64, i64)]) -> u64 {
         let mut deltas = RequestDeltas::new(Layout::default().id());
         deltas.add_window(WindowEnd(0));
         let exemplars = spans.iter().map(|&(slot, duration_ns, end_ms)| {

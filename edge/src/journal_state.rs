@@ -18,7 +18,7 @@ use tracing::warn;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{
-    DeltaSet, GroupIndex, GroupNumber, Groups, Layout, LayoutId, RequestDeltas, Totals,
+    DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, Totals,
     WindowDeltas, WindowEnd,
 };
 use tributary_store::log::Index;
@@ -37,7 +37,7 @@ const DELTA_BYTES: usize = 48;
 
 #[derive(Debug)]
 pub(crate) struct JournalState {
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     layouts: BTreeMap<LayoutId, Layout>,
     producers: BTreeMap<ProducerId, ProducerState>,
     /// During a replay: the group that each number in a producer's requests stands for.
@@ -73,7 +73,7 @@ pub(crate) struct FlushedBatches {
 }
 
 impl JournalState {
-    pub(crate) fn new(groups: Arc<Groups>) -> Self {
+    pub(crate) fn new(groups: Arc<GroupTable>) -> Self {
         JournalState {
             groups,
             layouts: BTreeMap::new(),

@@ -70,7 +70,7 @@ fn request(boot: u8, spans: &[(&str, i64)]) -> Record {
 }
 
 fn state() -> JournalState {
-    JournalState::new(Arc::new(Groups::new(10, Labels::default())))
+    JournalState::new(Arc::new(GroupTable::new(10, Labels::default())))
 }
 
 impl TestEdge {

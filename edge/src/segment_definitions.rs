@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tributary_proto::ProducerId;
 use tributary_spanmetrics::codec::Reader;
-use tributary_spanmetrics::{Definition, Group, GroupIndex, Groups, Layout, RequestDeltas};
+use tributary_spanmetrics::{Definition, Group, GroupIndex, GroupTable, Layout, RequestDeltas};
 
 use crate::record::{DefinitionsRecord, GroupDefinition, Record};
 
 pub(crate) struct SegmentDefinitions {
     producer: ProducerId,
     layout: Layout,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     /// For each group index, the number that the segment defines for it, plus one. Indexes are reused, numbers are not.
     defined: Vec<u32>,
     has_layout: bool,
@@ -34,7 +34,7 @@ const RECORD_BYTES: usize = 1 << 20;
 const FIXED_BYTES: usize = 16;
 
 impl SegmentDefinitions {
-    pub(crate) fn new(producer: ProducerId, layout: Layout, groups: Arc<Groups>) -> Self {
+    pub(crate) fn new(producer: ProducerId, layout: Layout, groups: Arc<GroupTable>) -> Self {
         SegmentDefinitions { producer, layout, groups, defined: Vec::new(), has_layout: false }
     }
 
@@ -117,7 +117,7 @@ mod tests {
 
     /// A request with one group for each number, each with a label of `label_bytes` bytes.
     fn request(
-        groups: &Groups,
+        groups: &GroupTable,
         numbers: std::ops::Range<u32>,
         label_bytes: usize,
     ) -> RequestDeltas {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn records_are_limited_in_bytes_and_define_each_group_once() {
-        let groups = Arc::new(Groups::new(10_000, Labels::default()));
+        let groups = Arc::new(GroupTable::new(10_000, Labels::default()));
         let mut definitions = SegmentDefinitions::new(PRODUCER, Layout::default(), groups.clone());
         let wide = request(&groups, 0..100, 64 << 10);
         let narrow = request(&groups, 50..5_100, 10);

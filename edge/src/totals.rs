@@ -21,7 +21,8 @@ use tokio::sync::{mpsc, oneshot};
 use tributary_proto::ProducerId;
 use tributary_spanmetrics::codec::Reader;
 use tributary_spanmetrics::{
-    Definition, Delta, Group, GroupId, GroupIndex, GroupNumber, Groups, Layout, LayoutId, Tenant,
+    Definition, Delta, Group, GroupId, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId,
+    Tenant,
 };
 
 use crate::journal_state::JournalState;
@@ -112,7 +113,7 @@ impl TotalsRequest {
     pub(crate) fn answer(
         self,
         state: &JournalState,
-        groups: &Groups,
+        groups: &GroupTable,
         producer: Option<ProducerId>,
     ) {
         if self.answer.is_closed() {
@@ -131,7 +132,7 @@ impl TotalsRequest {
 /// Reads pages from the current state.
 struct TotalsReader<'a> {
     state: &'a JournalState,
-    groups: &'a Groups,
+    groups: &'a GroupTable,
     producer: Option<ProducerId>,
 }
 

@@ -15,7 +15,7 @@ const PRODUCER: ProducerId = ProducerId { edge: EdgeId([7; 16]), boot: BootId([1
 const ENDED: FlushScope = FlushScope::Ended { ahead_ms: 30_000 };
 
 struct World {
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     state: JournalState,
     layout: Layout,
     next: u64,
@@ -23,7 +23,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let groups = Arc::new(Groups::new(1_000_000, Labels::default()));
+        let groups = Arc::new(GroupTable::new(1_000_000, Labels::default()));
         let mut state = JournalState::new(groups.clone());
         state.apply(Index(0), Record::Boot { producer: PRODUCER }).expect("names nothing");
         let layout = Layout::default();

@@ -3,18 +3,18 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tributary_spanmetrics::{Config, Groups, Walker};
+use tributary_spanmetrics::{Config, GroupTable, Walker};
 
 pub(crate) struct WalkerPool {
     config: Arc<Config>,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     seed: u64,
     /// A stack: the walker that was used last is taken first, since its memory is in the CPU's cache.
     idle: Mutex<Vec<Walker>>,
 }
 
 impl WalkerPool {
-    pub(crate) fn new(config: Arc<Config>, groups: Arc<Groups>, seed: u64) -> Self {
+    pub(crate) fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
         WalkerPool { config, groups, seed, idle: Mutex::new(Vec::new()) }
     }
 

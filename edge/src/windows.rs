@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_proto::ShardId;
-use tributary_spanmetrics::{DeltaSet, Groups, Layout, RequestDeltas, WindowDeltas, WindowEnd};
+use tributary_spanmetrics::{DeltaSet, GroupTable, Layout, RequestDeltas, WindowDeltas, WindowEnd};
 use tributary_store::log::Index;
 
 use crate::record::FlushScope;
@@ -79,7 +79,7 @@ impl OpenWindows {
         scope: FlushScope,
         watermark_ms: i64,
         shards: u16,
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> BTreeSet<ShardId> {
         let passes = |end| takes(scope, watermark_ms, end);
         let of_spans = self.deltas.shards(passes, shards, groups);

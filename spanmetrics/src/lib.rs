@@ -3,7 +3,7 @@
 //! ```text
 //! OTLP bytes ─Walker─▶ RequestDeltas ─merge─▶ WindowDeltas ─flush─▶ one encoded DeltaSet for each shard
 //!                │                                │                        │
-//!                └──────────── Groups ────────────┘                        │
+//!                └────────── GroupTable ──────────┘                        │
 //!                      series names and labels ◀─Naming─ Group ◀───────────┘ when queried
 //! ```
 //!
@@ -12,7 +12,7 @@
 //! - [`Walker`] reads a request and assigns each span to a group and a window, by the span's own attributes
 //!   and end time.
 //! - [`RequestDeltas`] and [`WindowDeltas`] hold the same deltas in flat tables, indexed by the
-//!   [`GroupIndex`] of an edge's [`Groups`].
+//!   [`GroupIndex`] of an edge's [`GroupTable`].
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
 //! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is stored.
 
@@ -23,7 +23,7 @@ mod delta_set;
 mod exemplar;
 mod field;
 mod group;
-mod groups;
+mod group_table;
 mod json;
 mod labels;
 mod layout;
@@ -47,7 +47,9 @@ pub use exemplar::{
 };
 pub use field::Field;
 pub use group::{Group, GroupId, SpanKind, StatusCode};
-pub use groups::{Definition, Definitions, Generation, GroupIndex, GroupNumber, Groups, Interned};
+pub use group_table::{
+    Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
+};
 pub use json::{FieldName, JsonError, json_text};
 pub use labels::{Labels, METRIC_NAME};
 pub use layout::{Layout, LayoutId};

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::groups::{Generation, GroupIndex, GroupNumber};
+use crate::group_table::{Generation, GroupIndex, GroupNumber};
 use crate::layout::LayoutId;
 use crate::window::WindowEnd;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
 use tributary_proto::{Clock, ProducerId, Shutdown};
-use tributary_spanmetrics::Groups;
+use tributary_spanmetrics::GroupTable;
 use tributary_store::log::{Index, LogError, SegmentLog};
 #[cfg(feature = "plants")]
 use tributary_store::plants::{self, Plant};
@@ -54,7 +54,7 @@ pub(crate) struct Sequencer {
     metrics: Arc<EdgeMetrics>,
     log: SegmentLog,
     journal_state: JournalState,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     group_limit: usize,
     group_limit_bytes: usize,
     /// Whether the groups use more than `group_limit_bytes`.
@@ -99,7 +99,7 @@ pub(crate) type SenderChannels = Vec<watch::Sender<Latest>>;
 pub(crate) struct RecoveredEdge {
     pub(crate) log: SegmentLog,
     pub(crate) journal_state: JournalState,
-    pub(crate) groups: Arc<Groups>,
+    pub(crate) groups: Arc<GroupTable>,
     pub(crate) dedup: Dedup,
     pub(crate) trimmer: JournalTrimmer,
     pub(crate) outbox: Outbox,
@@ -154,7 +154,7 @@ impl Sequencer {
         }
     }
 
-    pub(crate) fn groups(&self) -> &Arc<Groups> {
+    pub(crate) fn groups(&self) -> &Arc<GroupTable> {
         &self.groups
     }
 

@@ -7,7 +7,7 @@
 use hashbrown::HashTable;
 
 use super::signature::{self, Block};
-use crate::groups::{GroupIndex, GroupNumber, Interned};
+use crate::group_table::{GroupIndex, GroupNumber, Interned};
 
 #[derive(Debug)]
 pub(super) struct KnownGroup {

@@ -36,7 +36,7 @@ mod walk;
 
 use crate::config::Config;
 use crate::exemplar::Exemplar;
-use crate::groups::{Generation, Groups, PastGeneration};
+use crate::group_table::{Generation, GroupTable, PastGeneration};
 use crate::json::JsonError;
 use crate::layout::LayoutId;
 use crate::request_deltas::RequestDeltas;
@@ -117,7 +117,7 @@ const SERVICE_NAME: &str = "service.name";
 #[derive(Debug)]
 pub struct Walker {
     config: Arc<Config>,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     span_keys: AttributeKeys,
     resource_keys: AttributeKeys,
     cache: WalkerCache,
@@ -139,7 +139,7 @@ struct WalkerCache {
 
 impl Walker {
     /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes collide.
-    pub fn new(config: Arc<Config>, groups: Arc<Groups>, seed: u64) -> Self {
+    pub fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
         let span_keys = AttributeKeys::new(config.dimensions.iter().map(String::as_str));
         let resource_keys = Resource::keys(&config.dimensions);
         let layout = config.layout.id();

@@ -33,7 +33,7 @@ pub(super) struct Folded {
 pub(super) struct TestWalker {
     pub(super) walker: Walker,
     config: Arc<Config>,
-    pub(super) groups: Arc<Groups>,
+    pub(super) groups: Arc<GroupTable>,
 }
 
 impl TestWalker {
@@ -43,7 +43,7 @@ impl TestWalker {
 
     pub(super) fn with_limit(config: &Config, groups: usize) -> Self {
         let config = Arc::new(config.clone());
-        let groups = Arc::new(Groups::new(groups, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(groups, config.external.clone()));
         TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 

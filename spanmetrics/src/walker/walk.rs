@@ -20,7 +20,7 @@ use crate::codec::Writer;
 use crate::config::Config;
 use crate::exemplar::SpanIds;
 use crate::group::{Group, GroupId, SpanKind, StatusCode};
-use crate::groups::{Generation, GroupIndex, GroupNumber, Groups};
+use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable};
 use crate::labels::Labels;
 use crate::request_deltas::RequestDeltas;
 use crate::tenant::Tenant;
@@ -453,7 +453,7 @@ impl Walk<'_> {
     }
 
     /// Adds new groups to the group table and sets the groups of all cells.
-    pub(super) fn finish(self, groups: &Groups, generation: Generation) -> Walked {
+    pub(super) fn finish(self, groups: &GroupTable, generation: Generation) -> Walked {
         let Walk { mut walked, cache, new_groups, group_of_cell, tenant, slowest, .. } = self;
         walked.exemplars = slowest.finish();
         if !new_groups.is_empty() {

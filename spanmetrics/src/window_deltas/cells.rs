@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashTable;
 
 use crate::delta::{Delta, SPAN_WEIGHT};
-use crate::groups::GroupIndex;
+use crate::group_table::GroupIndex;
 
 #[derive(Clone, Debug)]
 pub(super) struct Cells {

@@ -13,7 +13,7 @@ use crate::codec::Writer;
 use crate::delta::Delta;
 use crate::delta_set::{DELTA_SET_V2, DeltaSet, TenantContent};
 use crate::group::GroupId;
-use crate::groups::{Definition, GroupIndex, Groups};
+use crate::group_table::{Definition, GroupIndex, GroupTable};
 use crate::layout::{Layout, LayoutId};
 use crate::request_deltas::RequestDeltas;
 use crate::tenant::Tenant;
@@ -117,7 +117,7 @@ impl WindowDeltas {
         &self,
         passes: impl Fn(WindowEnd) -> bool,
         shards: u16,
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> BTreeSet<u16> {
         let definitions = groups.read();
         let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
@@ -144,7 +144,7 @@ impl WindowDeltas {
         &self,
         samples: DeltaSet,
         shards: u16,
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> BTreeMap<u16, Vec<u8>> {
         let tenants = groups.read().tenants().to_vec();
         let mut rows = self.rows(shards, groups);
@@ -162,7 +162,7 @@ impl WindowDeltas {
         batches
     }
 
-    fn rows(&self, shards: u16, groups: &Groups) -> Vec<BatchRow<'_>> {
+    fn rows(&self, shards: u16, groups: &GroupTable) -> Vec<BatchRow<'_>> {
         let mut rows = Vec::with_capacity(self.len());
         for ((end, layout), cells) in &self.by_window {
             let mut slots = cells.slots();
@@ -187,7 +187,7 @@ impl WindowDeltas {
         rows: &[BatchRow<'_>],
         samples: &DeltaSet,
         tenants: &[Tenant],
-        groups: &Groups,
+        groups: &GroupTable,
     ) -> Vec<u8> {
         let by_tenant: BTreeMap<&Tenant, &[BatchRow<'_>]> = rows
             .chunk_by(|a, b| a.tenant_at == b.tenant_at)
@@ -212,7 +212,7 @@ impl WindowDeltas {
         w.into_bytes()
     }
 
-    fn encode_layout(&self, rows: &[BatchRow<'_>], of: &Groups, w: &mut Writer) {
+    fn encode_layout(&self, rows: &[BatchRow<'_>], of: &GroupTable, w: &mut Writer) {
         let layout = &self.layouts[&rows[0].layout];
         layout.encode(w);
         let groups = || rows.chunk_by(|a, b| a.id == b.id);
@@ -346,7 +346,7 @@ mod tests {
     use super::*;
     use crate::delta_set::GroupContent;
     use crate::group::{Group, SpanKind, StatusCode};
-    use crate::groups::Interned;
+    use crate::group_table::Interned;
     use crate::labels::Labels;
 
     fn group(number: u8) -> Group {
@@ -360,7 +360,7 @@ mod tests {
         }
     }
 
-    fn intern(groups: &Groups, tenant: &Tenant, number: u8) -> Interned {
+    fn intern(groups: &GroupTable, tenant: &Tenant, number: u8) -> Interned {
         let mut w = Writer::new();
         group(number).encode(&mut w);
         let encoded = w.into_bytes();
@@ -381,7 +381,7 @@ mod tests {
             shards in 1..5u16,
         ) {
             let layout = Layout::default();
-            let groups = Arc::new(Groups::new(100, Labels::default()));
+            let groups = Arc::new(GroupTable::new(100, Labels::default()));
             let (mut window_deltas, mut other) = (WindowDeltas::default(), WindowDeltas::default());
             let mut expected = DeltaSet::default();
             for (at, request) in requests.iter().enumerate() {
@@ -404,7 +404,7 @@ mod tests {
     fn add(
         spans: &[Span],
         layout: &Layout,
-        groups: &Groups,
+        groups: &GroupTable,
         window_deltas: &mut WindowDeltas,
         expected: &mut DeltaSet,
     ) {
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn totals_include_flushed_and_open_windows() {
-        let (layout, groups) = (Layout::default(), Groups::new(10, Labels::default()));
+        let (layout, groups) = (Layout::default(), GroupTable::new(10, Labels::default()));
         let (mut window_deltas, mut expected) = (WindowDeltas::default(), DeltaSet::default());
         add(
             &[(0, 1, 1, 5000), (0, 1, 2, 7000)],

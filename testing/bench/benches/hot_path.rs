@@ -14,7 +14,7 @@ use mimalloc::MiMalloc;
 use tributary_bench::spans::{Batch, Encoder, Shape, requests};
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{
-    Config, Delta, DeltaSet, Encoding, Groups, Tenant, Walker, WindowDeltas, WindowEnd,
+    Config, Delta, DeltaSet, Encoding, GroupTable, Tenant, Walker, WindowDeltas, WindowEnd,
 };
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -155,7 +155,7 @@ fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
 
 struct Road {
     config: Arc<Config>,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
     walker: Walker,
     gathered: WindowDeltas,
 }
@@ -173,7 +173,7 @@ impl Road {
     fn new(exemplars: bool) -> Self {
         let dimensions = DIMENSIONS.map(str::to_owned).to_vec();
         let config = Arc::new(Config { dimensions, exemplars, ..Config::default() });
-        let groups = Arc::new(Groups::new(1 << 20, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
         let walker = Walker::new(config.clone(), groups.clone(), 0x5eed);
         Road { config, groups, walker, gathered: WindowDeltas::default() }
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use tributary_spanmetrics::{
-    Config, DeltaSet, Encoding, Groups, Labels, Tenant, WalkError, Walked, Walker, WindowDeltas,
+    Config, DeltaSet, Encoding, GroupTable, Labels, Tenant, WalkError, Walked, Walker, WindowDeltas,
 };
 
 use crate::seeds::{self, NOW_NS};
@@ -31,7 +31,7 @@ struct Answer {
 struct Road {
     walker: Walker,
     config: Arc<Config>,
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
 }
 
 /// A request of a few spans that walkers are warmed with. Never changed.
@@ -103,7 +103,7 @@ impl Road {
 
     fn new() -> Self {
         let config = Arc::new(Self::config());
-        let groups = Arc::new(Groups::new(1 << 20, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
         Road { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 

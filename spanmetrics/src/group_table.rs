@@ -72,7 +72,7 @@ pub struct Interned {
 const OVERFLOW: &str = "otel.metric.overflow";
 
 #[derive(Debug)]
-pub struct Groups {
+pub struct GroupTable {
     limit: AtomicUsize,
     /// The edge's external labels, which overflow groups have too.
     external: Labels,
@@ -128,7 +128,7 @@ pub struct Definition<'a> {
     pub encoded: &'a [u8],
 }
 
-impl Groups {
+impl GroupTable {
     pub fn new(limit: usize, external: Labels) -> Self {
         let table = Table {
             by_id: HashTable::new(),
@@ -139,7 +139,7 @@ impl Groups {
             next_number: 0,
             encoded_bytes: 0,
         };
-        Groups {
+        GroupTable {
             limit: AtomicUsize::new(limit),
             external,
             table: RwLock::new(table),
@@ -290,7 +290,7 @@ impl Table {
         self.by_id.find(hash(id), |&slot| entries[slot as usize].id == id).copied()
     }
 
-    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], of: &Groups) -> Interned {
+    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], of: &GroupTable) -> Interned {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
             None if self.by_id.len() < of.limit.load(Relaxed) => {
@@ -410,7 +410,7 @@ fn overflow_group(external: &Labels) -> Group {
 mod tests {
     use super::*;
 
-    fn intern(groups: &Groups, name: &str) -> Interned {
+    fn intern(groups: &GroupTable, name: &str) -> Interned {
         let tenant = Tenant::default();
         let group = Group { span_name: name.into(), ..overflow_group(&Labels::default()) };
         let mut w = Writer::new();
@@ -425,7 +425,7 @@ mod tests {
 
     #[test]
     fn active_group_keeps_its_index() {
-        let groups = Groups::new(10, Labels::default());
+        let groups = GroupTable::new(10, Labels::default());
         let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
         assert_ne!(a.slot, b.slot);
         assert_eq!(intern(&groups, "a"), a);
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn new_groups_beyond_the_limit_share_the_overflow_group() {
-        let groups = Groups::new(2, Labels::default());
+        let groups = GroupTable::new(2, Labels::default());
         let known = [intern(&groups, "a"), intern(&groups, "b")];
         let over = [intern(&groups, "c"), intern(&groups, "d")];
         assert!(known.iter().all(|group| !group.overflowed));
@@ -449,7 +449,7 @@ mod tests {
 
     #[test]
     fn retired_index_is_reused_only_after_its_generation_is_gone() {
-        let groups = Groups::new(10, Labels::default());
+        let groups = GroupTable::new(10, Labels::default());
         let a = intern(&groups, "a");
         let request = groups.generation();
         assert_eq!(groups.retire(|_| false), 1);
@@ -467,7 +467,7 @@ mod tests {
 
     #[test]
     fn retired_group_becomes_active_again_if_a_request_has_it() {
-        let groups = Groups::new(10, Labels::default());
+        let groups = GroupTable::new(10, Labels::default());
         let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
         let _request = groups.generation();
         assert_eq!(groups.retire(|_| false), 2);
