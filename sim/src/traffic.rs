@@ -10,10 +10,11 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
 use tributary_edge::TraceAnswer;
+use tributary_oracle::WINDOW_MS;
 use tributary_spanmetrics::Tenant;
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
-use crate::oracle::{FUTURE_S, LATENESS_S, Limits, SentSpan, WINDOW_MS};
+use crate::oracle::{FUTURE_S, LATENESS_S, Limits, SentSpan};
 
 const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];

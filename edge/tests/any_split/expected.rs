@@ -1,44 +1,25 @@
-//! The naive sum: a span at a time, with the rules written out once more.
+//! The naive sum of what was sent, and the content of the shards in the same form.
 
 use std::collections::BTreeMap;
 
-use tributary_spanmetrics::DeltaSet;
+use tributary_oracle::{Delta, Series, Tally, WindowEnd, kind_name, status_name};
+use tributary_spanmetrics::{DeltaSet, GroupContent};
 
 use crate::sent::{Sent, SentSpan};
 
-/// Tenant, service, name, kind, status, region; the window's end.
-type Cell = ([String; 6], i64);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sum {
-    /// In units of 1/1024 span.
-    pub(crate) count: u64,
-    pub(crate) sum_us: u128,
-    pub(crate) buckets: Vec<u64>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Sums {
-    pub(crate) cells: BTreeMap<Cell, Sum>,
-    /// By tenant, series and time, as bits.
+    pub(crate) spans: Tally<Series>,
+    /// The bits of each value, by tenant, series and time.
     samples: BTreeMap<(String, String, i64), u64>,
 }
 
 pub(crate) const REGION: &str = "test";
-const KINDS: [&str; 6] = ["UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER"];
-const STATUSES: [&str; 3] = ["UNSET", "OK", "ERROR"];
-const BOUNDS_MS: [u64; 16] =
-    [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
 
 pub(crate) fn naive(sent: &Sent) -> Sums {
     let mut sums = Sums::default();
     for span in sent.spans.iter().filter(|span| span.is_admitted) {
-        let duration_ns = duration_ns(span);
-        let sum = sums.cells.entry(cell(span)).or_default();
-        sum.buckets.resize(17, 0);
-        sum.count += 1024;
-        sum.sum_us += u128::from(duration_ns / 1000 + (duration_ns % 1000) / 500);
-        sum.buckets[bucket(duration_ns)] += 1024;
+        sums.spans.add_span(series(span), span.end_ns, duration_ns(span));
     }
     for sample in &sent.samples {
         let key = (sample.tenant.into(), sample.series.to_string(), sample.time_ms);
@@ -47,49 +28,38 @@ pub(crate) fn naive(sent: &Sent) -> Sums {
     sums
 }
 
-pub(crate) fn cell(span: &SentSpan) -> Cell {
-    let kind = KINDS.get(span.kind as usize).unwrap_or(&KINDS[0]);
-    let status = span.status.and_then(|code| STATUSES.get(code as usize)).unwrap_or(&STATUSES[0]);
-    let labels = [
-        span.tenant,
-        span.service,
-        span.name,
-        &format!("SPAN_KIND_{kind}"),
-        &format!("STATUS_CODE_{status}"),
-        REGION,
-    ];
-    let seconds = span.end_ns / 1_000_000_000;
-    (labels.map(str::to_owned), (seconds as i64 / 10 + 1) * 10_000)
+pub(crate) fn series(span: &SentSpan) -> Series {
+    Series {
+        tenant: span.tenant.into(),
+        service: span.service.into(),
+        span_name: span.name.into(),
+        kind: kind_name(span.kind).into(),
+        status: status_name(span.status).into(),
+        region: REGION.into(),
+    }
 }
 
 pub(crate) fn duration_ns(span: &SentSpan) -> u64 {
     span.end_ns.saturating_sub(span.start_ns)
 }
 
-fn bucket(duration_ns: u64) -> usize {
-    BOUNDS_MS.iter().filter(|ms| duration_ns > **ms * 1_000_000).count()
-}
-
 impl Sums {
-    /// What a dump says, in these words.
     pub(crate) fn of(content: &DeltaSet) -> Self {
         let mut sums = Sums::default();
         for (tenant, content) in &content.tenants {
-            for group in content.layouts.values().flat_map(|layout| layout.groups.values()) {
-                let (of, region) = (&group.group, group.group.external.get("region"));
-                for (end, delta) in &group.windows {
-                    let labels = [
-                        tenant.as_str(),
-                        &of.service,
-                        &of.span_name,
-                        of.kind.name(),
-                        of.status.name(),
-                        region.unwrap_or_default(),
-                    ];
-                    let (count, sum_us, buckets) =
-                        (delta.count, delta.sum_us, delta.buckets.clone());
-                    let sum = Sum { count, sum_us, buckets };
-                    sums.cells.insert((labels.map(str::to_owned), end.0), sum);
+            let groups = content.layouts.values().flat_map(|layout| layout.groups.values());
+            for GroupContent { group, windows } in groups {
+                let series = Series {
+                    tenant: tenant.as_str().into(),
+                    service: group.service.clone(),
+                    span_name: group.span_name.clone(),
+                    kind: group.kind.name().into(),
+                    status: group.status.name().into(),
+                    region: group.external.get("region").unwrap_or_default().into(),
+                };
+                for (end, delta) in windows {
+                    *sums.spans.entry(series.clone(), WindowEnd(end.0)) =
+                        Delta::from_weighted(delta.count, delta.sum_us, &delta.buckets);
                 }
             }
             for series in content.samples.values() {
@@ -104,15 +74,11 @@ impl Sums {
 
     /// The first thing that differs.
     pub(crate) fn differs_from(&self, other: &Sums) -> Option<String> {
-        first_difference(&self.cells, &other.cells)
-            .or_else(|| first_difference(&self.samples, &other.samples))
+        let (left, right) = (&self.samples, &other.samples);
+        self.spans.differs_from(&other.spans).or_else(|| {
+            let key =
+                left.keys().chain(right.keys()).find(|key| left.get(key) != right.get(key))?;
+            Some(format!("{key:?}: {:?} and {:?}", left.get(key), right.get(key)))
+        })
     }
-}
-
-fn first_difference<K: Ord + std::fmt::Debug, V: PartialEq + std::fmt::Debug>(
-    one: &BTreeMap<K, V>,
-    other: &BTreeMap<K, V>,
-) -> Option<String> {
-    let key = one.keys().chain(other.keys()).find(|key| one.get(key) != other.get(key))?;
-    Some(format!("{key:?}: {:?} and {:?}", one.get(key), other.get(key)))
 }

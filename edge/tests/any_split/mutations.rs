@@ -1,6 +1,8 @@
 //! The test's own test: two bugs that are put in on purpose, and must be noticed.
 
-use crate::expected::{Sums, cell, duration_ns, naive};
+use tributary_oracle::WindowEnd;
+
+use crate::expected::{Sums, duration_ns, naive, series};
 use crate::place::Place;
 use crate::sent::{BASE_NS, Sent, SentSpan};
 use crate::split::{Split, Step};
@@ -50,14 +52,13 @@ fn arrival_time_for_event_time_is_noticed() {
 /// What stood there if durations were added up as floats, in the order in which they came.
 fn as_floats(sent: &Sent, order: &[usize]) -> Sums {
     let mut sums = naive(sent);
-    sums.cells.values_mut().for_each(|sum| sum.sum_us = 0);
     let mut floats = std::collections::BTreeMap::<_, f64>::new();
     for span in order.iter().map(|at| &sent.spans[*at]) {
-        *floats.entry(cell(span)).or_default() += duration_ns(span) as f64;
+        *floats.entry((series(span), WindowEnd::of(span.end_ns))).or_default() +=
+            duration_ns(span) as f64;
     }
-    for (cell, float) in floats {
-        sums.cells.get_mut(&cell).expect("the same cells").sum_us =
-            (float / 1000.0).round() as u128;
+    for ((series, end), float) in floats {
+        sums.spans.entry(series, end).sum_us = (float / 1000.0).round() as u128;
     }
     sums
 }

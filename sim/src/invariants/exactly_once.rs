@@ -11,7 +11,7 @@ pub(crate) fn exactly_once(held: &Tally, oracle: &Oracle) -> Result<(), Violatio
     if let Some(what) = held.falls_short_of(&oracle.acked_tally()) {
         return violated(NAME, format!("an acked span is missing: {what}"));
     }
-    let there = held.by_series();
+    let there = held.spans_by_group();
     for marker in oracle.markers() {
         let spans = there.get(marker.series).copied().unwrap_or(0);
         if !(marker.least..=marker.most).contains(&spans) {

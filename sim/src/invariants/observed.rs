@@ -8,7 +8,7 @@ use tributary_spanmetrics::DeltaSet;
 use tributary_store::StoreHandle;
 
 use super::{Violation, closed_stays_closed, never_forked};
-use crate::oracle::Tally;
+use crate::oracle::{Tally, tally_of};
 use crate::trace::Trace;
 
 #[derive(Clone)]
@@ -135,7 +135,7 @@ impl Inner {
             ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) => {
                 if self.counted.insert((shard, producer, *seq)) {
                     let content = DeltaSet::decode(payload).expect("the shard could read it");
-                    self.acked.entry(shard).or_default().add_content(&content);
+                    self.acked.entry(shard).or_default().merge(&tally_of(&content));
                 }
             }
         }

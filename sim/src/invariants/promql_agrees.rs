@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_oracle::Series;
 use tributary_proto::testing::ManualClock;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::{self, SpanSeries};
@@ -12,7 +13,7 @@ use tributary_spanmetrics::Tenant;
 
 use super::{Violation, violated};
 use crate::cluster::CoreLife;
-use crate::oracle::{Series, Tally};
+use crate::oracle::Tally;
 
 const NAME: &str = "PromQL agrees with the clients";
 const LABELS: &str = "service_name, span_name, span_kind, status_code, region";
@@ -34,7 +35,7 @@ pub(crate) async fn promql_agrees(
         Some(others) => source.with_others(others),
         None => source,
     };
-    let sent = exact.by_series();
+    let sent = exact.spans_by_group();
     for tenant in ["default", "shop", "nobody"] {
         for metric in COUNTS {
             let query = format!("sum by ({LABELS}) ({metric})");

@@ -20,7 +20,7 @@ pub(crate) fn refused_retryably(request: usize, refusal: &IngestError) -> Result
 
 /// `held`: of any shards.
 pub(crate) fn refused_leaves_no_trace(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
-    let there = held.by_series();
+    let there = held.spans_by_group();
     let mut refused = oracle.markers().filter(|marker| marker.fate == Fate::Refused);
     match refused.find(|marker| there.contains_key(marker.series)) {
         None => Ok(()),

@@ -6,7 +6,7 @@ use crate::oracle::{Oracle, Tally};
 
 /// `held`: of any shards.
 pub(crate) fn repeats_count_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
-    let there = held.by_series();
+    let there = held.spans_by_group();
     for marker in oracle.markers() {
         let times = there.get(marker.series).copied().unwrap_or(0);
         if times > marker.most.max(1) {

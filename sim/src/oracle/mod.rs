@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_edge::TraceAnswer;
+use tributary_oracle::{Series, WindowEnd};
 use tributary_proto::{ProducerId, ShardId};
 
 mod request;
@@ -15,8 +16,8 @@ mod span;
 mod tally;
 
 pub(crate) use request::Fate;
-pub(crate) use span::{Limits, SentSpan, WINDOW_MS, group_of};
-pub(crate) use tally::{Cell, Series, Sum, Tally};
+pub(crate) use span::{Limits, SentSpan, group_of};
+pub(crate) use tally::{Tally, tally_of};
 
 use crate::traffic::Sent;
 use request::{Expected, Outcome, Request};
@@ -105,7 +106,7 @@ impl Oracle {
         // The completeness time covers a window's spans if the shard knew their producer, and if they were
         // accepted before the producer could have flushed the window.
         for span in &mut request.spans {
-            span.is_covered = at.furthest_ms < span.cell.window_end_ms + at.grace_ms
+            span.is_covered = at.furthest_ms < WindowEnd::of(span.end_ns).0 + at.grace_ms
                 && at.known.contains(&(span.shard, at.producer));
         }
     }
@@ -154,8 +155,9 @@ impl Oracle {
     /// What a shard must hold once it says that it is complete up to a time.
     pub(crate) fn covered_tally(&self, shard: ShardId, complete_to_ms: i64) -> Tally {
         self.tally(|_, span| {
-            let is_covered =
-                span.is_covered && span.shard == shard && span.cell.window_end_ms <= complete_to_ms;
+            let is_covered = span.is_covered
+                && span.shard == shard
+                && WindowEnd::of(span.end_ns).0 <= complete_to_ms;
             u64::from(is_covered)
         })
     }
@@ -163,7 +165,7 @@ impl Oracle {
     /// What is there exactly, where `found` tells what the clients cannot know: which of the unknown
     /// requests came through, and how often one that may have been forgotten.
     pub(crate) fn exact_tally(&self, found: &Tally) -> Tally {
-        let there = found.by_series();
+        let there = found.spans_by_group();
         let found = |series: &Arc<Series>| there.get(series).copied().unwrap_or(0);
         self.tally(|request, span| {
             let (least, most) = request.may_count(self.fate(request));
@@ -197,7 +199,7 @@ impl Oracle {
 
     fn may_count_once_more(&mut self, request: usize) {
         for span in &self.requests[request].spans {
-            self.greatest.add(span.cell.clone(), &span.sum, 1);
+            self.greatest.add_span(Arc::clone(&span.series), span.end_ns, span.duration_ns);
         }
     }
 
@@ -206,7 +208,9 @@ impl Oracle {
         let mut tally = Tally::default();
         for request in &self.requests {
             for span in &request.spans {
-                tally.add(span.cell.clone(), &span.sum, times(request, span));
+                for _ in 0..times(request, span) {
+                    tally.add_span(Arc::clone(&span.series), span.end_ns, span.duration_ns);
+                }
             }
         }
         tally

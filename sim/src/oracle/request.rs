@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_edge::TraceAnswer;
+use tributary_oracle::Series;
 use tributary_proto::{ProducerId, ShardId};
 
-use super::{Cell, Limits, Moment, Series, Sum};
+use super::{Limits, Moment};
 use crate::traffic::Sent;
 
 pub(crate) struct Request {
@@ -24,8 +25,9 @@ pub(crate) struct Request {
 
 /// A span that counts if its request does.
 pub(super) struct Expected {
-    pub(super) cell: Cell,
-    pub(super) sum: Sum,
+    pub(super) series: Arc<Series>,
+    pub(super) end_ns: u64,
+    pub(super) duration_ns: u64,
     pub(super) shard: ShardId,
     pub(super) is_borderline: bool,
     /// Whether completeness must not pass its window without it. Known when the ack comes.
@@ -61,8 +63,9 @@ impl Request {
     pub(super) fn new(sent: &Sent, region: &str, shards: u16) -> Self {
         let counted = sent.spans.iter().filter(|span| span.may_count());
         let expected = counted.map(|span| Expected {
-            cell: span.cell(region),
-            sum: span.sum(),
+            series: span.series(region),
+            end_ns: span.end_ns,
+            duration_ns: span.end_ns.saturating_sub(span.start_ns),
             shard: ShardId(super::group_of(span, region).shard(shards)),
             is_borderline: span.limits == Limits::Borderline,
             is_covered: false,
@@ -70,8 +73,8 @@ impl Request {
         let spans: Vec<_> = expected.collect();
         let borderline = spans.iter().find(|span| span.is_borderline);
         Request {
-            borderline: borderline.map(|span| Arc::clone(&span.cell.series)),
-            marker: sent.marker.cell(region).series,
+            borderline: borderline.map(|span| Arc::clone(&span.series)),
+            marker: sent.marker.series(region),
             spans,
             tries: Vec::new(),
             answer: None,

@@ -10,6 +10,7 @@ use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
 use madsim::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep};
+use tributary_oracle::WINDOW_MS;
 use tributary_store::{StoreHandle, View};
 
 use super::summary::Summary;
@@ -18,7 +19,7 @@ use crate::clock::{LONGEST_STEP_S, now_ms};
 use crate::cluster::{Authority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage};
 use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
 use crate::invariants::{self, Counted, Healed, Observed, RECOVERY, Violation};
-use crate::oracle::{Tally, WINDOW_MS};
+use crate::oracle::{Tally, tally_of};
 use crate::plant::{Course, Plant};
 use crate::trace::Trace;
 use crate::weather;
@@ -264,9 +265,8 @@ impl World {
                 }
                 Err(_) => return Ok(None),
             };
-            let mut held = Tally::default();
-            held.add_content(&content);
-            all.add_content(&content);
+            let held = tally_of(&content);
+            all.merge(&held);
             invariants::closed_is_not_live(&closed, *shard, view)?;
             if let Some(acked) = acked.get(shard) {
                 invariants::acked_batches_stay(*shard, &held, acked)?;
@@ -278,7 +278,7 @@ impl World {
         invariants::repeats_count_once(&all, &oracle.borrow())?;
         invariants::at_most_once(&all, &oracle.borrow())?;
         invariants::refused_leaves_no_trace(&all, &oracle.borrow())?;
-        self.trace.event(format_args!("{} spans are there", all.spans()));
+        self.trace.event(format_args!("{} spans are there", all.total().count));
         Ok(Some(all))
     }
 
@@ -304,7 +304,8 @@ impl World {
             }
         }
         let lives = [self.life_of(0).await?, self.life_of(1).await?];
-        let last = self.clients.oracle.borrow().greatest_tally().last_window_end_ms();
+        let last =
+            self.clients.oracle.borrow().greatest_tally().windows().pop_last().map(|end| end.0);
         let complete_to_ms = last.unwrap_or_default();
         let live = lives.iter().map(|life| life.producer).collect();
         let healed =

@@ -116,7 +116,7 @@ fn now_ns() -> anyhow::Result<u64> {
 }
 
 fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
-    let now_ns = batch.tally.deltas().last().map_or(0, |(_, end_ns, _)| end_ns);
+    let now_ns = batch.tally.windows().last().map_or(0, |end| end.0 as u64 * 1_000_000);
     let spans = (arguments.requests * arguments.spans) as f64;
     let mut road = Road::new(!arguments.without_exemplars);
     let mut rounds = Vec::new();
@@ -223,10 +223,10 @@ impl Road {
         let mut expected: Vec<(WindowEnd, Delta)> = batch
             .tally
             .deltas()
-            .map(|(_, end_ns, delta)| {
+            .map(|(_, end, delta)| {
                 let buckets = delta.buckets.iter().map(|spans| spans * 1024).collect();
                 let (count, sum_us) = (delta.count * 1024, delta.sum_us);
-                (WindowEnd((end_ns / 1_000_000) as i64), Delta { count, sum_us, buckets })
+                (WindowEnd(end.0), Delta { count, sum_us, buckets })
             })
             .collect();
         let key = |(end, delta): &(WindowEnd, Delta)| (*end, delta.sum_us, delta.buckets.clone());

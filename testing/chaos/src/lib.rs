@@ -25,5 +25,4 @@ pub mod plants;
 pub mod report;
 pub mod rounds;
 mod server;
-mod tally;
 mod tmpfs;

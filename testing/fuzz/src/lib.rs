@@ -24,5 +24,5 @@ pub mod records;
 pub mod seeds;
 
 mod block_on;
-mod tally;
+mod counts;
 mod walks;

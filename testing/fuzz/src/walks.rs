@@ -12,8 +12,8 @@ use tributary_spanmetrics::{
     Config, DeltaSet, Encoding, GroupTable, Labels, Tenant, WalkError, Walked, Walker, WindowDeltas,
 };
 
+use crate::counts::{self, Counts};
 use crate::seeds::{self, NOW_NS};
-use crate::tally::Tally;
 
 /// The result of a walk. `content` is encoded as in a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ struct Answer {
 }
 
 /// A walker and the groups that it names.
-struct Road {
+struct TestWalker {
     walker: Walker,
     config: Arc<Config>,
     groups: Arc<GroupTable>,
@@ -43,8 +43,8 @@ pub(crate) fn check(
     encoding: Encoding,
     decoded: Option<&ExportTraceServiceRequest>,
 ) -> bool {
-    let cold = Road::new().walk(bytes, encoding);
-    let mut warm = Road::new();
+    let cold = TestWalker::new().walk(bytes, encoding);
+    let mut warm = TestWalker::new();
     let other = warm.walk(&OTHER, Encoding::Protobuf);
     let groups = warm.groups.len();
     assert_eq!(warm.walk(bytes, encoding), cold, "a walker that knows another request");
@@ -66,9 +66,10 @@ pub(crate) fn check(
 fn agree(answer: &Answer, request: &ExportTraceServiceRequest) {
     let content = DeltaSet::decode(&answer.content).expect("the encoding is canonical");
     assert_eq!(content.encode(), answer.content, "the encoding is canonical");
-    let tally = Tally::of(request, &Road::config());
-    assert_eq!(Tally::read(&content, [answer.accepted, answer.late, answer.future]), tally);
-    match Road::new().walk(&request.encode_to_vec(), Encoding::Protobuf) {
+    let Answer { accepted, late, future, .. } = *answer;
+    let found = Counts { accepted, late, future, tally: counts::tally_of(&content) };
+    assert_eq!(found, counts::expected(request, &TestWalker::config()));
+    match TestWalker::new().walk(&request.encode_to_vec(), Encoding::Protobuf) {
         Ok(again) => assert_eq!(*answer, again, "the tree's own encoding"),
         Err(refused) => assert!(is_limit(&refused), "the tree's own encoding: {refused}"),
     }
@@ -85,7 +86,7 @@ fn is_limit(refused: &WalkError) -> bool {
     }
 }
 
-impl Road {
+impl TestWalker {
     fn config() -> Config {
         let dimensions = [
             "http.request.method",
@@ -104,7 +105,7 @@ impl Road {
     fn new() -> Self {
         let config = Arc::new(Self::config());
         let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
-        Road { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
+        TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 
     fn walk(&mut self, bytes: &[u8], encoding: Encoding) -> Result<Answer, WalkError> {

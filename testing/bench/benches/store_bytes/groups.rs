@@ -40,10 +40,10 @@ fn named(group: &spans::Group) -> anyhow::Result<Group> {
     })
 }
 
-pub(crate) fn weighed(delta: tributary_bench::series::Delta) -> Delta {
+pub(crate) fn weighed(delta: tributary_oracle::Delta) -> Delta {
     Delta {
         count: delta.count * SPAN_WEIGHT,
-        sum_us: delta.sum_us.into(),
+        sum_us: delta.sum_us,
         buckets: delta.buckets.into_iter().map(|calls| calls * SPAN_WEIGHT).collect(),
     }
 }

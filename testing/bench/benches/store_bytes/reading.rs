@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use serde::Serialize;
-use tributary_bench::series::{Delta, History, Shape};
+use tributary_bench::series::{History, Shape};
 use tributary_bench::{cpu, folder};
+use tributary_oracle::Delta;
 use tributary_spanmetrics::{GroupId, SPAN_WEIGHT, WindowEnd};
 use tributary_store::{CounterSum, GroupHistory, LayoutHistory, Projection, StoreHandle, View};
 
@@ -107,7 +108,7 @@ fn equal(
         Some((_, LayoutHistory { opening, windows, .. })) => (opening, windows),
         None => Default::default(),
     };
-    let mut before = Delta::none(groups.layout.buckets());
+    let mut before = Delta::empty(groups.layout.buckets());
     expected.range(..=from_ms).for_each(|(_, delta)| before.add(delta));
     ensure!(same(&opening, &before), "the opening is {opening:?} instead of {before:?}");
     let mut wanted = expected.range(from_ms + 1..);
@@ -128,6 +129,6 @@ fn same(opening: &CounterSum, before: &Delta) -> bool {
     let weighed = |calls: u64| u128::from(calls * SPAN_WEIGHT);
     let buckets = opening.buckets.iter().copied().chain(std::iter::repeat(0));
     opening.count == weighed(before.count)
-        && opening.sum_us == u128::from(before.sum_us)
+        && opening.sum_us == before.sum_us
         && before.buckets.iter().zip(buckets).all(|(calls, units)| weighed(*calls) == units)
 }

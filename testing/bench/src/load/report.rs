@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use tributary_oracle::{BOUNDS_MS, Tally};
 
-use crate::spans::{Catalogue, Tally};
+use crate::spans::{Catalogue, GroupIndex};
 
 #[derive(Debug, Serialize)]
 pub struct Report {
@@ -69,20 +70,20 @@ impl Percentiles {
 }
 
 impl Expected {
-    pub(super) fn of(tally: &Tally, catalogue: &Catalogue) -> Self {
+    pub(super) fn of(tally: &Tally<GroupIndex>, catalogue: &Catalogue) -> Self {
         let total = tally.total();
-        let by_group = tally.by_group();
+        let by_group = tally.spans_by_group();
         let mut services = BTreeMap::new();
-        for (group, totals) in &by_group {
-            *services.entry(catalogue.group(*group).service.clone()).or_default() += totals.count;
+        for (group, spans) in &by_group {
+            *services.entry(catalogue.group(*group).service.clone()).or_default() += spans;
         }
         Expected {
             count: total.count,
             sum_us: total.sum_us,
-            bounds_ms: tally.bounds_ns().iter().map(|ns| *ns as f64 / 1e6).collect(),
+            bounds_ms: BOUNDS_MS.map(|ms| ms as f64).to_vec(),
             buckets: total.buckets,
             groups: by_group.len(),
-            windows: tally.windows(),
+            windows: tally.windows().len(),
             deltas: tally.deltas().count(),
             services,
         }

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use tributary_oracle::Tally;
 
 use super::packing::Packing;
-use crate::spans::{Request, Tally};
+use crate::spans::{GroupIndex, Request};
 
 pub(super) struct Supply {
     requests: Vec<Request>,
@@ -60,11 +61,16 @@ impl Supply {
         }
     }
 
-    pub(super) fn tally(&self, groups: usize) -> Tally {
-        let mut tally = Tally::new(groups);
+    pub(super) fn tally(&self, groups: usize) -> Tally<GroupIndex> {
+        // A run has many millions of spans. One tally for each group saves a search for each of them.
+        let mut by_group = vec![Tally::default(); groups];
         for sent in &self.acked {
-            tally.add(&self.requests[sent.which], sent.end_ns);
+            for (group, duration_ns, end_ns) in self.requests[sent.which].each_span(sent.end_ns) {
+                by_group[group.0 as usize].add_span(group, end_ns, duration_ns);
+            }
         }
+        let mut tally = Tally::default();
+        by_group.iter().for_each(|part| tally.merge(part));
         tally
     }
 }

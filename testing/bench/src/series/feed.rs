@@ -1,6 +1,8 @@
 //! All groups, window after window. Holds one window at a time.
 
-use super::history::{Delta, History};
+use tributary_oracle::Delta;
+
+use super::history::History;
 use super::shape::Shape;
 
 pub struct Feed {

@@ -23,7 +23,7 @@ mod shape;
 mod survey;
 
 pub use feed::{Feed, Window};
-pub use history::{Delta, History};
+pub use history::History;
 pub use remote_write::Requests;
-pub use shape::{BOUNDS_MS, BadShape, Shape, Variant, WINDOW_MS};
+pub use shape::{BadShape, Shape, Variant, WINDOW_MS};
 pub use survey::{Summary, Survey};

@@ -1,9 +1,8 @@
 //! The series of a group, under the shipped names, as they stand in a remote-write request.
 
 use prost::encoding::encode_varint;
+use tributary_oracle::{BOUNDS_MS, Delta};
 
-use super::history::Delta;
-use super::shape::BOUNDS_MS;
 use crate::spans::{Group, Kind, Status};
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";

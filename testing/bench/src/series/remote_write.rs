@@ -3,11 +3,11 @@
 //! <https://prometheus.io/docs/specs/prw/remote_write_spec/>
 
 use prost::encoding::encode_varint;
+use tributary_oracle::Delta;
 
 use super::feed::{Feed, Window};
-use super::history::Delta;
 use super::names;
-use super::shape::{BOUNDS_MS, Shape};
+use super::shape::Shape;
 use super::survey::Survey;
 
 /// Requests in time order, snappy as the protocol wants it. Each holds some windows of all groups.
@@ -77,11 +77,7 @@ impl Iterator for Requests {
 impl Scraped {
     fn of(group: &crate::spans::Group) -> Self {
         let series = names::series(group);
-        Scraped {
-            samples: vec![Vec::new(); series.len()],
-            series,
-            total: Delta::none(BOUNDS_MS.len() + 1),
-        }
+        Scraped { samples: vec![Vec::new(); series.len()], series, total: Delta::default() }
     }
 
     fn scrape(&mut self, delta: &Delta, end_ms: i64) {

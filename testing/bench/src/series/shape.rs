@@ -3,6 +3,7 @@
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use thiserror::Error;
+use tributary_oracle::BOUNDS_MS;
 
 use crate::spans::{self, Catalogue};
 
@@ -42,9 +43,6 @@ pub enum BadShape {
 }
 
 pub const WINDOW_MS: i64 = 15_000;
-/// The shipped layout's.
-pub const BOUNDS_MS: [u64; 16] =
-    [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
 
 const WINDOWS_AN_HOUR: u32 = 240;
 const HOUR_MS: i64 = WINDOWS_AN_HOUR as i64 * WINDOW_MS;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tributary_oracle::Delta;
 
 use super::feed::Window;
-use super::history::Delta;
 use super::shape::Shape;
 use crate::spans::Catalogue;
 
@@ -51,7 +51,7 @@ pub struct Summary {
 #[derive(Clone, Debug, Serialize)]
 pub struct Tally {
     pub count: u64,
-    pub sum_us: u64,
+    pub sum_us: u128,
     pub bounds_ms: Vec<f64>,
     /// Not cumulative; the last is the one without a bound.
     pub buckets: Vec<u64>,
@@ -63,7 +63,7 @@ impl Survey {
         let bounds_ns = shape.bounds_ns();
         Survey {
             catalogue: shape.catalogue(),
-            totals: vec![Delta::none(bounds_ns.len() + 1); shape.groups],
+            totals: vec![Delta::empty(bounds_ns.len() + 1); shape.groups],
             bounds_ns,
             windows: 0,
             end_ms: shape.start_ms(),
@@ -79,7 +79,7 @@ impl Survey {
         self.end_ms = window.end_ms;
         for (total, delta) in self.totals.iter_mut().zip(&window.deltas) {
             total.add(delta);
-            let used = delta.used_buckets();
+            let used = delta.buckets.iter().filter(|calls| **calls > 0).count();
             self.scraped += u64::from(total.count > 0);
             self.filled += u64::from(delta.count > 0);
             self.used_buckets += used as u64;
@@ -105,7 +105,7 @@ impl Survey {
     }
 
     fn tally(&self) -> Tally {
-        let mut total = Delta::none(self.bounds_ns.len() + 1);
+        let mut total = Delta::empty(self.bounds_ns.len() + 1);
         let mut services = BTreeMap::new();
         for (group, of_group) in self.catalogue.groups().iter().zip(&self.totals) {
             total.add(of_group);

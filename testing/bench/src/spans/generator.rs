@@ -2,13 +2,14 @@
 
 use std::f64::consts::E;
 
-use super::catalogue::{Catalogue, Group, Operation, Status};
+use tributary_oracle::Tally;
+
+use super::catalogue::{Catalogue, Group, GroupIndex, Operation, Status};
 use super::deck::Deck;
 use super::pairs::Pairs;
 use super::piece::Piece;
 use super::request::{Mark, Request};
 use super::shape::{BadShape, FAILS_ONE_IN, Shape};
-use super::tally::Tally;
 use crate::rng::Rng;
 
 pub struct Generator {
@@ -38,7 +39,7 @@ struct Scratch {
 /// Requests with unique bytes, and what must come out of them.
 pub struct Batch {
     pub bodies: Vec<Vec<u8>>,
-    pub tally: Tally,
+    pub tally: Tally<GroupIndex>,
     pub catalogue: Catalogue,
 }
 
@@ -207,12 +208,12 @@ pub fn requests(
     step_ns: u64,
 ) -> Result<Batch, BadShape> {
     let mut generator = Generator::new(shape.clone(), seed)?;
-    let mut tally = Tally::new(shape.groups());
+    let mut tally = Tally::default();
     let mut bodies = Vec::with_capacity(count);
     for (number, end_ns) in (0..count as u64).map(|n| (n, end_ns + n * step_ns)) {
         let mut request = generator.request();
         request.stamp(seed.wrapping_add(number), end_ns);
-        tally.add(&request, end_ns);
+        request.add_to(&mut tally, end_ns);
         bodies.push(request.body().to_vec());
     }
     Ok(Batch { bodies, tally, catalogue: generator.catalogue })

@@ -1,6 +1,6 @@
 //! Requests are read back with the official types, and counted again from what they say.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
@@ -61,31 +61,20 @@ fn labels_of(group: &Group) -> Vec<String> {
 #[test]
 fn the_tally_is_what_the_decoded_spans_say() {
     let batch = requests(&Shape::of(512, 1000), 7, 20, NOW_NS, 900_000_000).unwrap();
-    let mut counted = BTreeMap::<_, (u64, u128, Vec<u64>)>::new();
+    let mut counted = Tally::default();
     for body in &batch.bodies {
         let request = decode(body);
         for (resource, span) in spans(&request) {
             let ns = span.end_time_unix_nano - span.start_time_unix_nano;
-            let window = span.end_time_unix_nano / 10_000_000_000 * 10 + 10;
-            let (count, sum_us, buckets) = counted
-                .entry((labels(resource, span), window))
-                .or_insert_with(|| (0, 0, vec![0; 17]));
-            *count += 1;
-            *sum_us += u128::from(ns / 1000 + u64::from(ns % 1000 >= 500));
-            let bounds = batch.tally.bounds_ns();
-            buckets[bounds.iter().position(|bound| ns <= *bound).unwrap_or(16)] += 1;
+            counted.add_span(labels(resource, span), span.end_time_unix_nano, ns);
         }
     }
-    let told: BTreeMap<_, _> = batch
-        .tally
-        .deltas()
-        .map(|(group, end_ns, delta)| {
-            let key = (labels_of(batch.catalogue.group(group)), end_ns / 1_000_000_000);
-            (key, (delta.count, delta.sum_us, delta.buckets.to_vec()))
-        })
-        .collect();
-    assert_eq!(told, counted);
-    assert!(batch.tally.windows() >= 2);
+    let mut expected = Tally::default();
+    for (group, end, delta) in batch.tally.deltas() {
+        *expected.entry(labels_of(batch.catalogue.group(*group)), end) = delta.clone();
+    }
+    assert_eq!(expected.differs_from(&counted), None);
+    assert!(batch.tally.windows().len() >= 2);
     assert_eq!(batch.tally.total().count, 20 * 512);
     assert!(batch.tally.total().buckets.iter().all(|count| *count > 0), "a bucket was never met");
 }
@@ -129,7 +118,7 @@ fn every_group_occurs_once_the_decks_are_through() {
     for shape in [Shape::of(512, 1000), Shape::of(50, 200), Shape::wide(512)] {
         let count = shape.requests_for_all_groups();
         let batch = requests(&shape, 3, count, NOW_NS, 0).unwrap();
-        assert_eq!(batch.tally.by_group().len(), shape.groups(), "{shape:?}");
+        assert_eq!(batch.tally.spans_by_group().len(), shape.groups(), "{shape:?}");
     }
 }
 
@@ -185,5 +174,5 @@ fn distinct_values_are_in_no_dimension() {
         }
     }
     assert!(paths.len() > 2040);
-    assert_eq!(groups.len(), batch.tally.by_group().len());
+    assert_eq!(groups.len(), batch.tally.spans_by_group().len());
 }

@@ -15,12 +15,12 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 use prost::encoding::{decode_key, decode_varint};
+use tributary_oracle::Tally;
 
 use super::catalogue::{Catalogue, Group, GroupIndex};
 use super::generator::Batch;
 use super::request::{Mark, Request};
 use super::shape::Shape;
-use super::tally::Tally;
 
 pub const SEED: u64 = 1;
 
@@ -79,13 +79,13 @@ impl Encoder {
     ) -> anyhow::Result<Batch> {
         let shape = Shape::default();
         let catalogue = Catalogue::new(&shape, SEED);
-        let mut tally = Tally::new(shape.groups());
+        let mut tally = Tally::default();
         let mut bodies = Vec::with_capacity(count);
         let recorded = self.requests(spans, &catalogue)?;
         for (number, mut request) in (0..count as u64).zip(recorded.into_iter().cycle()) {
             let end_ns = end_ns + number * step_ns;
             request.stamp(number, end_ns);
-            tally.add(&request, end_ns);
+            request.add_to(&mut tally, end_ns);
             bodies.push(request.body().to_vec());
         }
         Ok(Batch { bodies, tally, catalogue })
@@ -203,6 +203,8 @@ fn fields(message: &[u8], range: Range<usize>) -> anyhow::Result<Vec<(u32, Range
 
 #[cfg(test)]
 mod tests {
+    use tributary_oracle::WindowEnd;
+
     use super::super::Generator;
     use super::*;
 
@@ -212,7 +214,7 @@ mod tests {
         let catalogue = generator.catalogue();
         for spans in [50, 512] {
             let counted = Encoder::value_variants().iter().map(|encoder| {
-                let mut tally = Tally::new(catalogue.groups().len());
+                let mut tally = Tally::default();
                 for (nth, mut request) in (1..).zip(encoder.requests(spans, catalogue).unwrap()) {
                     let end_ns = 1_700_000_003_000_000_000;
                     request.stamp(nth, end_ns);
@@ -222,9 +224,10 @@ mod tests {
                         assert!(end_ns - span.end_time_unix_nano < 1_000_000_000, "{span:?}");
                         assert_eq!((span.trace_id.len(), span.span_id.len()), (16, 8));
                     }
-                    tally.add(&request, end_ns);
+                    request.add_to(&mut tally, end_ns);
                 }
-                (tally.total(), tally.by_group())
+                let total = |group| (group, tally.until(&group, WindowEnd(i64::MAX)));
+                (tally.total(), tally.spans_by_group().into_keys().map(total).collect::<Vec<_>>())
             });
             let counted: Vec<_> = counted.collect();
             assert!(counted[0].0.count >= spans as u64);

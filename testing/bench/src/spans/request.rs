@@ -1,6 +1,7 @@
 //! A request that can be sent again and again as a new one.
 
 use bytes::{Bytes, BytesMut};
+use tributary_oracle::Tally;
 
 use super::catalogue::GroupIndex;
 use crate::rng::Rng;
@@ -107,6 +108,13 @@ impl Request {
     pub fn each_span(&self, end_ns: u64) -> impl Iterator<Item = (GroupIndex, u64, u64)> {
         let of = move |m: &Mark| (GroupIndex(m.group), m.duration_ns, end_ns - m.before_ns);
         self.marks.iter().map(of)
+    }
+
+    /// Counts the spans that the request has when it is stamped with `end_ns`.
+    pub fn add_to(&self, tally: &mut Tally<GroupIndex>, end_ns: u64) {
+        for (group, duration_ns, end_ns) in self.each_span(end_ns) {
+            tally.add_span(group, end_ns, duration_ns);
+        }
     }
 
     /// Lends the framed bytes out for sending. Until they are given back the request has none.

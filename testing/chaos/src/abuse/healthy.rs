@@ -11,8 +11,7 @@ use rand::rngs::StdRng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::load::{Groups, How, Outcome, Ports, Request, Wire, draw_recent};
-use crate::tally::Tally;
+use crate::load::{Groups, How, Outcome, Ports, Request, Tally, Wire, draw_recent};
 
 const SPANS: usize = 512;
 /// Together they send 50 requests a second by gRPC and 10 by HTTP.

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use anyhow::{Context, bail};
 use serde_json::Value;
+use tributary_oracle::{BOUNDS_MS, BUCKETS, WINDOW_MS, WindowEnd};
 
 use super::compare::{Answers, Field};
 use crate::http_link;
-use crate::load::{Groups, Series};
-use crate::tally::{BOUNDS_MS, BUCKETS, GroupId, WINDOW_MS, WindowEnd};
+use crate::load::{GroupId, Groups, Series};
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use tributary_oracle::{BOUNDS_MS, BUCKETS, Delta, WindowEnd};
+
 use super::Verdict;
-use crate::load::{Groups, Series};
-use crate::tally::{BOUNDS_MS, BUCKETS, GroupId, Sum, Tally, WindowEnd};
+use crate::load::{GroupId, Groups, Series, Tally};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Field {
@@ -97,13 +98,15 @@ fn of_group(
     let of_group = (group, WindowEnd(i64::MIN))..=(group, WindowEnd(i64::MAX));
     let mut ends: Vec<WindowEnd> =
         answers.points.range(of_group).map(|((_, end), _)| *end).collect();
-    ends.extend(bounds.least.windows().into_iter().filter(|end| bounds.least.has(group, *end)));
+    ends.extend(
+        bounds.least.windows().into_iter().filter(|end| bounds.least.get(&group, *end).is_some()),
+    );
     ends.sort_unstable();
     ends.dedup();
     let (mut calls, mut off_before) = (0, 0);
     let mut first = Vec::new();
     for end in ends {
-        let (least, most) = (bounds.least.until(group, end), bounds.most.until(group, end));
+        let (least, most) = (bounds.least.until(&group, end), bounds.most.until(&group, end));
         let none = BTreeMap::new();
         let found = answers.points.get(&(group, end)).unwrap_or(&none);
         let mut here = Vec::new();
@@ -138,11 +141,11 @@ fn fields() -> impl Iterator<Item = Field> {
     [Field::Calls, Field::Count, Field::SumMs].into_iter().chain((0..BUCKETS).map(Field::Bucket))
 }
 
-fn value(total: &Sum, field: Field) -> f64 {
+fn value(total: &Delta, field: Field) -> f64 {
     match field {
         Field::Calls | Field::Count => total.count as f64,
         Field::SumMs => total.sum_us as f64 / 1000.0,
-        Field::Bucket(at) => total.at_or_below()[at] as f64,
+        Field::Bucket(at) => total.buckets[..=at].iter().sum::<u64>() as f64,
     }
 }
 
@@ -155,7 +158,7 @@ mod tests {
     fn tally(spans: &[(i64, u64)]) -> Tally {
         let mut tally = Tally::default();
         for (end, ns) in spans {
-            tally.add(GROUP, WindowEnd(*end), &Sum::of_span(*ns));
+            tally.add(GROUP, WindowEnd(*end), &Delta::of_span(*ns));
         }
         tally
     }
@@ -164,7 +167,7 @@ mod tests {
     fn answers(counted: &Tally, times: &[i64]) -> Answers {
         let mut answers = Answers::default();
         for end in times.iter().copied().map(WindowEnd) {
-            let total = counted.until(GROUP, end);
+            let total = counted.until(&GROUP, end);
             fields().for_each(|field| answers.put(GROUP, end, field, value(&total, field)));
         }
         answers

@@ -8,11 +8,12 @@ mod compare;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use tributary_oracle::{WINDOW_MS, WindowEnd};
+
 use self::api::Api;
 use self::compare::{Answers, compare};
 pub(crate) use self::compare::{Bounds, Difference};
 use crate::load::Groups;
-use crate::tally::{WINDOW_MS, WindowEnd};
 
 /// A window is flushed this long after its end.
 const GRACE: Duration = Duration::from_secs(2);
@@ -67,7 +68,7 @@ impl Judge {
     async fn look(&self, bounds: &Bounds, newest: WindowEnd) -> anyhow::Result<Verdict> {
         let mut answers = Answers::default();
         let mut warnings = Vec::new();
-        let mut ends = bounds.most.windows();
+        let mut ends = Vec::from_iter(bounds.most.windows());
         ends.push(newest);
         for (from, to) in ranges(&ends) {
             warnings.extend(self.api.read(from, to, &self.groups, &mut answers).await?);

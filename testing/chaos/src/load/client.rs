@@ -17,9 +17,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
 use super::request::Request;
-use super::spans::{self, Groups};
+use super::spans::{self, Groups, Tally};
 use super::wire::{How, Outcome, Ports, Wire};
-use crate::tally::Tally;
 
 /// Acked requests that may be sent once more, as if their answer had been lost.
 const RECENT: usize = 64;

@@ -7,9 +7,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Seen};
-use super::spans::Groups;
+use super::spans::{Groups, Tally};
 use super::wire::Ports;
-use crate::tally::Tally;
 
 pub(crate) struct Crew {
     clients: Vec<Client>,

@@ -10,5 +10,5 @@ mod wire;
 pub(crate) use self::client::Seen;
 pub(crate) use self::crew::Crew;
 pub(crate) use self::request::Request;
-pub(crate) use self::spans::{Groups, Series, draw_recent};
+pub(crate) use self::spans::{GroupId, Groups, Series, Tally, draw_recent};
 pub(crate) use self::wire::{How, Outcome, Ports, Wire};

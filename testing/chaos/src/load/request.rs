@@ -9,15 +9,15 @@ use flate2::write::GzEncoder;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use rand::Rng;
+use tributary_oracle::{Delta, WindowEnd};
 
-use super::spans::Drawn;
-use crate::tally::{GroupId, Sum, Tally, WindowEnd};
+use super::spans::{Drawn, GroupId, Tally};
 
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) body: Bytes,
     pub(super) rejected: u64,
-    cells: Vec<(GroupId, WindowEnd, Sum)>,
+    deltas: Vec<(GroupId, WindowEnd, Delta)>,
     /// The dedup window begins no earlier than this.
     pub(super) first_sent: Option<Instant>,
     /// Number of tries without an answer.
@@ -26,14 +26,14 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn new(drawn: Drawn) -> Self {
-        let Drawn { spans, cells, rejected } = drawn;
+        let Drawn { spans, deltas, rejected } = drawn;
         let body = ExportTraceServiceRequest { resource_spans: spans }.encode_to_vec().into();
-        Request { body, rejected, cells, first_sent: None, unanswered: 0 }
+        Request { body, rejected, deltas, first_sent: None, unanswered: 0 }
     }
 
     pub(crate) fn add_to(&self, tally: &mut Tally) {
-        for (group, end, sum) in &self.cells {
-            tally.add(*group, *end, sum);
+        for (group, end, delta) in &self.deltas {
+            tally.add(*group, *end, delta);
         }
     }
 }

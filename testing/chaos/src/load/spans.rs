@@ -6,21 +6,10 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use rand::Rng;
-
-use crate::tally::{BOUNDS_MS, GroupId, Sum, WINDOW_MS, WindowEnd};
+use tributary_oracle::{BOUNDS_MS, Delta, WINDOW_MS, WindowEnd, kind_name, status_name};
 
 const SERVICES: usize = 5;
 const NAMES: usize = 10;
-/// By OTLP's numbers.
-const KINDS: [(i32, &str); 5] = [
-    (1, "SPAN_KIND_INTERNAL"),
-    (2, "SPAN_KIND_SERVER"),
-    (3, "SPAN_KIND_CLIENT"),
-    (4, "SPAN_KIND_PRODUCER"),
-    (5, "SPAN_KIND_CONSUMER"),
-];
-const STATUSES: [(i32, &str); 3] =
-    [(0, "STATUS_CODE_UNSET"), (1, "STATUS_CODE_OK"), (2, "STATUS_CODE_ERROR")];
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// How long ago the late windows are, before the start of the run.
@@ -28,7 +17,23 @@ const LATE_SECONDS: [u64; 8] = [120, 330, 900, 2_040, 3_700, 7_260, 14_000, 36_0
 /// Beyond every lateness limit.
 const TOO_LATE_NS: u64 = 40 * 24 * 3600 * SECOND_NS;
 
-/// The groups of a run, all their own.
+pub(crate) type Tally = tributary_oracle::Tally<GroupId>;
+
+/// The index of a group among those of the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct GroupId(pub(crate) usize);
+
+impl GroupId {
+    fn kind(self) -> i32 {
+        1 + self.0 as i32 % 5
+    }
+
+    fn status(self) -> i32 {
+        self.0 as i32 % 3
+    }
+}
+
+/// The groups of a run, which no other run uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Groups {
     run: String,
@@ -59,8 +64,8 @@ impl Groups {
         Series {
             service: self.service(group),
             name: format!("op-{}", group.0 / SERVICES),
-            kind: KINDS[group.0 % KINDS.len()].1,
-            status: STATUSES[group.0 % STATUSES.len()].1,
+            kind: kind_name(group.kind()),
+            status: status_name(Some(group.status())),
         }
     }
 
@@ -73,13 +78,13 @@ impl Groups {
 #[derive(Debug)]
 pub(crate) struct Drawn {
     pub(super) spans: Vec<ResourceSpans>,
-    pub(super) cells: Vec<(GroupId, WindowEnd, Sum)>,
+    pub(super) deltas: Vec<(GroupId, WindowEnd, Delta)>,
     /// Spans beyond the lateness limit: they count nowhere, and the answer says how many.
     pub(super) rejected: u64,
 }
 
 pub(super) fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, rng: &mut impl Rng) -> Drawn {
-    let mut drawn = Drawn { spans: Vec::new(), cells: Vec::new(), rejected: 0 };
+    let mut drawn = Drawn { spans: Vec::new(), deltas: Vec::new(), rejected: 0 };
     let rejected = usize::from(rng.gen_ratio(1, 10));
     let count = match rng.gen_range(0..10) {
         0..=5 => rng.gen_range(1..5),
@@ -95,8 +100,8 @@ pub(super) fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, rng: &mut im
             let duration_ns = draw_duration(rng);
             let end_ns = draw_end(run_began_ns, now_ns, rng);
             spans.push(span(groups, group, end_ns, duration_ns, rng));
-            let sum = Sum::of_span(duration_ns.unwrap_or(0));
-            drawn.cells.push((group, WindowEnd::of(end_ns), sum));
+            let delta = Delta::of_span(duration_ns.unwrap_or(0));
+            drawn.deltas.push((group, WindowEnd::of(end_ns), delta));
         }
         for _ in 0..rejected {
             let end_ns = now_ns - TOO_LATE_NS;
@@ -111,14 +116,14 @@ pub(super) fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, rng: &mut im
 /// So many spans of one service, all of which ended within the last second.
 pub(crate) fn draw_recent(groups: &Groups, count: usize, now_ns: u64, rng: &mut impl Rng) -> Drawn {
     let service = rng.gen_range(0..SERVICES);
-    let mut drawn = Drawn { spans: Vec::new(), cells: Vec::new(), rejected: 0 };
+    let mut drawn = Drawn { spans: Vec::new(), deltas: Vec::new(), rejected: 0 };
     let mut spans = Vec::with_capacity(count);
     for _ in 0..count {
         let group = GroupId(rng.gen_range(0..NAMES) * SERVICES + service);
         let (duration_ns, end_ns) = (draw_duration(rng), now_ns - rng.gen_range(0..SECOND_NS));
         spans.push(span(groups, group, end_ns, duration_ns, rng));
-        let sum = Sum::of_span(duration_ns.unwrap_or(0));
-        drawn.cells.push((group, WindowEnd::of(end_ns), sum));
+        let delta = Delta::of_span(duration_ns.unwrap_or(0));
+        drawn.deltas.push((group, WindowEnd::of(end_ns), delta));
     }
     drawn.spans.push(of_service(groups.service(GroupId(service)), spans));
     drawn
@@ -169,11 +174,11 @@ fn span(
         trace_id: rng.r#gen::<[u8; 16]>().to_vec(),
         span_id: rng.r#gen::<[u8; 8]>().to_vec(),
         name: groups.series(group).name,
-        kind: KINDS[group.0 % KINDS.len()].0,
+        kind: group.kind(),
         start_time_unix_nano: start_ns,
         end_time_unix_nano: end_ns,
         attributes: vec![text("http.route", format!("/r/{}", rng.gen_range(0..9)))],
-        status: Some(Status { code: STATUSES[group.0 % STATUSES.len()].0, ..Status::default() }),
+        status: Some(Status { code: group.status(), ..Status::default() }),
         ..Span::default()
     }
 }
@@ -209,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cells_are_what_the_spans_say() {
+    fn the_deltas_are_what_the_spans_say() {
         let (mut rng, now_ns) = (StdRng::seed_from_u64(1), 2_000_000_000 * SECOND_NS);
         let groups = Groups::new("run");
         for _ in 0..200 {
@@ -221,10 +226,10 @@ mod tests {
             let (late, counted): (Vec<_>, Vec<_>) =
                 spans.partition(|span| span.end_time_unix_nano < now_ns - TOO_LATE_NS / 2);
             assert_eq!(late.len() as u64, drawn.rejected);
-            assert_eq!(counted.len(), drawn.cells.len());
-            for (span, (group, end, sum)) in counted.iter().zip(&drawn.cells) {
+            assert_eq!(counted.len(), drawn.deltas.len());
+            for (span, (group, end, delta)) in counted.iter().zip(&drawn.deltas) {
                 let took = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
-                assert_eq!(*sum, Sum::of_span(took));
+                assert_eq!(*delta, Delta::of_span(took));
                 assert_eq!(*end, WindowEnd::of(span.end_time_unix_nano));
                 assert_eq!(span.name, groups.series(*group).name);
             }

@@ -127,7 +127,8 @@ impl Run {
         let crew = self.crew()?;
         let acked = crew.acked();
         let tries = (crew.acked_tries(), crew.tried());
-        (self.report.spans, self.report.cells) = (acked.spans(), acked.cells());
+        self.report.spans = acked.total().count;
+        self.report.cells = acked.deltas().count();
         let (least, most) = if self.at_least_once { tries } else { (acked.clone(), acked) };
         let bounds = Bounds { least, most };
         let verdict = self.judge.judge(&bounds).await.context("asking the product")?;

@@ -1,0 +1,92 @@
+//! The count, the sum and the histogram of some spans.
+
+use std::sync::LazyLock;
+
+/// The default upper bounds of the buckets. The last bucket has no bound.
+pub const BOUNDS_MS: [u64; 16] =
+    [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
+pub const BUCKETS: usize = BOUNDS_MS.len() + 1;
+
+pub(crate) static BOUNDS_NS: LazyLock<[u64; 16]> =
+    LazyLock::new(|| BOUNDS_MS.map(|ms| ms * 1_000_000));
+
+/// The product counts one span as this many units.
+const SPAN_WEIGHT: u64 = 1024;
+
+/// What some spans add up to. The default value is empty and has the default buckets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Delta {
+    pub count: u64,
+    /// The sum of the durations, each rounded half up to a microsecond.
+    pub sum_us: u128,
+    /// The number of spans in each bucket, not cumulative.
+    pub buckets: Vec<u64>,
+}
+
+impl Delta {
+    pub fn empty(buckets: usize) -> Self {
+        Delta { count: 0, sum_us: 0, buckets: vec![0; buckets] }
+    }
+
+    /// The delta of one span, with the default buckets.
+    pub fn of_span(duration_ns: u64) -> Self {
+        let mut delta = Delta::default();
+        delta.observe(duration_ns, &*BOUNDS_NS);
+        delta
+    }
+
+    /// Converts counts from the units of the product. Panics if one of them is not a whole number of spans.
+    pub fn from_weighted(count: u64, sum_us: u128, buckets: &[u64]) -> Self {
+        let spans = |units: &u64| {
+            assert_eq!(units % SPAN_WEIGHT, 0, "{units} units are not a whole number of spans");
+            units / SPAN_WEIGHT
+        };
+        Delta { count: spans(&count), sum_us, buckets: buckets.iter().map(spans).collect() }
+    }
+
+    /// Counts a span in the first bucket whose bound is at least its duration.
+    pub fn observe(&mut self, duration_ns: u64, bounds_ns: &[u64]) {
+        self.count += 1;
+        self.sum_us += u128::from(duration_ns / 1000 + duration_ns % 1000 / 500);
+        self.buckets[bounds_ns.partition_point(|bound| *bound < duration_ns)] += 1;
+    }
+
+    pub fn add(&mut self, other: &Delta) {
+        assert_eq!(self.buckets.len(), other.buckets.len(), "the numbers of buckets differ");
+        self.count += other.count;
+        self.sum_us += other.sum_us;
+        for (bucket, other) in self.buckets.iter_mut().zip(&other.buckets) {
+            *bucket += other;
+        }
+    }
+
+    pub(crate) fn is_at_least(&self, other: &Delta) -> bool {
+        self.count >= other.count
+            && self.sum_us >= other.sum_us
+            && self.buckets.iter().zip(&other.buckets).all(|(bucket, other)| bucket >= other)
+    }
+}
+
+impl Default for Delta {
+    fn default() -> Self {
+        Delta::empty(BUCKETS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_includes_its_upper_bound() {
+        let bucket = |ns| Delta::of_span(ns).buckets.iter().position(|count| *count == 1).unwrap();
+        assert_eq!([0, 2_000_000, 2_000_001].map(bucket), [0, 0, 1]);
+        assert_eq!([15_000_000_000, 15_000_000_001, u64::MAX].map(bucket), [15, 16, 16]);
+    }
+
+    #[test]
+    fn durations_are_rounded_half_up() {
+        let sums = [499, 500, 1499, 1500, u64::MAX].map(|ns| Delta::of_span(ns).sum_us);
+        assert_eq!(sums, [0, 1, 1, 2, 18_446_744_073_709_552]);
+    }
+}
