@@ -5,12 +5,12 @@ import subprocess
 import time
 import urllib.parse
 
+import oracle
 import tools
 from grpc_call import TRACES, call
 from lib import ANSWER_SECONDS, API, CALLS, LATENCY, Server, counted, eventually, free_offset, http_request
 from otlp import JSON, PROTOBUF, Span, as_json, as_protobuf, ids, partial_success_bytes, post, send, spans
 
-BOUNDS_MS = (2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10000, 15000)
 ERROR_RATIO = (
     'sum by (service_name) (rate(llm_traces_span_metrics_calls_total{status_code="STATUS_CODE_ERROR"}[5m]))'
     " / sum by (service_name) (rate(llm_traces_span_metrics_calls_total[5m]))"
@@ -63,10 +63,11 @@ def known_durations(report, server):
     draw, end_ns = random.Random(11), time.time_ns()
     micros = [min(20_000_000, int(draw.lognormvariate(0, 1.3) * 120_000)) for _ in range(1000)]
     send(server, [Span("known", "durations", end_ns, duration_ns=us * 1000) for us in micros], PROTOBUF)
+    [delta] = oracle.tally(("known", end_ns, us * 1000) for us in micros)["known"].values()
     with report.check("p95 of 1,000 known durations lies in the right bucket") as note:
         true_ms = sorted(micros)[949] / 1000
-        low = max([b for b in (0, *BOUNDS_MS) if b < true_ms])
-        high = min([b for b in BOUNDS_MS if b >= true_ms])
+        low = max([b for b in (0, *oracle.BOUNDS_MS) if b < true_ms])
+        high = min([b for b in oracle.BOUNDS_MS if b >= true_ms])
         expr = f'histogram_quantile(0.95, sum by (le) (rate({LATENCY}{{service_name="known"}}[5m])))'
 
         def probe():
@@ -78,13 +79,13 @@ def known_durations(report, server):
     with report.check("each bucket holds exactly the durations up to its bound"):
         answer = server.query(f'{LATENCY}{{service_name="known"}}')
         found = {float(dict(series)["le"]): int(value) for series, value in answer.items()}
-        expected = {float(b): sum(us <= b * 1000 for us in micros) for b in (*BOUNDS_MS, float("inf"))}
+        expected = oracle.cumulative(delta[oracle.FIRST_BUCKET:])
         assert found == expected, f"{found} instead of {expected}"
     with report.check("sum and count agree with what was sent"):
         name = LATENCY.removesuffix("_bucket")
         [count] = server.query(f'{name}_count{{service_name="known"}}').values()
         [millis] = server.query(f'{name}_sum{{service_name="known"}}').values()
-        assert count == 1000 and abs(millis - sum(micros) / 1000) < 1e-6 * millis, (count, millis, sum(micros) / 1000)
+        assert count == 1000 and round(millis * 1000) == delta[oracle.SUM_US], (count, millis, delta)
 
 
 def error_ratio(report, server):

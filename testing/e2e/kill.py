@@ -13,13 +13,13 @@ import sys
 import tempfile
 import time
 
+from crash_client import Client
 from lib import ANSWER_SECONDS, CALLS, Server, eventually, free_offset
-from oracle import Client
+from oracle import WINDOW_SECONDS
 from otlp import send, spans
 from report import Report
 
 CLIENTS = 4
-WINDOW_SECONDS = 10
 MOMENTS = ("at once", "in an open window", "around a flush", "while starting")
 
 
@@ -56,7 +56,7 @@ def rounds(report, directory, count, seed):
 def one_round(server, clients, draw, moment, service, number, began, tally, note):
     for client in clients:
         client.start(server)
-    time.sleep(load_seconds(draw, moment))  # chaos needs a moment, not a state: this one is drawn
+    time.sleep(load_seconds(draw, moment))
     assert server.process.poll() is None, f"it ended by itself: {server.log}"
     server.kill()
     for client in clients:

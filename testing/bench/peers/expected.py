@@ -1,7 +1,9 @@
-"""What the loader's own tallies say must come out, and what a side says came out."""
+"""Compares the totals that the load generator reports with those that a measured program answers."""
 import collections
 import re
 from dataclasses import dataclass, field
+
+import oracle
 
 
 @dataclass
@@ -16,10 +18,7 @@ class Counts:
         self.calls += tally["count"]
         self.sum_ms += tally["sum_us"] / 1000
         self.services.update(tally["services"])
-        below = 0
-        for bound, count in zip([*tally["bounds_ms"], float("inf")], tally["buckets"]):
-            below += count
-            self.buckets[bound] += below
+        self.buckets.update(oracle.cumulative(tally["buckets"]))
 
     def unlike(self, expected):
         """What differs, as text; sums may differ by each span's rounding to a whole µs."""

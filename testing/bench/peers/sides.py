@@ -13,10 +13,10 @@ import tempfile
 
 import expected
 import lib  # of the end-to-end walk: the binary under test as a process
+from oracle import BOUNDS_MS
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 COLLECTOR = "0.159.0"
-BOUNDS_MS = [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10000, 15000]
 
 
 class Tributary:
