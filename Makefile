@@ -4,17 +4,14 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
+# The defaults of ROUNDS, SECONDS, MINUTES and SCENARIOS differ by target.
 ARGS ?=
 BIN ?= /usr/local/bin
 SEEDS ?= 20
-ROUNDS ?= 30
-SECONDS ?= 30
-SCENARIOS ?= 512 50 gzip 20k steady idle
 DIMENSIONS ?=
 # Not `?=`: bash has a GROUPS of its own.
 GROUPS = 600
 HOURS ?= 48
-MINUTES ?= 30
 FAULTS ?= 30
 VARIANT ?= usual
 CORES ?= 3
@@ -27,6 +24,8 @@ TARGETS ?= protobuf json decompressors records
 HISTORIES ?= 10000
 SEED ?= 1
 CARGO_FLAGS ?=
+# Targets that depend on this build the release binary, unless TRIBUTARY_BIN names another one.
+BINARY := $(if $(TRIBUTARY_BIN),,build)
 WITH_ENV := . .ci/env
 # The simulator is the same code under other flags, in a target folder of its own.
 SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
@@ -68,42 +67,36 @@ e2e: build ## the real binary, end to end: ARGS="answers demo" picks themes, ARG
 	@.ci/setup e2e; $(WITH_ENV); testing/e2e/run $(ARGS)
 
 crash: build ## kill -9 under load and count: ROUNDS=30, ARGS="--seed N"
-	@.ci/setup crash; $(WITH_ENV); testing/e2e/crash --rounds $(ROUNDS) $(ARGS)
+	@.ci/setup crash; $(WITH_ENV); testing/e2e/crash --rounds $(or $(ROUNDS),30) $(ARGS)
 
-# A binary that TRIBUTARY_BIN names is taken as it is. ROUNDS is 8 here unless it is given.
-clients: $(if $(TRIBUTARY_BIN),,build) ## SDKs and Collectors while the edge is killed, its disk full; root: ROUNDS=8 ARGS="short long lost full"
-	@.ci/setup clients; $(WITH_ENV); testing/clients/run --rounds $(if $(filter file,$(origin ROUNDS)),8,$(ROUNDS)) $(ARGS)
+clients: $(BINARY) ## SDKs and Collectors while the edge is killed, its disk full; root: ROUNDS=8 ARGS="short long lost full"
+	@.ci/setup clients; $(WITH_ENV); testing/clients/run --rounds $(or $(ROUNDS),8) $(ARGS)
 
-# A binary that TRIBUTARY_BIN names is taken as it is.
-faults: $(if $(TRIBUTARY_BIN),,build) ## SDKs and Collectors while the processes of a cluster are killed, paused, cut off; root: FAULTS=30
+faults: $(BINARY) ## SDKs and Collectors while the processes of a cluster are killed, paused, cut off; root: FAULTS=30
 	@.ci/setup faults; $(WITH_ENV); testing/clients/faults --faults $(FAULTS) $(ARGS)
 
-# A binary that TRIBUTARY_BIN names is taken as it is.
-dashboards: $(if $(TRIBUTARY_BIN),,build) ## the same dashboard queries to Tributary and to Prometheus; root: MINUTES=60 ARGS="--dashboard FILE"
-	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(if $(filter file,$(origin MINUTES)),60,$(MINUTES)) $(ARGS)
+dashboards: $(BINARY) ## the same dashboard queries to Tributary and to Prometheus; root: MINUTES=60 ARGS="--dashboard FILE"
+	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(or $(MINUTES),60) $(ARGS)
 
-# A binary that TRIBUTARY_BIN names is taken as it is.
 CHAOS := "$$CARGO_TARGET_DIR/release/tributary-chaos"
 
-chaos: $(if $(TRIBUTARY_BIN),,build) chaos-build ## kills, power cuts, bad disks, exact sums; root: ROUNDS=200 MODES="kill power full eio step"
+chaos: $(BINARY) chaos-build ## kills, power cuts, bad disks, exact sums; root: ROUNDS=200 MODES="kill power full eio step"
 	@$(WITH_ENV); export TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}"; \
-	    $(CHAOS) run --rounds $(ROUNDS) $(MODES:%=--mode %) $(ARGS)
+	    $(CHAOS) run --rounds $(or $(ROUNDS),30) $(MODES:%=--mode %) $(ARGS)
 
-# ROUNDS is 60 here unless it is given.
 chaos-plants: $(if $(TRIBUTARY_BIN),,plants-build) chaos-build ## bugs on purpose that chaos must catch; root: ROUNDS=60 ARGS="--only NAME --seed N"
 	@$(WITH_ENV); export TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$PLANTS_TARGET_DIR/release/tributary}"; \
-	    $(CHAOS) plants --rounds $(if $(filter file,$(origin ROUNDS)),60,$(ROUNDS)) $(ARGS)
+	    $(CHAOS) plants --rounds $(or $(ROUNDS),60) $(ARGS)
 
 .PHONY: chaos-build plants-build
 plants-build:
 	@.ci/setup release; $(WITH_ENV); \
 	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features plants --target-dir "$$PLANTS_TARGET_DIR"
 
-# ROUNDS is 5 and SECONDS is 15 here unless they are given.
-abuse: $(if $(TRIBUTARY_BIN),,build) chaos-build ## a memory ceiling under abuse, and a healthy client's latency: ROUNDS=5 SECONDS=15 KINDS="slow bombs deep wide heads resets groups"
+abuse: $(BINARY) chaos-build ## a memory ceiling under abuse, and a healthy client's latency: ROUNDS=5 SECONDS=15 KINDS="slow bombs deep wide heads resets groups"
 	@$(WITH_ENV); export TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}"; \
-	    $(CHAOS) abuse --rounds $(if $(filter file,$(origin ROUNDS)),5,$(ROUNDS)) \
-	    --seconds $(if $(filter file,$(origin SECONDS)),15,$(SECONDS)) $(KINDS:%=--kind %) $(ARGS)
+	    $(CHAOS) abuse --rounds $(or $(ROUNDS),5) \
+	    --seconds $(or $(SECONDS),15) $(KINDS:%=--kind %) $(ARGS)
 
 chaos-build:
 	@.ci/setup chaos; $(WITH_ENV); cargo test $(CARGO_FLAGS) -q -p tributary-chaos
@@ -117,27 +110,24 @@ histories: ## random histories of the store against plain maps of integers: HIST
 	@.ci/setup debug; $(WITH_ENV); HISTORIES=$(HISTORIES) SEED=$(SEED) \
 	    cargo test $(CARGO_FLAGS) -p tributary-store --features rocksdb --test histories -- --nocapture --test-threads 1 $(ARGS)
 
-# SECONDS is 600 here unless it is given.
 fuzz: ## coverage-guided fuzzing: SECONDS=600 for each of TARGETS="protobuf json decompressors records"
 	@.ci/setup fuzz; $(WITH_ENV); host=$$(rustc -vV | sed -n 's/^host: //p'); \
 	    $(FUZZ) build $(CARGO_FLAGS) --profile fuzz -p tributary-fuzz --target "$$host"; \
-	    testing/fuzz/run --seconds $(if $(filter file,$(origin SECONDS)),600,$(SECONDS)) \
+	    testing/fuzz/run --seconds $(or $(SECONDS),600) \
 	        --bin "$$FUZZ_TARGET_DIR/$$host/fuzz" $(TARGETS)
 
 bench: ## benchmarks: ARGS="--bench NAME" picks one
 	@.ci/setup bench; $(WITH_ENV); cargo bench $(CARGO_FLAGS) -p tributary-bench $(ARGS)
 
-# A binary named in TRIBUTARY_BIN is measured as it is. ROUNDS is 3 here unless it is given.
-bench-peers: $(if $(TRIBUTARY_BIN),,build) ## against the Collector: SCENARIOS="512 idle", ROUNDS=3, SECONDS=30, DIMENSIONS="http.route"
+bench-peers: $(BINARY) ## against the Collector: SCENARIOS="512 idle", ROUNDS=3, SECONDS=30, DIMENSIONS="http.route"
 	@.ci/setup bench-peers; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-bench; \
-	    testing/bench/peers/run --rounds $(if $(filter file,$(origin ROUNDS)),3,$(ROUNDS)) --seconds $(SECONDS) \
-	    --dimensions "$(DIMENSIONS)" $(ARGS) $(SCENARIOS)
+	    testing/bench/peers/run --rounds $(or $(ROUNDS),3) --seconds $(or $(SECONDS),30) \
+	    --dimensions "$(DIMENSIONS)" $(ARGS) $(or $(SCENARIOS),512 50 gzip 20k steady idle)
 
-# A binary named in TRIBUTARY_BIN is measured as it is. By default ROUNDS is 7 here, and all scenarios run.
-bench-queries: $(if $(TRIBUTARY_BIN),,build) ## query times beside VictoriaMetrics with the same samples: SCENARIOS="many long" ROUNDS=7, ARGS="--groups N --alone --keep"
+bench-queries: $(BINARY) ## query times beside VictoriaMetrics with the same samples: SCENARIOS="many long" ROUNDS=7, ARGS="--groups N --alone --keep"
 	@.ci/setup bench-queries; $(WITH_ENV); \
-	    testing/bench/peers/queries --rounds $(if $(filter file,$(origin ROUNDS)),7,$(ROUNDS)) \
-	    $(if $(filter file,$(origin SCENARIOS)),,--scenarios $(SCENARIOS)) $(ARGS)
+	    testing/bench/peers/queries --rounds $(or $(ROUNDS),7) \
+	    $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(ARGS)
 
 bench-storage: ## bytes on disk beside VictoriaMetrics and Prometheus: GROUPS=600 HOURS=48 VARIANT=usual (full, sparse)
 	@.ci/setup bench-storage; $(WITH_ENV); \
