@@ -9,15 +9,15 @@ pub(crate) struct Arguments {
     pub(crate) start: u64,
     /// Each of these bugs has to be caught by one of the seeds.
     pub(crate) plants: Vec<Plant>,
-    /// Whether the code as it is runs too.
+    /// Whether the seeds also run without a planted bug.
     pub(crate) unplanted: bool,
-    /// Whether journals are damaged in it, alone.
+    /// Whether only the runs with damaged journals are made.
     pub(crate) damaged: bool,
-    /// Three cores, and no planted bug.
+    /// Whether only the runs with several cores are made.
     pub(crate) replicated: bool,
-    /// Every event, not only the verdict.
+    /// Whether every event is printed, and not only the verdict.
     pub(crate) print: bool,
-    /// What a run of many seeds starts for each: one seed, in this process.
+    /// A single seed to run in this process. A run of many seeds passes it to each child process.
     pub(crate) one: Option<u64>,
 }
 
@@ -27,7 +27,7 @@ const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--plant NAME]
   --plant NAME   run with a planted bug instead, which one of the seeds must catch; 'none' plants none
                  (default: none, then none with damaged journals, then none with three cores, then each of them in turn)
   --damage       run with damaged journals only, and no planted bug
-  --replicas     run with three cores only, and no planted bug
+  --replicas     run with three or five cores only, and no planted bug
   --print        print every event
   --one SEED     one seed in this process";
 

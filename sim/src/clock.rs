@@ -1,4 +1,4 @@
-//! A node's wall clock: the simulator's time, a little off for good, and stepping by minutes now and then.
+//! A node's wall clock: the simulated time with a constant skew, which sometimes jumps by minutes.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,9 +14,9 @@ pub(crate) struct SteppingClock {
 
 #[derive(Debug)]
 struct Inner {
-    /// What its owner never corrects.
+    /// The constant skew.
     skew_ms: i64,
-    /// How far the last step brought it from that.
+    /// The offset of the last jump, in addition to the skew.
     off_ms: i64,
     steps: Vec<Step>,
 }
@@ -34,7 +34,7 @@ impl SteppingClock {
         SteppingClock { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Steps to so far from the world's time.
+    /// Makes the clock jump to this offset from the simulated time.
     pub(crate) fn step_to(&self, off_ms: i64) {
         let said_ms = self.now_ms();
         let mut inner = self.locked();
@@ -42,7 +42,7 @@ impl SteppingClock {
         inner.off_ms = off_ms;
     }
 
-    /// The latest time that it has said since a moment of the world's.
+    /// The highest time that the clock has shown since a moment of simulated time.
     pub(crate) fn furthest_ms_since(&self, moment_ms: i64) -> i64 {
         let now_ms = self.now_ms();
         let inner = self.locked();
@@ -62,7 +62,7 @@ impl Clock for SteppingClock {
     }
 }
 
-/// The world's own time, which no node sees.
+/// The true simulated time, which no node sees.
 pub(crate) fn now_ns() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.expect("simulated time starts long after the epoch").as_nanos() as u64

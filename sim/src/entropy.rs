@@ -39,7 +39,7 @@ unsafe extern "C" fn syscall(number: i64, a: i64, b: i64, c: i64, d: i64, e: i64
     unsafe { real(number, a, b, c, d, e, f) }
 }
 
-/// Has the linker take this file.
+/// Makes the linker include this file.
 pub(crate) fn install() {
     // SAFETY: this call has no arguments and no effects.
     unsafe { syscall(libc::SYS_getpid, 0, 0, 0, 0, 0, 0) };

@@ -7,12 +7,12 @@ use crate::plant::Course;
 use crate::scenarios::{Summary, crash_and_heal};
 use crate::trace::Trace;
 
-/// A world that takes longer than this has stopped moving.
+/// A run that takes more simulated time than this is stuck.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub struct Outcome {
-    /// Of every event of the run.
+    /// The hash of all events of the run.
     pub trace: u64,
     pub events: u64,
     /// How much happened.

@@ -1,4 +1,4 @@
-//! Two edges and a core in one deterministic world.
+//! Runs two edges and one, three or five cores in a deterministic simulation.
 //!
 //! ```text
 //!  clients ─▶ edge north ─┐  QUIC: losses, cuts   ┌▶ core: Raft groups, store on its disk
@@ -8,9 +8,9 @@
 //!  oracle ◀─ what was sent and acked      what a View or a query says ─▶ invariants
 //! ```
 //!
-//! What runs is the code of production: ingest, journal, outbox, QUIC with TLS, Raft, shards, PromQL. Time, chance
-//! and UDP are the simulator's, disks are `store`'s disks in memory. Everything that
-//! happens goes into a trace; a seed gives one trace, in every process.
+//! The code of production runs: ingestion, journal, outbox, QUIC with TLS, Raft, shards and PromQL. The simulator
+//! provides time, randomness and UDP, and disks are in memory. Every event goes into a trace, and a seed gives the same
+//! trace in every process.
 //!
 //! Not here: OTLP's receivers and RocksDB, which have tests on real sockets and real files.
 

@@ -1,11 +1,12 @@
-//! How much must have happened in a run of many seeds: one in which nothing does proves nothing.
+//! The minimum numbers of requests and faults in a run of many seeds. A run without faults would pass and prove
+//! nothing.
 
 use std::collections::BTreeMap;
 
-/// A run of fewer seeds may have been spared something.
+/// Runs with fewer seeds are not checked, because a kind of fault may be missing by chance.
 const SEEDS: u64 = 20;
 
-/// A seed has so many on average at least: about a third of what they have.
+/// The minimum averages per seed, which are about a third of the usual ones.
 const WHOLE: [(&str, f64); 11] = [
     ("requests", 60.0),
     ("tries", 180.0),
@@ -19,7 +20,7 @@ const WHOLE: [(&str, f64); 11] = [
     ("trimmed", 150.0),
     ("forgotten", 0.4),
 ];
-/// As well, where journals are damaged.
+/// Further minima for runs with damaged journals.
 const DAMAGED: [(&str, f64); 1] = [("damaged", 0.5)];
 
 /// All that happened in the seeds of a run, by name.

@@ -1,9 +1,8 @@
 //! Bugs that are planted from outside, to see that the scenario would notice them.
 //!
-//! Each is a lie beside the code of production, which needs no switch for it: of a disk, or of a front
-//! between clients and an edge.
+//! Each is in a simulated disk or in a proxy in front of a node, so the code of production needs no switch for it.
 //!
-//! | bug | the lie |
+//! | bug | what happens |
 //! |---|---|
 //! | ack before sync | the edge's disk never syncs |
 //! | watermark apart | the core's disk splits batches: what was counted is durable apart from the data |
@@ -26,14 +25,14 @@ pub enum Plant {
     AnsweredAnew,
 }
 
-/// What a run is about beside its seed.
+/// The settings of a run other than its seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Course {
     pub plant: Option<Plant>,
     /// Whether bits of edges' journals flip. Then spans may be missing, as the edges say, and a request that
     /// was sent again may count again.
     pub is_damaged: bool,
-    /// Whether there are three cores, each with a replica of every shard.
+    /// Whether there are three or five cores, with three replicas of each shard.
     pub is_replicated: bool,
 }
 

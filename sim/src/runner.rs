@@ -1,4 +1,4 @@
-//! Each seed in two processes of its own, which must tell the same story.
+//! Runs each seed in two processes, whose traces must be equal.
 //!
 //! A process is the only place where nothing is shared: addresses, hash keys and thread locals differ
 //! between two of them, so if one of these leaks into the simulation, the two trace hashes differ.
@@ -13,7 +13,7 @@ use tributary_sim::{Course, Outcome, Plant};
 use crate::arguments::Arguments;
 use crate::minima::Happened;
 
-/// One seed, here. The last line is the trace's hash and the verdict.
+/// Runs one seed in this process. The last line of the output has the trace's hash and the verdict.
 pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     println!("seed {seed}");
     let plant = if arguments.unplanted { None } else { arguments.plants.first().copied() };
@@ -29,11 +29,9 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
 
 pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut good = true;
-    let (usual, damaged, replicated) = (
-        Course::default(),
-        Course { is_damaged: true, ..Course::default() },
-        Course { is_replicated: true, ..Course::default() },
-    );
+    let usual = Course::default();
+    let damaged = Course { is_damaged: true, ..usual };
+    let replicated = Course { is_replicated: true, ..usual };
     let courses = match (arguments.damaged, arguments.replicated) {
         _ if !arguments.unplanted => vec![],
         (true, _) => vec![damaged],

@@ -24,7 +24,7 @@ impl Trace {
         Trace { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Nothing of an address or of a hash map's order may be in an event.
+    /// Records an event. Its text must not depend on memory addresses or on the order of a hash map.
     pub(crate) fn event(&self, event: impl Display) {
         let line = format!("{:>12.6} {event}", self.began.elapsed().as_secs_f64());
         let mut inner = self.inner.lock().expect("nothing panics while it is held");

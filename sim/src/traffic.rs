@@ -32,11 +32,12 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
-    /// What it may be answered the first time; more than one where that hangs on the edge's clock.
+    /// The correct answers to the first attempt. There are several if the answer depends on the edge's clock.
     pub(crate) fn possible_answers(&self) -> Vec<TraceAnswer> {
         let of = |limits| self.spans.iter().filter(|span| span.limits == limits).count() as u64;
-        let (accepted, late, future) =
-            (of(Limits::Within), of(Limits::TooLate), of(Limits::TooFarAhead));
+        let accepted = of(Limits::Within);
+        let late = of(Limits::TooLate);
+        let future = of(Limits::TooFarAhead);
         match of(Limits::Borderline) {
             0 => vec![TraceAnswer { accepted, late, future }],
             borderline => vec![

@@ -15,7 +15,7 @@ use crate::traffic::Sent;
 
 pub(crate) struct Exporter {
     number: usize,
-    /// As the oracle knows it.
+    /// The number of the request in the oracle.
     request: usize,
     sent: Sent,
     pub(super) edge: usize,
@@ -25,11 +25,11 @@ pub(crate) struct Exporter {
     is_forgettable: Cell<bool>,
 }
 
-/// The first try that an edge met.
+/// The first attempt that reached an edge.
 #[derive(Clone, Copy)]
 struct First {
     at: Instant,
-    /// When the life of the edge began that met it, in the world's time.
+    /// The simulated time at which the process of that edge started.
     life_began_ms: i64,
 }
 
@@ -65,12 +65,12 @@ impl Exporter {
         clients.oracle.borrow().first_answer(self.request).is_some()
     }
 
-    /// Whether it was acked, and so lately that a repeat must be known.
+    /// Whether the request was acknowledged so recently that the edge must recognise a retry.
     pub(super) fn is_remembered(&self, clients: &Clients) -> bool {
         self.is_acked(clients) && !self.is_forgettable.get() && !self.is_too_old(clients)
     }
 
-    /// The same bytes once more. Answers what came of it, which is judged already.
+    /// Sends the same bytes again, and returns the result after checking it.
     pub(crate) async fn send_again(
         &self,
         clients: &Clients,
@@ -123,7 +123,7 @@ impl Exporter {
         Ok(false)
     }
 
-    /// Once, on one connection or on two; whether it was acked.
+    /// Sends the request on one connection or on two. Returns whether it was acknowledged.
     async fn round(&self, clients: &Clients, life: &Life, round: u32) -> Result<bool, Violation> {
         let first = self.send(clients, life, self.habit.patience(round));
         if !self.habit.is_double {
@@ -143,7 +143,7 @@ impl Exporter {
     /// Sends the request again when the edge may have forgotten it. Then it may count twice.
     async fn send_beyond_memory(&self, clients: &Clients) -> Result<(), Violation> {
         if self.sent.possible_answers().len() > 1 {
-            // Each time it counts by the clock of then, in ways that the oracle cannot tell apart.
+            // Borderline spans count by the clock of each attempt, which the oracle cannot predict.
             return Ok(());
         }
         let forgotten_at = Instant::now() + clients.memory + MARGIN;
@@ -157,7 +157,7 @@ impl Exporter {
         Ok(())
     }
 
-    /// One try; `None` where it has hung up.
+    /// Makes one attempt. Returns `None` if the client hung up.
     async fn send(
         &self,
         clients: &Clients,
@@ -178,7 +178,7 @@ impl Exporter {
             Some(Err(IngestError::Journal(_))) => {
                 clients.oracle.borrow_mut().refused(sending, life.producer);
             }
-            // Whether it was written is the edge's secret.
+            // The client cannot know whether the edge wrote the request.
             Some(Err(IngestError::Stopping)) | None => {}
             Some(Err(refusal)) => invariants::refused_retryably(self.number, refusal)?,
         }
@@ -195,7 +195,7 @@ impl Exporter {
         let first = clients.oracle.borrow().first_answer(self.request);
         let known = first.filter(|_| !self.is_forgettable.get());
         let possible = self.sent.possible_answers();
-        // What was lost with a journal's record is taken for new.
+        // The edge treats a request as new if its record in the journal was lost.
         let known = known.filter(|_| !clients.is_damaged);
         invariants::same_answer_again(self.number, &possible, known, answer)?;
         let edge = &clients.edges[self.edge];

@@ -1,4 +1,4 @@
-//! Between clients and an edge. It hands on what comes, unless a bug is planted here.
+//! A proxy between the clients and an edge. It forwards requests unchanged, unless a bug is planted in it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

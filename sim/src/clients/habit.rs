@@ -1,4 +1,4 @@
-//! How a client goes about one request.
+//! How a client behaves while it sends one request.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use madsim::rand::{Rng, thread_rng};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Habit {
-    /// So many first times it hangs up within a few milliseconds.
+    /// The number of initial attempts in which the client hangs up within a few milliseconds.
     pub(super) hasty: u32,
     /// It sends on two connections at once.
     pub(super) is_double: bool,
     /// It gives up once it was refused, or heard nothing.
     pub(super) gives_up: bool,
-    /// So often it sends again what was acked: the ack was lost on the way, say.
+    /// How often the client repeats an acknowledged request, as if the answer had been lost.
     pub(super) again: u32,
-    /// And once more when the edge may have forgotten it.
+    /// Whether the client repeats the request once more when the edge may have forgotten it.
     pub(super) forgets: bool,
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Clients {
     /// How long an edge remembers what it answered.
     memory: Duration,
     requests: Cell<usize>,
-    /// Every one that was started.
+    /// The exporters of all requests so far.
     exporters: RefCell<Vec<Rc<Exporter>>>,
     running: RefCell<Vec<JoinHandle<()>>>,
     is_calm: watch::Sender<bool>,
@@ -89,7 +89,7 @@ impl Clients {
         }
     }
 
-    /// One more request to an edge.
+    /// Sends one more request to an edge.
     pub(crate) fn start(self: &Rc<Self>, edge: usize, habit: Habit) -> Rc<Exporter> {
         let number = self.requests.get();
         self.requests.set(number + 1);
@@ -109,7 +109,7 @@ impl Clients {
         self.is_calm.send_replace(true);
     }
 
-    /// Waits until every client has what it wanted, or has given up; answers how many have not, after a time.
+    /// Waits until every client has its acknowledgement or has given up. Returns how many are left at the timeout.
     pub(crate) async fn are_done(&self, within: Duration) -> Result<(), usize> {
         let running = self.running.take();
         let all = async {
@@ -121,23 +121,18 @@ impl Clients {
         timeout(within, all).await.map_err(|_| unfinished())
     }
 
-    /// Those that an edge has acked and must still remember.
+    /// The requests that an edge has acknowledged and must still remember.
     pub(crate) fn remembered_by(&self, edge: usize) -> Vec<Rc<Exporter>> {
         let exporters = self.exporters.borrow();
         let remembered = exporters.iter().filter(|one| one.edge == edge && one.is_remembered(self));
         remembered.map(Rc::clone).collect()
     }
 
-    /// Requests, and how often one was sent.
-    pub(crate) fn counts(&self) -> (usize, usize) {
-        (self.requests.get(), self.oracle.borrow().tries())
-    }
-
     pub(crate) fn life(&self, edge: usize) -> Option<Life> {
         self.edges[edge].life()
     }
 
-    /// Ends early when all is calm.
+    /// Sleeps, but wakes up early when the faults have ended.
     async fn dawdle(&self, pause: Duration) {
         let mut calm = self.is_calm.subscribe();
         let _ = timeout(pause, calm.wait_for(|is_calm| *is_calm)).await;

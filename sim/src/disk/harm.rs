@@ -1,7 +1,7 @@
-//! Damage: a bit that was synced reads back as another.
+//! Flips bits in data that was synced.
 //!
-//! Only in records that a later batch vouches for. Of the last batch an edge cannot tell damage from a torn
-//! tail, so what it loses there it cannot tell of.
+//! Only records in front of the last synced batch are damaged. In the last batch an edge cannot distinguish damage from
+//! a torn write, so it could not report the loss.
 
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
@@ -42,7 +42,7 @@ impl SimDisk {
     }
 }
 
-/// As far as they follow each other.
+/// The records of a segment, up to the first gap.
 fn records(path: &str, bytes: &Bytes) -> Vec<Place> {
     let mut places: Vec<Place> = Vec::new();
     let mut at = HEADER_BYTES;

@@ -1,7 +1,7 @@
-//! A node's disk: the memory twin, made slow, able to stop its node at a chosen step, in trouble for a
-//! while, and lying where a bug is planted.
+//! A node's disk: a disk in memory that has latency, can stop its node at a chosen operation, can fail for a while, and
+//! carries some of the planted bugs.
 //!
-//! Slow, because a crash finds only what is under way; see [`Trap`] for the rest.
+//! Without latency a crash would never interrupt an operation. See also [`Trap`].
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,9 +24,9 @@ pub(crate) use trouble::Trouble;
 
 use crate::plant::Plant;
 
-/// Where an edge keeps what it has acked.
+/// The folder of an edge's journal.
 pub(crate) const JOURNAL: &str = "edge/journal";
-/// Where an edge keeps what its journal has let go of.
+/// The folder in which an edge keeps the fingerprints of requests after its journal is trimmed.
 pub(crate) const FINGERPRINTS: &str = "edge/fingerprints";
 
 #[derive(Clone)]
@@ -47,11 +47,10 @@ enum Health {
 
 impl SimDisk {
     pub(crate) fn new(plant: Option<Plant>) -> Self {
-        let (memory, trap, health) = (MemoryDisk::new(), Trap::default(), Arc::default());
-        SimDisk { memory, trap, health, plant }
+        SimDisk { memory: MemoryDisk::new(), trap: Trap::default(), health: Arc::default(), plant }
     }
 
-    /// For the node's next life.
+    /// Returns the disk for the next start of the node.
     pub(crate) fn reopen(&self) -> Self {
         SimDisk { memory: self.memory.reopen(), ..self.clone() }
     }
@@ -70,7 +69,7 @@ impl SimDisk {
         Trouble::end(&self.memory);
     }
 
-    /// Whether what failed since then may have failed by the disk's trouble.
+    /// Whether an injected fault of the disk can explain a failure since that time.
     pub(crate) fn was_troubled_since(&self, then: Instant) -> bool {
         match *self.health.lock().expect("nothing panics while it is held") {
             Health::AlwaysWell => false,
@@ -79,7 +78,7 @@ impl SimDisk {
         }
     }
 
-    /// Before a node's life: what a planted bug loses at each start.
+    /// Removes what a planted bug loses at each start of the node.
     pub(crate) async fn lie_at_start(&self) -> Result<()> {
         if self.plant == Some(Plant::FingerprintsForgotten) {
             self.memory.remove_dir(FINGERPRINTS).await?;
@@ -112,7 +111,7 @@ impl SimDisk {
         self.memory.crash(thread_rng().r#gen());
     }
 
-    /// The process goes and the machine stays.
+    /// Simulates the end of the process while the machine keeps running.
     pub(crate) fn lose_process(&self) {
         self.memory.kill(thread_rng().r#gen());
     }

@@ -1,5 +1,5 @@
-//! What a disk does for a while before it is well again: syncs that fail, writes that end half way, no
-//! room. The folders of an edge, together or one alone.
+//! Temporary faults of a disk: failing syncs, partial writes and lack of space. They hit one folder of an edge, or all
+//! of them.
 
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};

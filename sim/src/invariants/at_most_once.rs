@@ -3,7 +3,7 @@
 use super::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
-/// `held`: of any shards.
+/// `held` is the content of any subset of the shards.
 pub(crate) fn at_most_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
     match oracle.greatest_tally().falls_short_of(held) {
         None => Ok(()),

@@ -56,7 +56,7 @@ pub(crate) async fn closed_refuses_batches(
             watermark_ms: 0,
             payload: Bytes::new(),
         };
-        // What comes of it is judged as everything on the wire is.
+        // The answer is checked like every other answer of a shard.
         let _ = observed.propose(store, shard, ProducerMessage::Batch(batch)).await;
     }
     observed.check()

@@ -2,11 +2,11 @@
 //! is there whole or not at all; counts, sums and buckets agree to the last unit.
 
 use super::{Violation, violated};
-use crate::oracle::{Oracle, Tally};
+use crate::oracle::{Marker, Oracle, Tally};
 
 const NAME: &str = "exactly once";
 
-/// `held`: of all shards.
+/// `held` is the content of all shards.
 pub(crate) fn exactly_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
     if let Some(what) = held.falls_short_of(&oracle.acked_tally()) {
         return violated(NAME, format!("an acked span is missing: {what}"));
@@ -15,7 +15,7 @@ pub(crate) fn exactly_once(held: &Tally, oracle: &Oracle) -> Result<(), Violatio
     for marker in oracle.markers() {
         let spans = there.get(marker.series).copied().unwrap_or(0);
         if !(marker.least..=marker.most).contains(&spans) {
-            let (series, fate, tries) = (marker.series, marker.fate, marker.tries);
+            let Marker { series, fate, tries, .. } = marker;
             return violated(
                 NAME,
                 format!("{series} is there {spans} times, sent {tries} times and {fate:?}"),

@@ -15,11 +15,11 @@ use crate::clock::now_ms;
 const BOUND: Duration = Duration::from_secs(45);
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// What has to come about.
+/// The state that the cluster has to reach.
 pub(crate) struct Healed {
     /// Every shard is complete to here.
     pub(crate) complete_to_ms: i64,
-    /// And these are all that live.
+    /// The only producers that may still be open.
     pub(crate) live: BTreeSet<ProducerId>,
     /// When all accepted spans are flushed, in the world's time. A clock that was ahead does not delay it.
     pub(crate) flushed_at_ms: i64,

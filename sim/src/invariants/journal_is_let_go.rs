@@ -1,5 +1,5 @@
-//! Invariant 9: when everything is answered an edge holds nothing, and its journal is down to what says how things
-//! stand.
+//! Invariant 9: when all batches are acknowledged, an edge buffers nothing, and its journal is trimmed to the records
+//! that describe its current state.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::cluster::SEGMENT_BYTES;
 
 /// The last segment, one that is to be closed, and what a batch brings each beyond its length.
 const BYTES: u64 = 4 * SEGMENT_BYTES;
-/// The edge looks for what can go once a window.
+/// The edge trims its journal once in each window.
 const BOUND: Duration = Duration::from_secs(25);
 const GLANCE: Duration = Duration::from_millis(500);
 

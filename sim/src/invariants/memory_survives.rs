@@ -1,8 +1,8 @@
-//! Invariant 3: what an edge has answered within the dedup window it knows after a restart, though the journal
-//! let go of it long ago.
+//! Invariant 3: after a restart an edge recognises the requests that it answered within the deduplication window, even
+//! if they have been trimmed from its journal.
 //!
-//! To an edge that has just started come only requests that it acked in earlier lives. It has to know each of
-//! them, which its own counters tell at once.
+//! An edge that has just started gets only requests that it acknowledged before. Its counters must show that it
+//! recognised each of them.
 
 use tributary_edge::{EdgeMetrics, IngestError, TraceAnswer};
 

@@ -40,7 +40,7 @@ pub(crate) use same_answer_again::same_answer_again;
 pub(crate) use starts_again::cannot_start;
 pub(crate) use stays_readable::stays_readable;
 
-/// What was seen that must never be.
+/// An observation that breaks an invariant.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{invariant}: {seen}")]
 pub struct Violation {

@@ -1,4 +1,4 @@
-//! What was seen of nodes and on the wire: all that shards ever answered, which they may not take back.
+//! Records all answers of the shards, which later answers and views must not contradict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,7 +14,7 @@ use crate::trace::Trace;
 #[derive(Clone)]
 pub(crate) struct Observed {
     trace: Trace,
-    /// Edges may hear of what they no longer know.
+    /// Whether journals are damaged, so that shards may know batches that their edge has lost.
     is_damaged: bool,
     inner: Arc<Mutex<Inner>>,
 }
@@ -73,10 +73,8 @@ impl Observed {
             brief(entry),
             brief_answer(answer)
         ));
-        let forked = match self.is_damaged {
-            true => Ok(()),
-            false => never_forked::judge(shard, entry, answer),
-        };
+        let forked =
+            if self.is_damaged { Ok(()) } else { never_forked::judge(shard, entry, answer) };
         let judged =
             forked.and_then(|()| closed_stays_closed::judge(was_closed, shard, entry, answer));
         let mut inner = self.locked();
@@ -113,7 +111,7 @@ impl Observed {
         self.locked().damage_told
     }
 
-    /// The first thing that was seen and should not have been.
+    /// The first violation that was observed.
     pub(crate) fn check(&self) -> Result<(), Violation> {
         self.locked().violation.clone().map_or(Ok(()), Err)
     }

@@ -7,11 +7,11 @@ use super::{Violation, violated};
 
 const NAME: &str = "recovers by itself";
 
-/// Before it, a request that is sent to an edge with a sound disk has to be acked: a client's longest
-/// pause and patience, and as much again.
+/// The time within which an edge with a healthy disk has to acknowledge a request: twice the sum of a client's longest
+/// pause and its timeout.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(20);
 
-/// An edge that did not within [`RECOVERY`].
+/// Reports an edge that acknowledged no request within [`RECOVERY`].
 pub(crate) fn does_not_recover(region: &str) -> Violation {
     let seen = format!("{region} has a sound disk for {RECOVERY:?} and takes no request");
     Violation { invariant: NAME, seen }

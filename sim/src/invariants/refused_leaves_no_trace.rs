@@ -18,7 +18,7 @@ pub(crate) fn refused_retryably(request: usize, refusal: &IngestError) -> Result
     violated(NAME, format!("request {request} is refused for good: {refusal}"))
 }
 
-/// `held`: of any shards.
+/// `held` is the content of any subset of the shards.
 pub(crate) fn refused_leaves_no_trace(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
     let there = held.spans_by_group();
     let mut refused = oracle.markers().filter(|marker| marker.fate == Fate::Refused);

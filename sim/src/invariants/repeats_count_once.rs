@@ -4,7 +4,7 @@
 use super::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
-/// `held`: of any shards.
+/// `held` is the content of any subset of the shards.
 pub(crate) fn repeats_count_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
     let there = held.spans_by_group();
     for marker in oracle.markers() {

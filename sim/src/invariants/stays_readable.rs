@@ -1,4 +1,4 @@
-//! No crash leaves rows that a later life cannot read.
+//! No crash leaves rows that cannot be read after the restart.
 
 use tributary_proto::ShardId;
 use tributary_store::disk::DiskError;

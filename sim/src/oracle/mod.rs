@@ -1,8 +1,8 @@
 //! What the clients know: which spans they sent, how often, and what became of each request.
 //!
-//! It adds up spans by itself and shares no code with what it judges. A request that was acked counts
-//! once, however often it was sent; one that was not may count or not, but whole: it carries one span in
-//! a group of its own, whose count tells. So at the end there is one right outcome, to the last unit.
+//! An acknowledged request counts once, however often it was sent. Any other request may count or not, but only as a
+//! whole. Each request has a marker span in a group of its own, whose count shows which is the case. So at the end
+//! there is exactly one correct result, which [`tributary_oracle`] computes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(crate) struct Oracle {
     written: BTreeMap<ProducerId, Moment>,
 }
 
-/// When something was seen, among all that was.
+/// A logical time that orders the observations of the clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(u64);
 
@@ -95,7 +95,7 @@ impl Oracle {
         let request = &mut self.requests[sent.request];
         request.tries[sent.number] = Outcome::Acked;
         if sent.number == 0 {
-            // Nothing was known of it, so the edge has written it since.
+            // This was the first attempt, so the edge has written to its journal since it began.
             let written = self.written.entry(at.producer).or_default();
             *written = sent.began.max(*written);
         }
@@ -125,7 +125,7 @@ impl Oracle {
         self.requests[request].answer
     }
 
-    /// How often a request was sent.
+    /// The number of attempts of all requests together.
     pub(crate) fn tries(&self) -> usize {
         self.requests.iter().map(|request| request.tries.len()).sum()
     }
@@ -136,7 +136,7 @@ impl Oracle {
         [Fate::Acked, Fate::Refused, Fate::Unknown].map(of)
     }
 
-    /// What is there for certain.
+    /// The counts that the shards must have at least.
     pub(crate) fn acked_tally(&self) -> Tally {
         let takes = |request: &Request, span: &Expected| {
             !span.is_borderline || request.takes_borderline() == Some(true)
@@ -147,7 +147,7 @@ impl Oracle {
         })
     }
 
-    /// What may be there at most.
+    /// The counts that the shards may have at most.
     pub(crate) fn greatest_tally(&self) -> &Tally {
         &self.greatest
     }
@@ -203,7 +203,7 @@ impl Oracle {
         }
     }
 
-    /// Each span as often as `times` says.
+    /// Counts each span as often as `times` returns.
     fn tally(&self, times: impl Fn(&Request, &Expected) -> u64) -> Tally {
         let mut tally = Tally::default();
         for request in &self.requests {

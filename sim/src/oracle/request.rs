@@ -17,7 +17,7 @@ pub(crate) struct Request {
     /// The group of its borderline spans, if it has any.
     pub(super) borderline: Option<Arc<Series>>,
     pub(super) tries: Vec<Outcome>,
-    /// The first one. Every other one has to be the same.
+    /// The first answer. Every later one has to be the same.
     pub(super) answer: Option<TraceAnswer>,
     /// How often it was sent again when the edge might have forgotten it.
     pub(super) beyond_memory: u64,
@@ -34,16 +34,16 @@ pub(super) struct Expected {
     pub(super) is_covered: bool,
 }
 
-/// Of one time that a request was sent.
+/// The result of one attempt to send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// Under way, or hung up on, or lost with its edge: it may have counted.
     Unknown,
     Acked,
-    /// Before anything of it was written.
+    /// The edge refused the request before it wrote anything.
     TurnedAway,
-    /// By a producer whose journal could not take it. What stands of it at the end of the journal goes
-    /// before anything else is written, unless the process dies first.
+    /// The edge could not write the request to its journal. It truncates the partial write before it writes anything
+    /// else, unless the process dies first.
     Refused {
         by: ProducerId,
         at: Moment,
@@ -55,7 +55,7 @@ pub(crate) enum Fate {
     /// It may count, whole.
     Unknown,
     Acked,
-    /// Every time: it never counts.
+    /// Every attempt was refused, so the request must not count.
     Refused,
 }
 

@@ -10,7 +10,7 @@ pub(crate) struct SentSpan {
     pub(crate) tenant: Tenant,
     pub(crate) service: String,
     pub(crate) name: String,
-    /// As the protocol numbers it, or beyond.
+    /// The kind's number in OTLP, which may be invalid.
     pub(crate) kind: i32,
     /// `None`: the span has no status at all.
     pub(crate) status: Option<i32>,
@@ -25,7 +25,7 @@ pub(crate) enum Limits {
     Within,
     TooLate,
     TooFarAhead,
-    /// Within or too late by the clock that reads it first.
+    /// The span is accepted or too late, depending on the edge's clock when it first arrives.
     Borderline,
 }
 

@@ -82,14 +82,12 @@ impl World {
     fn start(course: Course, trace: &Trace, summary: &Summary) -> Self {
         let observed = Observed::new(trace.clone(), course.is_damaged);
         let (plant, authority) = (course.plant, Authority::new());
-        // Each bug is planted where it belongs.
+        // A bug is planted either in the cores or in the edges.
         let is_of_core =
             |plant: &Plant| matches!(plant, Plant::WatermarkApart | Plant::DuplicateApplied);
         let of_core = plant.filter(is_of_core);
-        let count = match course.is_replicated {
-            true => *[3, 5].choose(&mut thread_rng()).expect("some"),
-            false => 1,
-        };
+        let count =
+            if course.is_replicated { *[3, 5].choose(&mut thread_rng()).expect("some") } else { 1 };
         let core = |number| {
             let (identity, observed) =
                 (authority.issue(&format!("core/{number}")), observed.clone());
@@ -204,7 +202,7 @@ impl World {
         }
     }
 
-    /// Whether this very life of an edge takes a new request.
+    /// Checks that the edge accepts a new request without having been restarted.
     async fn recovers(&self, edge: usize, life: &Life) -> Result<(), Violation> {
         let (began, request) = (Instant::now(), self.clients.start(edge, Habit::default()));
         let lives = || self.clients.life(edge).is_some_and(|now| now.producer == life.producer);
@@ -282,8 +280,8 @@ impl World {
         Ok(Some(all))
     }
 
-    /// Fair weather, sound disks, clocks set right, no more crashes but those that ask what edges remember,
-    /// and no more new requests: then everything has to come out right.
+    /// Ends all faults and new requests, restarts the edges to check what they remember, and then checks the final
+    /// result.
     async fn heal(&self) -> Result<(), Violation> {
         self.trace.event("heal");
         weather::set_storm(false);
@@ -330,10 +328,7 @@ impl World {
                 invariants::exactly_once(&held, &oracle.borrow())?;
             }
         }
-        let exact = match self.is_damaged {
-            true => held,
-            false => oracle.borrow().exact_tally(&held),
-        };
+        let exact = if self.is_damaged { held } else { oracle.borrow().exact_tally(&held) };
         for core in &self.cores {
             let life = core.life().expect("the core has long come up");
             invariants::closed_refuses_batches(&self.observed, &life.store).await?;
@@ -342,7 +337,7 @@ impl World {
         invariants::replicas_are_alike(&stores).await
     }
 
-    /// The edge as it is once it has come up.
+    /// Waits until the edge has started.
     async fn life_of(&self, edge: usize) -> Result<Life, Violation> {
         let began = Instant::now();
         loop {
@@ -379,13 +374,12 @@ impl World {
     }
 
     async fn sum_up(&self) {
-        let fates = self.clients.oracle.borrow().fates();
         let (mut trimmed, mut forgotten) = (0, 0);
         for edge in &self.clients.edges {
             trimmed += edge.machine.disk.first_record_of(JOURNAL).await;
             forgotten += edge.machine.disk.first_record_of(FINGERPRINTS).await;
         }
-        self.summary.close(self.clients.counts(), fates, [trimmed, forgotten]);
+        self.summary.close(&self.clients.oracle.borrow(), trimmed, forgotten);
     }
 }
 

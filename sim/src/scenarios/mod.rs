@@ -1,4 +1,4 @@
-//! What happens to the cluster, one story each.
+//! The scenarios, one in each file.
 
 pub(crate) mod crash_and_heal;
 mod summary;

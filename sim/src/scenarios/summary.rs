@@ -4,6 +4,8 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::oracle::Oracle;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Summary {
     counts: Arc<Mutex<Counts>>,
@@ -21,13 +23,13 @@ pub(crate) struct Counts {
     pub(crate) outages: usize,
     pub(crate) troubles: usize,
     pub(crate) clock_steps: usize,
-    /// Records of journals.
+    /// The number of damaged journal records.
     pub(crate) damaged: usize,
     /// Repeats to an edge that has just started.
     pub(crate) remembered: usize,
-    /// Records that the journals have let go of.
+    /// The number of records that were trimmed from the journals.
     trimmed: u64,
-    /// Records that the fingerprints' logs have.
+    /// The number of records that were trimmed from the logs of fingerprints.
     forgotten: u64,
 }
 
@@ -36,13 +38,14 @@ impl Summary {
         *which(&mut self.locked()) += 1;
     }
 
-    /// `sent`: requests and tries. `fates`: acked, refused, unknown. `gone`: records of
-    /// journals, and of fingerprints' logs.
-    pub(crate) fn close(&self, sent: (usize, usize), fates: [usize; 3], gone: [u64; 2]) {
+    /// Records the totals at the end of a run.
+    pub(crate) fn close(&self, oracle: &Oracle, trimmed: u64, forgotten: u64) {
         let mut counts = self.locked();
-        (counts.requests, counts.tries) = sent;
-        [counts.acked, counts.refused, counts.unknown] = fates;
-        [counts.trimmed, counts.forgotten] = gone;
+        [counts.acked, counts.refused, counts.unknown] = oracle.fates();
+        counts.requests = counts.acked + counts.refused + counts.unknown;
+        counts.tries = oracle.tries();
+        counts.trimmed = trimmed;
+        counts.forgotten = forgotten;
     }
 
     fn locked(&self) -> MutexGuard<'_, Counts> {

@@ -1,5 +1,5 @@
-//! The road of a request through an edge, on one core: bytes → fingerprint → partial → encoded record →
-//! merge into the windows. What production runs beside it is the journal's write and the transport.
+//! Measures the path of a request through an edge, in one thread: bytes → fingerprint → partial counts → encoded record
+//! → merge into the windows. The transport and the write to the journal are left out.
 //!
 //! `cargo bench -p tributary-bench --bench hot_path -- [--groups N] [--requests N] [--rounds N] [--shuffled BOOL]
 //! [--without-exemplars]`
@@ -65,10 +65,10 @@ struct Arguments {
     /// Requests that these libraries have encoded, with 1,000 groups
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with_all = ["groups", "shuffled"])]
     encoder: Vec<Encoder>,
-    /// Groups have none
+    /// Keeps no exemplars
     #[arg(long)]
     without_exemplars: bool,
-    /// What `cargo bench` says to every benchmark
+    /// Ignored; `cargo bench` passes it to every benchmark
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -118,20 +118,20 @@ fn now_ns() -> anyhow::Result<u64> {
 fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
     let now_ns = batch.tally.windows().last().map_or(0, |end| end.0 as u64 * 1_000_000);
     let spans = (arguments.requests * arguments.spans) as f64;
-    let mut road = Road::new(!arguments.without_exemplars);
+    let mut path = HotPath::new(!arguments.without_exemplars);
     let mut rounds = Vec::new();
     for round in 0..=arguments.rounds {
         let before = ALLOCATIONS.load(Relaxed);
         let began = Instant::now();
-        let took = road.go(batch, now_ns);
+        let took = path.go(batch, now_ns);
         let whole = began.elapsed();
         let allocated = ALLOCATIONS.load(Relaxed) - before;
         if round == 0 {
-            road.check(batch);
+            path.check(batch);
         } else {
             rounds.push((whole, took, allocated));
         }
-        road.gathered = WindowDeltas::default();
+        path.gathered = WindowDeltas::default();
     }
     rounds.sort_by_key(|(whole, ..)| *whole);
     let rate = |whole: Duration| spans / whole.as_secs_f64() / 1e6;
@@ -153,7 +153,7 @@ fn measure(arguments: &Arguments, batch: &Batch, attributes: &str) {
     );
 }
 
-struct Road {
+struct HotPath {
     config: Arc<Config>,
     groups: Arc<GroupTable>,
     walker: Walker,
@@ -169,13 +169,13 @@ struct Took {
     record_bytes: usize,
 }
 
-impl Road {
+impl HotPath {
     fn new(exemplars: bool) -> Self {
         let dimensions = DIMENSIONS.map(str::to_owned).to_vec();
         let config = Arc::new(Config { dimensions, exemplars, ..Config::default() });
         let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
         let walker = Walker::new(config.clone(), groups.clone(), 0x5eed);
-        Road { config, groups, walker, gathered: WindowDeltas::default() }
+        HotPath { config, groups, walker, gathered: WindowDeltas::default() }
     }
 
     fn go(&mut self, batch: &Batch, now_ns: u64) -> Took {
@@ -209,7 +209,7 @@ impl Road {
         took
     }
 
-    /// Everything that the generator knows of, to the last bucket.
+    /// Compares all counts, sums and buckets with the expected ones.
     fn check(&self, batch: &Batch) {
         let batches = self.gathered.batches(DeltaSet::default(), 1, &self.groups);
         let content = DeltaSet::decode(&batches[&0]).expect("canonical");

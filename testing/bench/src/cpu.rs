@@ -1,16 +1,16 @@
-//! What this process has used of the processors, by Linux's own count.
+//! The CPU time of this process, read from `/proc`.
 
 use anyhow::Context;
 
-/// Of `utime` and `stime`: the same on every Linux that user programs see.
+/// The unit of `utime` and `stime`, which is the same on every Linux.
 const TICKS_A_SECOND: f64 = 100.0;
 
 pub fn of_process() -> anyhow::Result<f64> {
     seconds("/proc/self/stat")
 }
 
-/// Of all threads but the one that asks. A runtime's tasks run on its workers, never on the thread that waits for
-/// them in `block_on`.
+/// The CPU seconds of all threads but the calling one. A runtime's tasks run on its workers, never on the thread that
+/// waits for them in `block_on`.
 pub fn of_other_threads() -> anyhow::Result<f64> {
     Ok(of_process()? - seconds("/proc/thread-self/stat")?)
 }

@@ -11,14 +11,14 @@ use serde::Serialize;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Sizes {
-    /// As `du` counts: blocks that are taken, folders too.
+    /// The bytes of the allocated blocks of files and folders, as `du` counts them.
     pub taken: u64,
-    /// As long as the files are.
+    /// The sum of the lengths of the files.
     pub long: u64,
     pub files: u64,
     /// `taken` by kind of file.
     pub kinds: BTreeMap<String, u64>,
-    /// Of tables, by family, where the engine was asked.
+    /// The bytes of tables by column family, if RocksDB was asked for them.
     pub families: BTreeMap<String, u64>,
 }
 
@@ -55,7 +55,7 @@ impl Sizes {
     }
 }
 
-/// By the ending of its name; RocksDB's own files by how their names begin.
+/// The kind of a file: its extension, or else the beginning of its name.
 fn kind(name: &str) -> &str {
     match name.rsplit_once('.') {
         Some((_, ending)) if ending.bytes().all(|b| b.is_ascii_alphabetic()) => ending,

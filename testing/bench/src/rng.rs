@@ -1,4 +1,4 @@
-//! SplitMix64: small, fast, and the same in every version of everything.
+//! SplitMix64, a small generator whose numbers do not change with the version of a library.
 
 pub(crate) struct Rng(u64);
 
@@ -38,7 +38,7 @@ impl Rng {
         (-2.0 * self.unit().ln()).sqrt() * (std::f64::consts::TAU * self.unit()).cos()
     }
 
-    /// How often something happens that happens `mean` times on average (Knuth).
+    /// Draws from a Poisson distribution, by Knuth's method.
     pub(crate) fn poisson(&mut self, mean: f64) -> u64 {
         // Two halves add up to the whole, and `exp` of no part comes near 0.
         if mean > 64.0 {

@@ -64,10 +64,10 @@ pub(crate) struct AbuseArguments {
     /// What is done to the product; everything when none is named
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
     kinds: Vec<Kind>,
-    /// Each without abuse, then with it
+    /// The number of rounds; each has one half without abuse and one with it
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Of either half of a round
+    /// The duration of half a round
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// The product's hard limit, which its resident memory has to stay below
@@ -117,7 +117,7 @@ impl CrowdArguments {
     }
 }
 
-/// What every task has.
+/// The options of all commands.
 #[derive(Args)]
 pub(crate) struct Setup {
     /// The product's binary
@@ -129,7 +129,7 @@ pub(crate) struct Setup {
     /// Where data, mounts and logs are kept while it runs; what failed stays
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
-    /// The reports as a page to keep
+    /// Writes the reports to this file as Markdown
     #[arg(long, value_name = "FILE")]
     pub(crate) markdown: Option<PathBuf>,
     /// The reports as JSON
@@ -137,7 +137,7 @@ pub(crate) struct Setup {
     pub(crate) json: Option<PathBuf>,
 }
 
-/// What both tasks with faults have.
+/// The options of `run` and `plants`.
 #[derive(Args)]
 pub(crate) struct Common {
     /// Rounds between two comparisons
@@ -157,7 +157,7 @@ impl PlantsArguments {
         Options {
             at_least_once: self.at_least_once,
             limit: Some(Duration::from_secs(self.seconds)),
-            // An engine that does not open on torn files of its own would pass for a plant.
+            // If RocksDB could not open its own torn files, that would look like the detection of a planted bug.
             tearing: self.common.tear.unwrap_or(Tear::Journal),
             ..self.common.options(mode, self.rounds)
         }

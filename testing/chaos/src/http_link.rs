@@ -19,7 +19,7 @@ impl HttpLink {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // How it ends the sender hears too.
+        // The sender reports any error of the connection.
         let connection = tokio::spawn(async move { drop(connection.await) });
         Ok(HttpLink { sender, connection })
     }

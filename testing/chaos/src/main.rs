@@ -134,7 +134,7 @@ async fn run_abuse(task: &AbuseArguments) -> anyhow::Result<bool> {
     Ok(report.is_sound())
 }
 
-/// In a folder that goes when all was well.
+/// Runs in a folder that is removed if the run passes.
 async fn in_folder(
     common: &Common,
     name: &str,

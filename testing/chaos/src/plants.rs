@@ -1,5 +1,4 @@
-//! Bugs on purpose: a judge that never finds anyone guilty proves nothing, and one that always does
-//! neither. So the modes must be sound without a plant, and broken with each.
+//! Planted bugs, which test the chaos tests: each mode must pass without a planted bug, and fail with each of them.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The binary under test as a process, on one data folder, through many lives.
+//! The binary under test as a process, which is restarted many times on one data folder.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;

@@ -12,7 +12,7 @@ use tributary_edge::fuzzing::{Refused, Unpacked, unpack};
 
 use crate::block_on::block_on;
 
-/// Above what a decoder gives in a step, so that both of an output's ways are gone.
+/// The limit on a body. It exceeds what a decoder returns in one step, so that both paths of the output are tested.
 const LIMIT_BYTES: usize = 512 << 10;
 /// The largest state of a decoder comes on top: zstd's window with a block more.
 const ROOM_BYTES: usize = LIMIT_BYTES + (9 << 20);

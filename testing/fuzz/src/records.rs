@@ -18,7 +18,7 @@ use tributary_store::log::{Index, LogError, Options, Recovered, Result, SegmentL
 
 use crate::block_on::block_on;
 
-/// As `store`'s log documents them.
+/// These constants repeat the documented format of the segment log.
 const MAGIC: &[u8] = b"TribLog\0";
 const HEADER_BYTES: usize = 24;
 const HEAD_BYTES: usize = 24;
@@ -37,7 +37,7 @@ pub fn check(data: &[u8]) {
     block_on(recover(&segments));
 }
 
-/// A record that reads has one encoding.
+/// A record that can be decoded must encode to the same bytes.
 fn record(bytes: &Bytes) {
     if let Ok(written) = fuzzing::record(bytes) {
         assert_eq!(written, *bytes, "a record that was written in another way");

@@ -76,9 +76,10 @@ async fn main() -> anyhow::Result<()> {
     }
     .context("no folder for the data")?;
     let report = measure(&arguments, folder.path()).await?;
-    match arguments.json {
-        true => println!("{}", serde_json::to_string(&report)?),
-        false => report::print(&arguments.shape, &report),
+    if arguments.json {
+        println!("{}", serde_json::to_string(&report)?);
+    } else {
+        report::print(&arguments.shape, &report);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Every value as a query's reader gets it, against the generator, which makes each group's history once more.
+//! Reads every value as a query does, and compares it with the generator's.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ pub(crate) async fn scan(
     Ok(Scanned { columns: format!("{depth:?}").to_lowercase(), first, pairs_a_cpu_second })
 }
 
-/// Answers how many (group, window) pairs were found, all as they should be.
+/// Compares all deltas with the expected ones, and returns their number.
 pub(crate) async fn compare(
     store: &StoreHandle,
     groups: &Groups,

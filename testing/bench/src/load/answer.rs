@@ -8,20 +8,20 @@ use prost::Message;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Acked,
-    /// Taken in part.
+    /// The receiver accepted only some of the spans.
     Partial {
         rejected_spans: u64,
     },
-    /// Not taken, and may be sent again.
+    /// The receiver did not accept the request, and allows a retry.
     Retry {
         after: Option<Duration>,
     },
     Refused(String),
-    /// It may have been taken.
+    /// The receiver may have accepted the request.
     Unknown(String),
 }
 
-/// Of the message that came with a success.
+/// Interprets the message of a successful response.
 pub(super) fn of_success(message: &[u8]) -> Answer {
     let response = match ExportTraceServiceResponse::decode(message) {
         Ok(response) => response,

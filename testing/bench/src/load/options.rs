@@ -64,13 +64,13 @@ pub struct Options {
     /// Attributes that are no dimensions have a value of their own in each span
     #[arg(long)]
     pub distinct_values: bool,
-    /// Of what the spans are like
+    /// The seed from which the spans are generated
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// Requests that are prepared and then sent in turn; by default so many that every group occurs
     #[arg(long, value_name = "N")]
     pub prepared: Option<usize>,
-    /// Says `ready` and begins when a line comes in
+    /// Prints `ready`, and begins after a line on standard input
     #[arg(long)]
     pub wait: bool,
 }

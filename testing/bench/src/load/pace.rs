@@ -14,7 +14,7 @@ pub(super) struct Pace {
     timetable: Option<Mutex<mpsc::UnboundedReceiver<Instant>>>,
 }
 
-/// From when a request's time counts.
+/// The time from which the latency of a request is measured.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Due {
     At(Instant),

@@ -1,4 +1,4 @@
-//! What a run came to: one line of JSON.
+//! The result of a run, which is printed as one line of JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,9 +26,9 @@ pub struct Report {
     pub sent_bytes: u64,
     pub spans_per_second: f64,
     pub ack_ms: Percentiles,
-    /// Of this process, while it sent.
+    /// The CPU time of this process while it sent.
     pub cpu_seconds: f64,
-    /// By what was said, cut short.
+    /// The numbers of errors, by their shortened messages.
     pub errors: BTreeMap<String, u64>,
     pub tally: Expected,
 }

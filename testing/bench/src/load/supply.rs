@@ -1,4 +1,4 @@
-//! Prepared requests that go out, come back and go out again as others; and the log of what was acked.
+//! The prepared requests, which are reused with new ids and times, and a log of those that were acknowledged.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ pub(super) struct Supply {
     requests: Vec<Request>,
     idle: VecDeque<usize>,
     packing: Packing,
-    /// Of the next stamp; it begins elsewhere in every run.
+    /// The number of the next stamp. Each run begins with another one.
     number: u64,
     acked: Vec<Sent>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Sent {
     end_ns: u64,
 }
 
-/// On its way. Has to come back by [`Supply::put`].
+/// A request that is being sent. It has to be returned by [`Supply::put`].
 pub(super) struct Sending {
     pub(super) sent: Sent,
     /// Gives back what it was lent; a compressed one is only dropped.
@@ -37,7 +37,7 @@ impl Supply {
         Supply { idle: (0..requests.len()).collect(), requests, packing, number, acked: Vec::new() }
     }
 
-    /// `None`: all are on their way.
+    /// Takes a request to send. Returns `None` if all are in flight.
     pub(super) fn take(&mut self, end_ns: u64) -> anyhow::Result<Option<Sending>> {
         let Some(which) = self.idle.pop_front() else { return Ok(None) };
         self.number = self.number.wrapping_add(1);

@@ -1,10 +1,10 @@
-//! By what a group's windows are drawn. Calls come more often by day than by night, each group at its own hour.
+//! The distributions from which a group's calls and durations are drawn. Each group has its busiest hour of the day.
 
 use super::shape::Variant;
 use crate::rng::Rng;
 
 pub(super) struct Law {
-    /// In a window, on the average of a day.
+    /// The number of calls in a window, averaged over a day.
     mean_calls: f64,
     /// Where in the day its rhythm begins, in radians.
     phase: f64,
@@ -37,7 +37,7 @@ impl Law {
         }
     }
 
-    /// In the window that ends then.
+    /// Draws the number of calls in the window with this end.
     pub(super) fn calls(&self, end_ms: i64, rng: &mut Rng) -> u64 {
         let of_day = end_ms as f64 / DAY_MS * std::f64::consts::TAU;
         rng.poisson(self.mean_calls * (1.0 + RHYTHM * (of_day + self.phase).sin()))

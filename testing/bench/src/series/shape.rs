@@ -26,7 +26,7 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Variant {
-    /// As many buckets used as leave the load comparable with what peers were measured by
+    /// As many buckets are used as keep the load comparable with the reference measurement of VictoriaMetrics
     Usual,
     /// Most buckets of most windows are used
     Full,
@@ -62,7 +62,7 @@ impl Shape {
         Catalogue::new(&self.spans(), self.seed)
     }
 
-    /// Of the buckets.
+    /// The upper bounds of the buckets.
     pub fn bounds_ns(&self) -> Vec<u64> {
         match self.doubling {
             0 => BOUNDS_MS.map(|ms| ms * 1_000_000).to_vec(),
@@ -90,7 +90,7 @@ impl Shape {
         MONTHS_END_MS
     }
 
-    /// One group is one call of one service there, so its requests' size says nothing.
+    /// The shape of the spans, of which only the number of groups matters here.
     fn spans(&self) -> spans::Shape {
         spans::Shape::of(1, self.groups)
     }

@@ -1,4 +1,4 @@
-//! What a feed had in it: what a store has to answer, and whether the load is what its name says.
+//! Statistics of a feed: the totals that a store has to return, and how full the windows and buckets are.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub struct Survey {
 pub struct Summary {
     pub groups: usize,
     pub windows: u64,
-    /// Of the last window.
+    /// The end of the last window.
     pub end_ms: i64,
     /// As scrapes of cumulative counters in every window give them, from a group's first call on.
     pub samples: u64,
@@ -47,7 +47,7 @@ pub struct Summary {
     pub tally: Tally,
 }
 
-/// Over everything: what the load generator's report says of its spans, in the same words.
+/// The totals of the feed, with the same field names as in the report of the load generator.
 #[derive(Clone, Debug, Serialize)]
 pub struct Tally {
     pub count: u64,

@@ -56,7 +56,7 @@ pub(super) struct Service {
 }
 
 pub(super) struct Operation {
-    /// Of its first outcome; the second follows.
+    /// The group of the operation's first outcome. That of the second outcome is the next one.
     group: u32,
     /// Of the logarithm of its durations in ns.
     pub(super) mean_ln_ns: f64,

@@ -61,9 +61,10 @@ impl Pairs {
                 }
                 8 => {
                     let agent = AGENTS[rng.below(AGENTS.len())];
-                    let text = match distinct {
-                        true => self.text(format_args!("{agent} {:06x}", rng.below(1 << 24))),
-                        false => agent,
+                    let text = if distinct {
+                        self.text(format_args!("{agent} {:06x}", rng.below(1 << 24)))
+                    } else {
+                        agent
                     };
                     span.pair(FIELD, "user_agent.original", text);
                 }

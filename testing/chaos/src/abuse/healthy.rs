@@ -134,7 +134,7 @@ struct Connection {
 impl Connection {
     async fn run(mut self, mut due: Instant, stop: watch::Receiver<bool>) -> Seen {
         loop {
-            // Drawn ahead of its time, which is the client's own affair.
+            // The request is built before it is due, so that building it is not part of its latency.
             let request = self.draw();
             tokio::time::sleep_until(due.into()).await;
             if *stop.borrow() || !self.send(request, due, &stop).await {
@@ -151,7 +151,7 @@ impl Connection {
         Request::new(draw_recent(&self.groups, SPANS, now_ns, &mut self.rng))
     }
 
-    /// Until it is acked; false when that never came.
+    /// Sends the request until it is acknowledged. Returns false if it never was.
     async fn send(&mut self, request: Request, due: Instant, stop: &watch::Receiver<bool>) -> bool {
         let (mut give_up, mut in_vain) = (None, 0);
         loop {

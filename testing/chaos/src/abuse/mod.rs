@@ -7,9 +7,8 @@
 //!   rounds: quiet, abuse, quiet, abuse … ─▶ report: the medians of both, the highest memory, exact sums
 //! ```
 //!
-//! The crowd has a process of its own, so that it can be nice to the machine: what it keeps from the healthy
-//! client is to be the product's doing, not a want of cores. Its bodies are made before it begins, and it sends
-//! at the rates that `crowd` names.
+//! The hostile clients (the crowd) run in a process of lower priority, so that the healthy client is delayed by the
+//! product and not by a lack of processors. Their bodies are built beforehand, and `crowd` has their rates.
 
 mod crowd;
 mod healthy;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// A manner of doing harm.
+/// A kind of abuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Kind {
     /// 2,000 connections that send a few bytes now and then
@@ -45,9 +45,9 @@ impl Kind {
 pub struct Options {
     pub binary: PathBuf,
     pub kinds: Vec<Kind>,
-    /// Each is one without abuse and one with it.
+    /// The number of rounds. Each has one half without abuse and one with it.
     pub rounds: u32,
-    /// Of either half of a round.
+    /// The duration of half a round.
     pub half: Duration,
     pub ceiling_mib: u64,
     /// New groups that are sent in all rounds together.

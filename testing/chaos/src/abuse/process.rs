@@ -1,4 +1,4 @@
-//! What the kernel says of a process: its memory and its time on the cores.
+//! The memory and the CPU time of a process, read from `/proc`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ impl Process {
         })
     }
 
-    /// From here on the peak is a new one.
+    /// Resets the peak of resident memory.
     pub(super) fn forget_peak(self) -> anyhow::Result<()> {
         let path = format!("/proc/{}/clear_refs", self.pid);
         std::fs::write(&path, "5").with_context(|| format!("writing {path}"))
@@ -101,7 +101,7 @@ impl Drop for Watch {
     }
 }
 
-/// Of this process, and of those that it starts.
+/// Raises the limit on open files for this process and its children.
 pub(super) fn allow_open_files() -> anyhow::Result<()> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_some_and(|current| current < OPEN_FILES) {

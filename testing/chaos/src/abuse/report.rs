@@ -1,4 +1,4 @@
-//! What was measured, for people and for programs, and what it says.
+//! The measurements and the verdict, as text and as JSON.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::process::Memory;
 use super::rounds::Half;
 use crate::judge::Verdict;
 
-/// What abuse may cost a healthy client in any case.
+/// The latency of the healthy client that is always acceptable under abuse.
 const ALLOWED_P99: Duration = Duration::from_millis(50);
 const SHOWN_DIFFERENCES: usize = 20;
 

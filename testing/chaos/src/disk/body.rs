@@ -18,9 +18,9 @@ const SECTOR_BYTES: usize = 512;
 /// What a cut does to unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tearing {
-    /// To each by itself, down to sectors.
+    /// Each write is kept, dropped or torn independently, down to sectors.
     Any,
-    /// To the end of them.
+    /// A prefix of the writes is kept.
     Prefix,
 }
 

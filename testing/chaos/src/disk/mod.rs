@@ -68,7 +68,7 @@ impl Disk {
 
     pub(crate) async fn unmount(&mut self) -> anyhow::Result<()> {
         let Some(session) = self.session.take() else { return Ok(()) };
-        // The kernel closes a dead process's files when it comes to it.
+        // The kernel closes the files of a dead process asynchronously.
         let mut tries = 0;
         loop {
             match rustix::mount::unmount(&self.point, rustix::mount::UnmountFlags::empty()) {
@@ -85,7 +85,7 @@ impl Disk {
             }
         }
         match tokio::task::spawn_blocking(|| session.join()).await? {
-            // So ends a thread that was reading when the mount went.
+            // A thread that was reading during the unmount ends with this error.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionAborted => Ok(()),
             ended => ended.context("the file system's threads"),
         }

@@ -60,18 +60,23 @@ pub(super) struct Dark;
 impl Power {
     pub(crate) fn new(seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
-        let (volume, faults, seen) = (Volume::default(), Faults::default(), Seen::default());
-        let state = State { volume, faults, rng, seen, supply: Supply::On };
+        let state = State {
+            volume: Volume::default(),
+            faults: Faults::default(),
+            rng,
+            seen: Seen::default(),
+            supply: Supply::On,
+        };
         Power { state: Mutex::new(state), changed: Condvar::new(), sprung: Notify::new() }
     }
 
-    /// For looking: works in the dark too.
+    /// Locks the state for reading, which also works while the power is off.
     pub(super) fn look(&self) -> MutexGuard<'_, State> {
         // A thread that panicked was serving one call; the volume has no half-done state.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// For changing: waits while the power is held. `path` is what the step is about.
+    /// Locks the state for a change to `path`. Waits while the power is held.
     pub(super) fn step(
         &self,
         path: impl Fn(&Volume) -> PathBuf,
@@ -91,9 +96,9 @@ impl Power {
         if state.supply == Supply::On { Ok(state) } else { Err(Dark) }
     }
 
-    /// Until a trap springs.
+    /// Waits until the disk reaches the step at which the power is to be cut.
     pub(crate) async fn sprung(&self) {
-        // A note of an earlier one may still lie there.
+        // The notification of an earlier trap may still be pending.
         while self.look().supply != Supply::Held {
             self.sprung.notified().await;
         }

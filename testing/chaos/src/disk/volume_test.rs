@@ -34,8 +34,9 @@ fn write(volume: &mut Volume, folder: Ino, file: &str, bytes: &[u8], synced: boo
 
 #[test]
 fn a_file_is_there_for_certain_only_with_its_bytes_and_its_name_synced() {
-    let (mut both, mut bytes, mut named) =
-        (Volume::default(), Volume::default(), Volume::default());
+    let mut both = Volume::default();
+    let mut bytes = Volume::default();
+    let mut named = Volume::default();
     write(&mut both, ROOT, "f", b"x", true);
     both.sync_folder(ROOT);
     write(&mut bytes, ROOT, "f", b"x", true);

@@ -1,4 +1,4 @@
-//! Running totals against running totals.
+//! Compares the counters that the product returns with the expected running totals.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -122,7 +122,7 @@ fn of_group(
         if first.is_empty() {
             first = here;
         }
-        // A counter that is not there stands where it stood.
+        // A counter without a sample keeps its previous value.
         calls = found.get(&Field::Calls).map_or(calls, |found| *found as i64);
         let off = (calls - most.count as i64).max(0) + (calls - least.count as i64).min(0);
         match off - off_before {

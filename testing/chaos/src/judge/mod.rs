@@ -35,7 +35,7 @@ pub(crate) struct Verdict {
     pub(crate) values: u64,
     pub(crate) lost_spans: u64,
     pub(crate) surplus_spans: u64,
-    /// Of each group in its first window that differs.
+    /// The differences in the first wrong window of each group.
     pub(crate) differences: Vec<Difference>,
     pub(crate) warnings: Vec<String>,
 }

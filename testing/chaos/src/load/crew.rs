@@ -82,7 +82,7 @@ impl Crew {
         seen
     }
 
-    /// What they were told that no fault explains. Each thing is told once.
+    /// Takes the answers that no fault explains, so that each is reported once.
     pub(crate) fn take_wrong(&mut self) -> Vec<String> {
         self.clients.iter_mut().flat_map(|client| std::mem::take(&mut client.wrong)).collect()
     }

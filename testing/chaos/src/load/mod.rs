@@ -1,4 +1,4 @@
-//! The clients: they make spans, send them in bad manners, and remember what must be there.
+//! The clients, which generate spans, send them with retries and hang-ups, and keep the expected counts.
 
 mod client;
 mod crew;

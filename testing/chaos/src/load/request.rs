@@ -38,7 +38,7 @@ impl Request {
     }
 }
 
-/// Anew for each try, at a level of its own: the same request, other bytes on the wire.
+/// Compresses a body at a random level, so that each attempt has other bytes on the wire.
 pub(super) fn gzip(body: &[u8], rng: &mut impl Rng) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::new(rng.gen_range(1..=9)));
     let written = encoder.write_all(body).and_then(|()| encoder.finish());

@@ -1,5 +1,5 @@
-//! Spans drawn at random, with a liking for edges: bounds of buckets, half microseconds, boundaries of
-//! windows, ends before their start.
+//! Random spans with many corner cases: bounds of buckets, half microseconds, boundaries of windows, and ends before
+//! their start.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -218,9 +218,10 @@ mod tests {
         let (mut rng, now_ns) = (StdRng::seed_from_u64(1), 2_000_000_000 * SECOND_NS);
         let groups = Groups::new("run");
         for _ in 0..200 {
-            let drawn = match rng.gen_bool(0.5) {
-                true => draw(&groups, now_ns - SECOND_NS, now_ns, &mut rng),
-                false => draw_recent(&groups, 512, now_ns, &mut rng),
+            let drawn = if rng.gen_bool(0.5) {
+                draw(&groups, now_ns - SECOND_NS, now_ns, &mut rng)
+            } else {
+                draw_recent(&groups, 512, now_ns, &mut rng)
             };
             let spans = drawn.spans.iter().flat_map(|r| &r.scope_spans[0].spans);
             let (late, counted): (Vec<_>, Vec<_>) =

@@ -50,7 +50,7 @@ pub(crate) enum Outcome {
     Wrong(String),
 }
 
-/// Connections of one client to one life of the product.
+/// The connections of one client to one process of the product.
 pub(crate) struct Wire {
     ports: Ports,
     http: Option<HttpLink>,

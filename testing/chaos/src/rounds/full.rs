@@ -57,7 +57,7 @@ fn empty(run: &mut Run) -> anyhow::Result<()> {
     let tmpfs = run.place.tmpfs().context("this mode has a small disk")?;
     tmpfs.empty()?;
     let free = tmpfs.free_bytes()?;
-    // Else it would be this test that is too small, not the product that does not recover.
+    // Otherwise a disk that is too small would look like a product that does not recover.
     anyhow::ensure!(free > 32 << 20, "only {free} bytes are free on the small disk when empty");
     Ok(())
 }

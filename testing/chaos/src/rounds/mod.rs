@@ -49,7 +49,7 @@ pub async fn run(options: &Options, dir: &Path) -> anyhow::Result<Report> {
     Ok(run.report)
 }
 
-/// The server first: it must be gone before its disk is.
+/// The server is declared first, because it must be dropped before its disk.
 struct Run {
     server: Server,
     place: Place,
@@ -201,7 +201,7 @@ impl Run {
         self.crew()?.drain(ports, DRAIN_LIMIT).await
     }
 
-    /// A drawn moment of the fault, not a wait for a state.
+    /// Sleeps for a random time, which determines the moment of the fault.
     async fn pause(&mut self, from_ms: u64, to_ms: u64) {
         let drawn = Duration::from_millis(self.rng.gen_range(from_ms..=to_ms));
         tokio::time::sleep(drawn).await;

@@ -35,7 +35,7 @@ pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
             bail!("{step:?} is never reached");
         }
         if within == SHARDS {
-            // Or they would not write for hours. It may fail.
+            // Without a checkpoint the shards would not write for hours. The request may fail.
             http_link::post(port, CHECKPOINT).await?;
         }
         sleep(PAUSE).await;

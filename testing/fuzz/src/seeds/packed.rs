@@ -47,7 +47,7 @@ fn gzip(body: &[u8]) -> std::io::Result<Vec<u8>> {
     read(GzEncoder::new(body, Compression::best()))
 }
 
-/// With a checksum, and without a word on its length.
+/// Compresses into a frame that has a checksum and does not state its length.
 fn streamed(body: &[u8], window_log: u32) -> std::io::Result<Vec<u8>> {
     let mut encoder = zstd::Encoder::new(Vec::new(), 3)?;
     encoder.include_checksum(true)?;

@@ -1,4 +1,4 @@
-//! What the crowd was answered, by kind, in words that add up.
+//! Counts the answers that the hostile clients got, by kind of abuse.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,7 +23,7 @@ struct State {
     open: BTreeMap<&'static str, u64>,
 }
 
-/// A connection, as long as this is kept.
+/// Counts as an open connection until it is dropped.
 pub(super) struct Open(AnswersOf);
 
 /// Of one kind.

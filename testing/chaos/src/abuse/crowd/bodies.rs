@@ -1,4 +1,4 @@
-//! What the crowd sends, made once: to make them costs more than to send them.
+//! The bodies that the hostile clients send. They are built once, because that costs more than sending them.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ const LEVELS: usize = 100_000;
 /// Just fewer than the product's limit on the objects of a request.
 const OBJECTS: usize = 399_000;
 const MIB: u64 = 1 << 20;
-/// The product's limit on a request, less than which is taken.
+/// The product's limit on the size of a request.
 const LIMIT: u64 = 64 * MIB;
 const GRPC_PREFIX_BYTES: usize = 5;
 const NAME: &str = "abuse";
@@ -78,7 +78,7 @@ impl Body {
     }
 }
 
-/// Of zeros by the GiB, and of a good request just below the limit, whose one span is nearly all attribute.
+/// Compression bombs: gigabytes of zeros, and a valid request just below the limit that is nearly all one attribute.
 fn bombs() -> Vec<Body> {
     let zeros = |bytes| io::repeat(0).take(bytes);
     let good = || {
@@ -136,7 +136,7 @@ fn deep() -> Vec<Body> {
     bodies
 }
 
-/// So many empty objects, three bytes each, which a tree has a hundred times as large; and ten times as many.
+/// JSON with very many empty objects. Each takes three bytes, and a hundred times as much in a parsed tree.
 fn wide(count: usize) -> Vec<Body> {
     let objects = |object: &str, count| vec![object; count].join(",");
     let spans = |objects: &str| {

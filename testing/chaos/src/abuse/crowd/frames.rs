@@ -6,7 +6,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
-/// What a peer takes unless it says more.
+/// The default maximum size of a frame.
 const MAX_PAYLOAD_BYTES: usize = 16 << 10;
 /// What a field counts for besides its name and its value.
 pub(super) const FIELD_BYTES: usize = 32;
@@ -161,7 +161,7 @@ fn setting(payload: &[u8], wanted: u16) -> Option<u32> {
     })
 }
 
-/// What HTTP/2 wants said in return, so that the connection is not ended for want of it.
+/// Sends the replies that HTTP/2 requires, so that the server keeps the connection open.
 pub(super) async fn reply(heard: Heard, to: &mut OwnedWriteHalf) -> std::io::Result<()> {
     let mut bytes = Vec::new();
     match heard {

@@ -12,7 +12,7 @@ use crate::abuse::process::Process;
 use crate::load::Ports;
 
 pub(in crate::abuse) struct Crowd {
-    /// Ends with this.
+    /// The process of the hostile clients, which is killed when this value is dropped.
     child: Child,
     orders: ChildStdin,
     said: Lines<BufReader<ChildStdout>>,
@@ -51,7 +51,7 @@ impl Crowd {
         self.tell("go").await
     }
 
-    /// What it was answered since it went.
+    /// Stops the abuse, and returns the answers since it began.
     pub(in crate::abuse) async fn stop(&mut self) -> anyhow::Result<Counted> {
         self.tell("stop").await?;
         answers::read(&self.hear().await?)

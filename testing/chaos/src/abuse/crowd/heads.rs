@@ -15,12 +15,12 @@ use crate::load::Ports;
 pub(super) const CONNECTIONS: u32 = 64;
 pub(super) const STREAMS: u32 = 128;
 pub(super) const SENT: &str = "heads sent";
-/// In which all of them come.
+/// The time over which the connections are opened.
 const ARRIVAL: Duration = Duration::from_secs(2);
 /// Then the client hangs up and comes again.
 const HOLD: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
-/// Of a product that does not say.
+/// The limit that is assumed if the product announces none.
 const USUAL_LIMIT: u32 = 16 << 10;
 /// What the fields that every call has come to, and more.
 const OTHER_FIELDS: usize = 512;
@@ -55,7 +55,7 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
     }
 }
 
-/// Until the connection is ended; how that was said.
+/// Runs until the server ends the connection, and returns how it did so.
 async fn send(port: u16, filling: Filling, answers: &AnswersOf) -> anyhow::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let _open = answers.open();

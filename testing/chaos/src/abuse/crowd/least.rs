@@ -1,5 +1,4 @@
-//! What each kind has to have done in half a round: a part of what it sets out to do. Abuse that hardly took
-//! place proves nothing, however well the product bore it.
+//! The minimum amount of each kind of abuse in half a round. A run with less fails, because it would prove nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,14 +7,14 @@ use super::answers::MOST_OPEN;
 use super::{groups, heads, resets, senders, slow};
 use crate::abuse::Kind;
 
-/// Of what a sender sets out to do; a product under abuse answers late, and may shed.
+/// A sender has to make one in this many of its planned calls. The product may answer late or shed load.
 const PART: u64 = 4;
 /// Connections that are ended come again, so not all are open at one moment; and a product has a limit of its own
 /// for all kinds together.
 const PART_OPEN: u64 = 3;
-/// Of new groups, nearly all: their number is what the run is asked for.
+/// The required share of the planned new groups.
 const GROUPS_PERCENT: u64 = 90;
-/// A second, of all connections: a product that ends floods soon has fewer of them.
+/// The required resets per second, of all connections together. The product may end floods early.
 const RESETS: u64 = 1000;
 
 struct Least {
@@ -23,7 +22,7 @@ struct Least {
     times: u64,
 }
 
-/// What of it did not come to enough, in words.
+/// Describes the abuse that stayed below its minimum.
 pub(in crate::abuse) fn shortfalls(
     kind: Kind,
     half: Duration,

@@ -49,7 +49,7 @@ impl Link {
         }
     }
 
-    /// Back in its place only when the answer came whole.
+    /// The connection is kept only after a complete answer.
     async fn call_grpc(&mut self, body: &Body) -> anyhow::Result<String> {
         let mut link = match self.grpc.take() {
             Some(link) => link,
@@ -87,7 +87,7 @@ impl GrpcLink {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) = h2::client::handshake(stream).await?;
-        // How it ends the sender hears too.
+        // The sender reports any error of the connection.
         let driver = tokio::spawn(async move { drop(connection.await) });
         Ok(GrpcLink { sender, driver })
     }

@@ -15,7 +15,7 @@ const STREAMS: u32 = 100;
 pub(super) const SENT: &str = "streams opened and reset";
 /// Of each connection: 5,000 streams a second, 40,000 in all.
 const FLOOD_EVERY: Duration = Duration::from_millis(20);
-/// Before a connection in place of one that was ended.
+/// The pause before a closed connection is replaced.
 const PAUSE: Duration = Duration::from_millis(100);
 const LAST_STREAM: u32 = 1 << 30;
 
@@ -35,7 +35,7 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
     }
 }
 
-/// Until the connection is ended; how that was said.
+/// Runs until the server ends the connection, and returns how it did so.
 async fn flood(port: u16, answers: &AnswersOf) -> anyhow::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.set_nodelay(true)?;

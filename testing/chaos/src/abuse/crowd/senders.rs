@@ -22,7 +22,7 @@ pub(super) struct Pace {
 pub(super) const BOMBS: Pace = Pace { senders: 32, every: Duration::from_secs(1) };
 pub(super) const DEEP: Pace = Pace { senders: 4, every: Duration::from_millis(200) };
 pub(super) const WIDE: Pace = Pace { senders: 8, every: Duration::from_secs(1) };
-/// After a connection that broke.
+/// The pause after a connection broke.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Pace {

@@ -15,11 +15,11 @@ use super::frames::{self, Heard};
 use crate::load::Ports;
 
 pub(super) const CONNECTIONS: u64 = 2000;
-/// In which all of them come.
+/// The time over which the connections are opened.
 const ARRIVAL: Duration = Duration::from_secs(2);
 /// Between two drops of one connection: some 700 a second in all.
 const DROP_EVERY: std::ops::Range<f64> = 1.0..5.0;
-/// What a body says that it will be.
+/// The length that a request announces for its body.
 const ANNOUNCED: u32 = 1 << 20;
 const STREAM: u32 = 1;
 
