@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use thiserror::Error;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
-use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shutdown};
+use tributary_journal::disk::{DiskError, Files};
+use tributary_journal::log::streams::{StreamError, StreamsService};
+use tributary_journal::log::{self, Index, LogError, SegmentLog};
+use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{Config, GroupTable};
-use tributary_store::disk::{DiskError, Files};
-use tributary_store::log::streams::{StreamError, StreamsService};
-use tributary_store::log::{self, Index, LogError, SegmentLog};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::edge_id;
@@ -26,7 +26,6 @@ use crate::record::Record;
 use crate::replay::replay;
 use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs};
 use crate::shard_sender::{Latest, ShardSender};
-use crate::shards::Shards;
 use crate::totals::{MAX_WAITING, TotalsHandle};
 use crate::walker_pool::WalkerPool;
 

@@ -1,8 +1,8 @@
 //! The edge's persistent id: generated once, and stored beside its journal.
 
 use bytes::Bytes;
+use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
 use tributary_proto::EdgeId;
-use tributary_store::disk::{self, DiskError, ErrorKind, Files};
 
 /// Reads the id in `dir`. If there is none, stores `new` and returns it.
 pub(crate) async fn load_or_create(

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tributary_journal::log::MAX_RECORD_BYTES;
+use tributary_journal::plants::{self, Plant};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use tributary_spanmetrics::{
     Config, DeltaSet, Encoding, Exemplar, Labels, RequestDeltas, Tenant, WalkError, Walked,
 };
-use tributary_store::log::MAX_RECORD_BYTES;
-use tributary_store::plants::{self, Plant};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,7 +1,7 @@
 use std::sync::{Mutex, OnceLock};
 
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, EdgeId};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options as StoreOptions, Store};
 
 use super::*;

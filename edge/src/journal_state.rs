@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::warn;
+use tributary_journal::log::Index;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{
     DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, Totals,
     WindowDeltas, WindowEnd,
 };
-use tributary_store::log::Index;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::record::{

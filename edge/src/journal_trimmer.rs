@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use tributary_store::log::{Index, LogError};
+use tributary_journal::log::{Index, LogError};
 
 use crate::dedup::{Dedup, FingerprintLog, HistoryIndex};
 

@@ -15,7 +15,7 @@
 //! Exemplars are sent along with the batches, but are not kept in the journal (`exemplars`).
 //!
 //! - [`Edge`] opens the journal and runs. Receivers hold an [`EdgeHandle`].
-//! - [`Shards`] is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
+//! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
 //! - [`TotalsHandle`] returns the totals since the start, for a Prometheus server that scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 //! - `receivers` (a feature) serves OTLP over gRPC and HTTP.
@@ -41,7 +41,6 @@ mod replay;
 mod segment_definitions;
 mod sequencer;
 mod shard_sender;
-mod shards;
 mod totals;
 mod walker_pool;
 mod windows;
@@ -52,5 +51,4 @@ pub use membership::{ClusterId, Membership};
 pub use memory_limits::MemoryLimits;
 pub use metrics::EdgeMetrics;
 pub use remote_shards::RemoteShards;
-pub use shards::Shards;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};

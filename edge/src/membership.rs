@@ -5,7 +5,7 @@ use std::num::ParseIntError;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use tributary_store::disk::{self, DiskError, ErrorKind, Files};
+use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
 
 /// A random number that the first core of a cluster draws.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Membership {
 
 #[cfg(test)]
 mod tests {
-    use tributary_store::disk::memory::MemoryDisk;
+    use tributary_journal::disk::memory::MemoryDisk;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use tributary_journal::log::Damage;
 use tributary_proto::{Counter, Gauge, Histogram, Metric, ShardId};
-use tributary_store::log::Damage;
 
 use crate::ingest::{IngestError, RequestCounts};
 

@@ -19,13 +19,13 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures::future::join_all;
 use tracing::error;
-use tributary_proto::{ProducerMessage, ShardId};
-use tributary_store::disk::Files;
-use tributary_store::encode_message;
-use tributary_store::log::Index;
-use tributary_store::log::streams::{
+use tributary_journal::disk::Files;
+use tributary_journal::encode_message;
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{
     self, MIN_SEGMENTS, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
 };
+use tributary_proto::{ProducerMessage, ShardId};
 
 /// The size of a segment, in bytes. Disk space is freed by whole segments.
 const SEGMENT_BYTES: u64 = 16 << 20;

@@ -14,12 +14,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use tributary_journal::log::Index;
 use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{
     ConfigVersion, DeltaSet, Group, GroupNumber, Layout, RequestDeltas, Tenant,
 };
-use tributary_store::log::Index;
 
 use crate::dedup::{Fingerprint, Uptime};
 use crate::ingest::TraceAnswer;

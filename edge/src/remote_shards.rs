@@ -8,15 +8,14 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
+use tributary_journal::disk::{self, Files};
+use tributary_journal::encode_message;
 use tributary_link::Link;
 use tributary_proto::link::{AnswerKind, Hello, LINK_VERSION, Propose, RequestKind};
-use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId};
-use tributary_store::disk::{self, Files};
-use tributary_store::encode_message;
+use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
 use crate::membership::{ClusterId, Membership};
 use crate::metrics::EdgeMetrics;
-use crate::shards::Shards;
 
 pub struct RemoteShards {
     link: Link,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tracing::warn;
-use tributary_store::log::{Index, Recovered, SegmentLog};
+use tributary_journal::log::{Index, Recovered, SegmentLog};
 
 use crate::dedup::{AnsweredRequest, Dedup};
 use crate::edge::EdgeError;

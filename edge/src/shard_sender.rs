@@ -14,18 +14,17 @@ use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{error, warn};
+use tributary_journal::decode_message;
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::StreamError;
 use tributary_proto::{
     Ack, Clock, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
-    Shutdown,
+    Shards, Shutdown,
 };
 use tributary_spanmetrics::DeltaSet;
-use tributary_store::decode_message;
-use tributary_store::log::Index;
-use tributary_store::log::streams::StreamError;
 
 use crate::metrics::EdgeMetrics;
 use crate::outbox::Outbox;
-use crate::shards::Shards;
 
 /// What a shard gets besides the messages in the outbox. A newer value replaces one that was not sent yet.
 #[derive(Clone, Debug, Default)]

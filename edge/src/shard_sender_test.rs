@@ -5,9 +5,9 @@ use std::sync::Mutex;
 
 use async_trait::async_trait;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, EdgeId};
-use tributary_store::disk::memory::MemoryDisk;
 
 use super::*;
 

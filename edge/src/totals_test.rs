@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tributary_journal::log::Index;
 use tributary_proto::{BootId, EdgeId};
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{Interned, Labels, RequestDeltas, SPAN_WEIGHT, WindowEnd};
-use tributary_store::log::Index;
 
 use super::*;
 use crate::record::{FlushScope, Record};

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_journal::log::Index;
 use tributary_proto::ShardId;
 use tributary_spanmetrics::{DeltaSet, GroupTable, Layout, RequestDeltas, WindowDeltas, WindowEnd};
-use tributary_store::log::Index;
 
 use crate::record::FlushScope;
 

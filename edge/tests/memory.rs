@@ -1,7 +1,8 @@
 //! The memory limits of an edge: what groups may use, and what the process may use before requests are rejected.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
@@ -9,11 +10,11 @@ use prost::Message;
 use tributary_edge::{
     BootIdentity, Edge, EdgeHandle, IngestError, MemoryLimits, Options, TraceRequest,
 };
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, Shutdown};
 use tributary_spanmetrics::{Encoding, Tenant};
 use tributary_store::Store;
-use tributary_store::disk::memory::MemoryDisk;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const NOW_NS: u64 = NOW_MS as u64 * 1_000_000;

@@ -10,13 +10,13 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, Shards, TraceRequest};
+use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, TraceRequest};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
-    Ack, BootId, Clock, EdgeId, Metric, ProducerMessage, ProposeError, ShardId, Shutdown,
+    Ack, BootId, Clock, EdgeId, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
 use tributary_spanmetrics::{Encoding, Tenant};
-use tributary_store::disk::memory::MemoryDisk;
 
 /// A core that takes nothing until it is told to.
 struct Silent(watch::Receiver<bool>);

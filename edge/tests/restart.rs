@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_edge::{BootIdentity, Edge, EdgeError, Options};
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, ProducerId, Shutdown};
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Store, StoreHandle};
 
 const ID_FILE: &str = "edge/edge-id";

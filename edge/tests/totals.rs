@@ -10,11 +10,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, IngestError, Options, TraceRequest};
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, Shutdown};
 use tributary_spanmetrics::{Encoding, SPAN_WEIGHT, Tenant};
 use tributary_store::Store;
-use tributary_store::disk::memory::{Fault, MemoryDisk, Operation};
 
 const NOW_MS: i64 = 1_700_000_000_000;
 const NOW_NS: u64 = NOW_MS as u64 * 1_000_000;

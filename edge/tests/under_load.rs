@@ -11,11 +11,11 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message;
 use tokio::time::{Instant, sleep};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, TraceRequest};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{self, File, Files, Lock};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_spanmetrics::{Encoding, Tenant};
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::disk::{self, File, Files, Lock};
 use tributary_store::{Store, StoreHandle};
 
 const BASE_NS: u64 = 1_700_000_000_000_000_000;

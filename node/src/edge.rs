@@ -25,14 +25,14 @@ use tokio::sync::watch;
 use tracing::info;
 use tributary_edge::receivers::{Listeners, Receivers};
 use tributary_edge::{Edge, EdgeError, EdgeHandle, Membership, RemoteShards};
+use tributary_journal::DataDir;
+use tributary_journal::disk::Files;
+use tributary_journal::disk::real::RealDisk;
 use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, Patience};
 use tributary_proto::Clock;
 use tributary_spanmetrics::Labels;
-use tributary_store::DataDir;
-use tributary_store::disk::Files;
-use tributary_store::disk::real::RealDisk;
 
 use crate::clock::SystemClock;
 use crate::config::Config;

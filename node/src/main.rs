@@ -179,7 +179,7 @@ fn enable_test_bug() -> Result<()> {
     const PLANT: &str = "TRIBUTARY_PLANT";
     let Some(name) = std::env::var_os(PLANT) else { return Ok(()) };
     let name = name.to_string_lossy();
-    tributary_store::plants::sow(&name).with_context(|| format!("{PLANT} is set"))?;
+    tributary_journal::plants::sow(&name).with_context(|| format!("{PLANT} is set"))?;
     tracing::warn!(plant = %name, "a deliberate bug is enabled for a test: this process loses spans or counts them twice");
     Ok(())
 }

@@ -17,7 +17,8 @@ use std::fs::File;
 use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::thread::available_parallelism;
@@ -25,8 +26,8 @@ use std::time::Instant;
 
 use http_body::{Body, Frame, SizeHint};
 use mimalloc::MiMalloc;
+use tributary_journal::disk::real::BlockingRead;
 use tributary_proto::{Metric, MetricValue};
-use tributary_store::disk::real::BlockingRead;
 
 /// The allocator of the process, for `#[global_allocator]`.
 pub struct CountingAllocator;

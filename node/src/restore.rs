@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
+use tributary_journal::DataDir;
+use tributary_journal::disk::real::RealDisk;
 use tributary_proto::{Ack, Shutdown};
-use tributary_store::disk::real::RealDisk;
 use tributary_store::export::{Manifest, Part, read_manifest};
-use tributary_store::{DataDir, Options, Store, StoreHandle};
+use tributary_store::{Options, Store, StoreHandle};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use tokio::sync::watch;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, Shutdown,
@@ -9,7 +10,6 @@ use tributary_proto::{
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
 use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, WindowEnd};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{MatchOp, Matcher, Store};
 
 use super::*;

@@ -13,8 +13,8 @@
 //! or `Duplicate` is durable together with its watermark, so the edge may drop it. The payload is opaque
 //! here: `spanmetrics` defines its encoding.
 //!
-//! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`]
-//! and [`OtherNodes`].
+//! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
+//! [`Shards`] and [`OtherNodes`].
 
 pub mod admin;
 mod clock;
@@ -24,6 +24,7 @@ pub mod link;
 mod message;
 mod metric;
 mod other_nodes;
+mod shards;
 mod shutdown;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -34,4 +35,5 @@ pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};
 pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};
 pub use metric::{Counter, Gauge, Metric, MetricSample, MetricValue};
 pub use other_nodes::{FoundNodes, NodeAnswer, OtherNodes};
+pub use shards::Shards;
 pub use shutdown::Shutdown;

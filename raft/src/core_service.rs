@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tracing::info;
+use tributary_journal::decode_message;
 use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{
@@ -12,7 +13,6 @@ use tributary_proto::link::{
     ReadShards, RequestKind,
 };
 use tributary_proto::{EdgeId, ShardId};
-use tributary_store::decode_message;
 
 use crate::cluster::Cluster;
 use crate::edge_reports::EdgeReport;

@@ -17,8 +17,8 @@ use openraft::{
 };
 use tokio::sync::watch;
 use tracing::warn;
-use tributary_store::log::Index;
-use tributary_store::log::streams::{MetadataKey, StreamError, StreamId, StreamsHandle};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{MetadataKey, StreamError, StreamId, StreamsHandle};
 use tributary_store::{EntryContent, Leader, LogEntry, LogPosition, Replica};
 
 use crate::types::{

@@ -8,8 +8,8 @@ use openraft::{Raft, RaftMetrics, SnapshotPolicy};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
+use tributary_journal::log::streams::{StreamError, StreamId};
 use tributary_proto::Shutdown;
-use tributary_store::log::streams::{StreamError, StreamId};
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::group_log::{GroupLog, Kept};

@@ -13,13 +13,13 @@ use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_journal::disk::{self, Disk};
+use tributary_journal::log::MAX_RECORD_BYTES;
+use tributary_journal::log::streams::StreamsHandle;
 use tributary_proto::link::{
     AckAnswer, AnswerKind, LinkAnswer, Proposed, RaftAnswerKind, RaftRequestKind,
 };
 use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
-use tributary_store::disk::{self, Disk};
-use tributary_store::log::MAX_RECORD_BYTES;
-use tributary_store::log::streams::StreamsHandle;
 use tributary_store::{Answer, Consensus, DeleteRequest, Options, Replica, Store, StoreHandle};
 
 use crate::group_log::Kept;

@@ -13,10 +13,10 @@ use futures::future::join_all;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use tributary_journal::disk::{DiskError, Files};
 use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{AnswerKind, CoreIdentity, CoreMember, RequestKind};
-use tributary_store::disk::{DiskError, Files};
 
 use crate::core_service::CoreService;
 use crate::network::PeerLinks;

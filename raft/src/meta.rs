@@ -18,11 +18,11 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_journal::disk::Files;
+use tributary_journal::log::streams::{StreamId, StreamsHandle};
 use tributary_proto::EdgeId;
 use tributary_proto::link::{Proposed, RaftAnswerKind, RaftRequest, RaftRequestKind};
 use tributary_store::LogPosition;
-use tributary_store::disk::Files;
-use tributary_store::log::streams::{StreamId, StreamsHandle};
 
 use crate::group_log::GroupLog;
 use crate::group_node::GroupNode;

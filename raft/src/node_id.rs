@@ -4,7 +4,7 @@
 //! must not believe that it still has what it had acknowledged.
 
 use bytes::Bytes;
-use tributary_store::disk::{self, DiskError, ErrorKind, Files};
+use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
 
 const FILE: &str = "NODE";
 

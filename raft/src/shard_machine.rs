@@ -8,8 +8,8 @@ use openraft::{
     AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
     SnapshotMeta, StorageIOError,
 };
-use tributary_store::log::Index;
-use tributary_store::log::streams::StreamId;
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::StreamId;
 use tributary_store::{LogPosition, Replica};
 
 use crate::group_log::GroupLog;

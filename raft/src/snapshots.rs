@@ -18,11 +18,11 @@ use openraft::{LogId, Vote};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info, warn};
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::streams::StreamId;
 use tributary_proto::link::{Exported, RaftAnswerKind, RaftRequestKind, ReadFile};
 use tributary_proto::{ShardId, Shutdown};
-use tributary_store::disk::{DiskError, ErrorKind};
 use tributary_store::export::{Manifest, ReadExported};
-use tributary_store::log::streams::StreamId;
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
 use crate::group_log::{MEMBERS, VOTE};

@@ -4,14 +4,13 @@ mod support;
 
 use std::sync::Arc;
 
+use support::batch;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
 use tributary_raft::{EdgeMember, GroupNode, Meta, MetaAnswer, MetaCommand, ReplicatedStore};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options, StoreHandle};
-
-use support::batch;
 
 const SHARDS: u16 = 4;
 const NODE: u64 = 77;

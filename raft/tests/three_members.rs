@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use support::batch;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::{KeyedCertificate, create_authority, issue};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Identity, LinkServer};
@@ -21,10 +23,7 @@ use tributary_raft::{
     Cluster, CoreService, EdgeReports, GroupNode, Groups, Meta, MetaCommand, Peer, PeerLinks,
     Peers, ReplicatedStore, ShardReader,
 };
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options, StoreHandle};
-
-use support::batch;
 
 const SHARDS: u16 = 4;
 /// Elections take seconds on a busy machine.

@@ -1,8 +1,7 @@
 //! Metrics of a store, summed over its shards.
 
+use tributary_journal::log::streams::Usage;
 use tributary_proto::{Ack, Counter, Gauge, Metric, MetricValue, ProposeError};
-
-use crate::log::streams::Usage;
 
 #[derive(Debug, Default)]
 pub struct StoreMetrics {

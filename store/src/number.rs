@@ -1,9 +1,8 @@
 //! A small file that holds one number, with a checksum against flipped bits.
 
 use bytes::Bytes;
+use tributary_journal::disk::{self, Disk};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::disk::{self, Disk};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
@@ -32,9 +31,10 @@ fn line(number: u16) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tributary_journal::disk::Files;
+    use tributary_journal::disk::memory::MemoryDisk;
+
     use super::*;
-    use crate::disk::Files;
-    use crate::disk::memory::MemoryDisk;
 
     #[tokio::test]
     async fn a_flipped_bit_makes_no_other_number() {

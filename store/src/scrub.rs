@@ -14,10 +14,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
+use tributary_journal::disk::Disk;
 use tributary_proto::{Clock, Shutdown};
 use tributary_spanmetrics::codec::hex;
 
-use crate::disk::Disk;
 use crate::shard::Cursor;
 use crate::store::StoreHandle;
 

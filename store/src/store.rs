@@ -3,24 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_proto::{Ack, Clock, Histogram, Metric, ProposeError, ShardId, Shutdown};
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Files};
+use tributary_journal::log::LogError;
+use tributary_journal::log::streams::{
+    self, Damage, StreamError, StreamReader, StreamsHandle, StreamsService, Usage,
+};
+use tributary_proto::{
+    Ack, Clock, Histogram, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
+};
 use tributary_spanmetrics::Tenant;
 
 use crate::delete::{DeleteRequest, PartlyDeleted};
-use crate::disk::{self, Disk, DiskError, ErrorKind, Files};
 use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
 use crate::forget::ExpireSeries;
 use crate::intake::{ShardCommand, TimestampedCommand};
-use crate::log::LogError;
-use crate::log::streams::{
-    self, Damage, StreamError, StreamReader, StreamsHandle, StreamsService, Usage,
-};
 use crate::metrics::{self, StoreMetrics};
 use crate::number::{self, Found};
 use crate::shard::{
@@ -468,6 +471,18 @@ impl StoreHandle {
     }
 }
 
+/// An edge that runs in the process of a core proposes to the store directly.
+#[async_trait]
+impl Shards for StoreHandle {
+    async fn count(&self) -> u16 {
+        self.shards()
+    }
+
+    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        StoreHandle::propose(self, shard, message).await
+    }
+}
+
 async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), ProposeError> {
     // Skip a failed shard: it is scanned once it is open again.
     let Some(Ok(view)) = shard.view() else { return Ok(()) };
@@ -527,8 +542,9 @@ async fn check_shard_count(disk: &dyn Disk, shards: u16, is_held: IsHeld<'_>) ->
 
 #[cfg(test)]
 mod tests {
+    use tributary_journal::disk::memory::MemoryDisk;
+
     use super::*;
-    use crate::disk::memory::MemoryDisk;
 
     #[tokio::test]
     async fn a_store_cannot_be_opened_with_another_number_of_shards() {

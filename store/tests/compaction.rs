@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
 };
@@ -13,7 +14,6 @@ use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesId, Tenant,
     WindowEnd,
 };
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options, Projection, Store, StoreHandle, View};
 
 const SHARD: ShardId = ShardId(0);

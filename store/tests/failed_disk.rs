@@ -6,6 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_journal::disk::{Disk, ErrorKind, Files};
+use tributary_journal::log::streams;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
     ShardId, Shutdown,
@@ -13,9 +16,6 @@ use tributary_proto::{
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, SPAN_WEIGHT, SeriesId, Tenant, WindowEnd,
 };
-use tributary_store::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_store::disk::{Disk, ErrorKind, Files};
-use tributary_store::log::streams;
 use tributary_store::{Options, Projection, Store, StoreHandle, View};
 
 const SHARD: ShardId = ShardId(0);
@@ -309,7 +309,7 @@ async fn rows_without_the_log_behind_them_are_refused() {
 mod real {
     use std::path::PathBuf;
 
-    use tributary_store::disk::real::RealDisk;
+    use tributary_journal::disk::real::RealDisk;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! What a shard answers to a producer's first promise outlives a crash: the promises of others must not
 //! stand without a producer that was told it is known.
 
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{Ack, BootId, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options, Store};
 
 const SHARD: ShardId = ShardId(0);

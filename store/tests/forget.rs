@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{
     Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
     Shutdown,
@@ -13,7 +14,6 @@ use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesContent,
     SeriesId, Tenant, WindowEnd,
 };
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{
     DeleteId, DeleteRequest, Options, Projection, RetentionCutoffs, SetRetention, ShardCommand,
     Store, StoreHandle, TimeRange,

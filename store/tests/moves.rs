@@ -10,12 +10,12 @@ use bytes::Bytes;
 use futures::join;
 use tokio::sync::watch;
 use tokio::task::yield_now;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
 use tributary_proto::{
     Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shutdown,
 };
 use tributary_spanmetrics::{Naming, Tenant};
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
 use tributary_store::export::ExportError;
 use tributary_store::{
     DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, Store, StoreHandle, TimeRange,

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use tributary_store::disk::real::RealDisk;
+use tributary_journal::disk::real::RealDisk;
 use tributary_store::{Options, Store};
 
 fn damage(folder: &Path) {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
+use tributary_journal::disk::real::{self, RealDisk};
 use tributary_proto::{
     Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
     Shutdown,
 };
 use tributary_spanmetrics::{DeltaSet, Labels, Tenant};
-use tributary_store::disk::real::{self, RealDisk};
 use tributary_store::{Options, RetentionCutoffs, SetRetention, Store};
 
 const SHARD: ShardId = ShardId(0);

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{ErrorKind, Files};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
@@ -14,8 +16,6 @@ use tributary_proto::{
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd,
 };
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::disk::{ErrorKind, Files};
 use tributary_store::{Options, Projection, ScrubHandle, Scrubber, Store, StoreHandle};
 
 const STRETCH_MS: i64 = 8 * 3600 * 1000;

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 use tracing::warn;
+use tributary_journal::disk::Files;
+use tributary_journal::log::{self, Index, LogError, SegmentLog};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
-use tributary_store::disk::Files;
-use tributary_store::log::{self, Index, LogError, SegmentLog};
 
 use super::{AnsweredRequest, Dedup, Fingerprint, Uptime};
 use crate::TraceAnswer;

@@ -3,9 +3,9 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_journal::disk::real::{self, RealDisk};
 use tributary_spanmetrics::codec::hex;
-use tributary_store::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_store::disk::real::{self, RealDisk};
 
 use super::*;
 use crate::dedup::{Dedup, Options, Registration};

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
-use tributary_store::plants::{self, Plant};
+use tributary_journal::plants::{self, Plant};
 
 use super::table::{DedupTable, LookupResult, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};

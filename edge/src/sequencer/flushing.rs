@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use tracing::{info, warn};
+use tributary_journal::log::Index;
+use tributary_journal::plants::{self, Plant};
 use tributary_proto::{ProducerId, ProducerMessage, ShardId};
-use tributary_store::log::Index;
-use tributary_store::plants::{self, Plant};
 
 use super::Sequencer;
 use crate::edge::EdgeError;

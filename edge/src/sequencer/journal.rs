@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_store::log::{Index, LogError};
+use tributary_journal::log::{Index, LogError};
 
 use super::Sequencer;
 

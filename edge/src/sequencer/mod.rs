@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
+use tributary_journal::log::{Index, LogError, SegmentLog};
+#[cfg(feature = "plants")]
+use tributary_journal::plants::{self, Plant};
 use tributary_proto::{Clock, ProducerId, Shutdown};
 use tributary_spanmetrics::GroupTable;
-use tributary_store::log::{Index, LogError, SegmentLog};
-#[cfg(feature = "plants")]
-use tributary_store::plants::{self, Plant};
 
 mod flushing;
 mod journal;

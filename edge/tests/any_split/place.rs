@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tempfile::TempDir;
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::disk::real::{self, RealDisk};
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::real::{self, RealDisk};
 use tributary_store::{Store, StoreHandle};
 
 #[derive(Clone, Copy, Debug)]

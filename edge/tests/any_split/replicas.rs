@@ -10,8 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tokio::task::spawn_local;
-use tributary_edge::Shards;
-use tributary_proto::{Ack, Digest, ProducerMessage, ProposeError, ShardId, Shutdown};
+use tributary_proto::{Ack, Digest, ProducerMessage, ProposeError, ShardId, Shards, Shutdown};
 use tributary_store::StoreHandle;
 
 use crate::place::{NodeDisk, Place};

@@ -15,11 +15,9 @@ use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
-use tributary_edge::{
-    BootIdentity, Edge, EdgeHandle, Options, SampleDelivery, Shards, TraceRequest,
-};
+use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, SampleDelivery, TraceRequest};
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{BootId, Clock, Digest, EdgeId, ProducerId, Shutdown};
+use tributary_proto::{BootId, Clock, Digest, EdgeId, ProducerId, Shards, Shutdown};
 use tributary_spanmetrics::{Config, DeltaSet, Encoding, Labels, Tenant};
 use tributary_store::{StoreHandle, View};
 

@@ -19,11 +19,11 @@ use tokio::time::sleep;
 use tributary_edge::{
     BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, TraceRequest,
 };
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 use tributary_spanmetrics::{Encoding, Labels, Tenant};
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::MemoryDisk;
 
 use crate::core::{Core, Counted, Held, Link, Mood, SHARDS};
 use crate::journal::{DIR, Folder};

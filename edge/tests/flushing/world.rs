@@ -1,7 +1,8 @@
 //! An edge and a store on paused time, with a clock that steps and a core that falls silent.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,14 +15,15 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use tributary_edge::{BootIdentity, Edge, EdgeHandle, IngestError, Options, Shards, TraceAnswer};
-use tributary_edge::{EdgeMetrics, TraceRequest};
+use tributary_edge::{
+    BootIdentity, Edge, EdgeHandle, EdgeMetrics, IngestError, Options, TraceAnswer, TraceRequest,
+};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
-    Ack, BootId, Clock, EdgeId, ProducerMessage, ProposeError, ShardId, Shutdown,
+    Ack, BootId, Clock, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
 use tributary_spanmetrics::{Encoding, SPAN_WEIGHT, Tenant};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Store, StoreHandle};
 
 const BASE_NS: u64 = 1_700_000_000_000_000_000;

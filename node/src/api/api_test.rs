@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tributary_edge::{Sample, SampleDelivery};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
@@ -18,7 +19,6 @@ use tributary_query::Engine;
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_spanmetrics::{DeltaSet, Labels, Naming, Tenant};
 use tributary_store::Scrubber;
-use tributary_store::disk::memory::MemoryDisk;
 
 use super::{Api, Options, Storage, router};
 use crate::SystemClock;

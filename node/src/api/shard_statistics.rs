@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
+use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_proto::{NodeAnswer, OtherNodes, ShardId};
 use tributary_spanmetrics::Tenant;
-use tributary_store::disk::{DiskError, ErrorKind};
 use tributary_store::{Cardinality, Members, StoreHandle, View};
 
 #[derive(Clone)]

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
+use tributary_journal::disk::DiskError;
+use tributary_journal::disk::real::RealDisk;
 use tributary_query::source::SourceError;
 use tributary_spanmetrics::{Naming, Tenant};
-use tributary_store::disk::DiskError;
-use tributary_store::disk::real::RealDisk;
 use tributary_store::{ScrubHandle, StoreHandle};
 
 use super::cardinality::{SeriesCounts, Stat};

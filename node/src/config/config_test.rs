@@ -274,7 +274,7 @@ fn a_log_of_any_size_that_is_accepted_can_be_opened() {
         let config = parse(&text).expect("accepted");
         let log = config.store.options().log;
         assert!(
-            log.max_bytes / log.segment_bytes >= tributary_store::log::streams::MIN_SEGMENTS,
+            log.max_bytes / log.segment_bytes >= tributary_journal::log::streams::MIN_SEGMENTS,
             "{size}"
         );
         assert!(log.segment_bytes >= 16 << 20, "{size}: a commit has to fit in a segment");

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tributary_edge::MemoryLimits;
 use tributary_edge::receivers::{self, Limits, Timeouts};
+use tributary_journal::disk::real;
+use tributary_journal::log::streams;
 use tributary_query::MemoryCheck;
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, Tenant};
-use tributary_store::disk::real;
-use tributary_store::log::streams;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Edge, Names, Query, Receivers, Retention, Store};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use rand::Rng;
 use tracing::info;
+use tributary_journal::DataDir;
+use tributary_journal::disk::real::RealDisk;
 use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Identity, LinkServer};
 use tributary_raft::{GroupNode, LinkedCore, PeerLinks, node_id};
-use tributary_store::DataDir;
-use tributary_store::disk::real::RealDisk;
 
 use super::Options;
 use super::ports::loopback;

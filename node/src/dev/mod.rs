@@ -31,6 +31,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 use tributary_edge::receivers::{Listeners, Receivers};
 use tributary_edge::{ClusterId, Edge, EdgeHandle};
+use tributary_journal::DataDir;
+use tributary_journal::disk::Files;
+use tributary_journal::disk::real::RealDisk;
 use tributary_proto::{Clock, EdgeId, OtherNodes};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_query::{self as query, Engine};
@@ -39,9 +42,7 @@ use tributary_raft::{
     ReplicatedStore, ShardReads, has_peers,
 };
 use tributary_spanmetrics::{Labels, Tenant};
-use tributary_store::disk::Files;
-use tributary_store::disk::real::RealDisk;
-use tributary_store::{DataDir, ScrubHandle, Scrubber};
+use tributary_store::{ScrubHandle, Scrubber};
 
 use self::core_link::{CoreLink, DataFolder, RunningLink};
 use self::ports::{Ports, listen, listen_anywhere, loopback};

@@ -16,8 +16,8 @@ pub fn store(failures: &[ShardFailure]) -> ComponentHealth {
 
 #[cfg(test)]
 mod tests {
+    use tributary_journal::disk::{DiskError, ErrorKind};
     use tributary_proto::ShardId;
-    use tributary_store::disk::{DiskError, ErrorKind};
 
     use super::*;
 

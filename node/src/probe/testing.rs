@@ -9,11 +9,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_spanmetrics::{Config, Layout, Tenant};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Store, StoreHandle};
 
 use super::{Handle, Options, Prober, Target};

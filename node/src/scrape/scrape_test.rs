@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions, TraceRequest};
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_spanmetrics::{Config, Encoding, Labels, Tenant};
 use tributary_store::Store;
-use tributary_store::disk::memory::MemoryDisk;
 
 use super::{Edges, Options, Scrape, router};
 use crate::{SystemClock, http};

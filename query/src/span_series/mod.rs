@@ -35,11 +35,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
+use tributary_journal::disk::DiskError;
 use tributary_proto::{Clock, DAY_MS, EdgeId, OtherNodes};
 use tributary_spanmetrics::{
     Group, GroupId, Labels, Layout, METRIC_NAME, Metadata, Naming, SeriesId,
 };
-use tributary_store::disk::DiskError;
 use tributary_store::{
     CounterSum, DeltaColumns, GroupHistory, LayoutHistory, Matcher, Projection, RetentionCutoffs,
     ShardFailure, StoreHandle, Tier, View,

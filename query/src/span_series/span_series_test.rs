@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeAnswer, ProducerId, ProducerMessage,
@@ -12,7 +13,6 @@ use tributary_spanmetrics::{
     Delta, DeltaSet, Exemplar, Exemplars, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
     encode_exemplars,
 };
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, SetRetention, Store, TimeRange};
 
 use super::*;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
 use madsim::runtime::Handle;
+use tributary_journal::{DataDir, decode_message};
 use tributary_link::pki::PeerName;
 use tributary_link::{Identity, LinkServer, LinkService};
 use tributary_proto::link::{AnswerKind, RequestKind};
@@ -18,7 +19,7 @@ use tributary_raft::{
     Cluster, CoreService, EdgeReports, GroupNode, LinkedCore, Meta, PeerLinks, ReplicatedStore,
     ShardReader, ShardReads, node_id,
 };
-use tributary_store::{DataDir, Options, StoreHandle, decode_message};
+use tributary_store::{Options, StoreHandle};
 
 use super::identities::core_address;
 use super::outage::{Machine, StopSlot};

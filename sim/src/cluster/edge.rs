@@ -8,10 +8,10 @@ use madsim::rand::{Rng, thread_rng};
 use madsim::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
+use tributary_journal::DataDir;
 use tributary_link::{Identity, Link, Patience};
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 use tributary_spanmetrics::{Config, Labels};
-use tributary_store::DataDir;
 
 use super::identities::{core_address, edge_ip};
 use super::outage::{Machine, StopSlot};

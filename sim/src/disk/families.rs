@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tributary_store::disk::{Batch, Families, FamilyId, Op, Result, Snapshot};
+use tributary_journal::disk::{Batch, Families, FamilyId, Op, Result, Snapshot};
 
 use super::SimDisk;
 use crate::plant::Plant;

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
-use tributary_store::disk::Files;
+use tributary_journal::disk::Files;
 
 use super::SimDisk;
 

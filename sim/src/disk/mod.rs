@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::Instant;
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::disk::{Disk, Families, File, Files, Lock, Result};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{Disk, Families, File, Files, Lock, Result};
 
 mod families;
 mod file;

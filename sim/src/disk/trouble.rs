@@ -3,8 +3,8 @@
 
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};
-use tributary_store::disk::ErrorKind;
-use tributary_store::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_journal::disk::ErrorKind;
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 
 use super::FINGERPRINTS;
 

@@ -1,7 +1,7 @@
 //! No crash leaves rows that cannot be read after the restart.
 
+use tributary_journal::disk::DiskError;
 use tributary_proto::ShardId;
-use tributary_store::disk::DiskError;
 
 use super::Violation;
 

@@ -1,10 +1,9 @@
 //! Errors of exports, imports and replaced shards.
 
 use thiserror::Error;
+use tributary_journal::disk::DiskError;
+use tributary_journal::log::streams::StreamError;
 use tributary_proto::{ProposeError, ShardId};
-
-use crate::disk::DiskError;
-use crate::log::streams::StreamError;
 
 #[derive(Debug, Error)]
 pub enum ExportError {

@@ -29,7 +29,7 @@ use tributary_proto::ShardId;
 pub use error::ExportError;
 pub use manifest::{FileSum, Manifest, Part};
 
-use crate::disk::{self, Disk, Files};
+use tributary_journal::disk::{self, Disk, Files};
 
 type Result<T> = std::result::Result<T, ExportError>;
 

@@ -1,5 +1,6 @@
 //! Checks single rows for damage.
 
+use tributary_journal::disk::FamilyId;
 use tributary_spanmetrics::codec::DecodeError;
 
 use super::blocks::BlockKey;
@@ -10,7 +11,6 @@ use super::recent::RecentRows;
 use super::samples::SampleKey;
 use super::totals::MonthKey;
 use super::{Damaged, envelope};
-use crate::disk::FamilyId;
 
 /// Checks the checksum of the value and the form of the key. The value is decoded only in the dictionary, where it
 /// must match the key.

@@ -1,9 +1,8 @@
 //! Keys that sort in the order of their fields: integers are big-endian, and times have their sign bit flipped. A
 //! zero byte ends the tenant's name, which contains none, so that one tenant's keys never begin with another's.
 
+use tributary_journal::disk::KeyRange;
 use tributary_spanmetrics::Tenant;
-
-use crate::disk::KeyRange;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyWriter(Vec<u8>);

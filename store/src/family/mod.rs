@@ -36,7 +36,7 @@ pub(crate) mod samples;
 mod tier;
 pub(crate) mod totals;
 
-use crate::disk::FamilyId;
+use tributary_journal::disk::FamilyId;
 
 pub use calendar::date;
 pub(crate) use check::check;

@@ -1,10 +1,10 @@
 //! Errors that keep a shard from applying commands or writing rows.
 
 use thiserror::Error;
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::streams::StreamError;
 
-use crate::disk::{DiskError, ErrorKind};
 use crate::family::Damaged;
-use crate::log::streams::StreamError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ShardError {

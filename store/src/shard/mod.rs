@@ -38,7 +38,6 @@ mod task;
 mod writer;
 
 pub use apply::log_entry::{Answer, EntryContent, Leader, LogEntry};
-pub use apply::log_record::{decode_message, encode_message};
 pub use apply::producers::Completeness;
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::history::{GroupHistory, LayoutHistory};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::real::RealDisk;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
 };
@@ -15,7 +16,6 @@ use tributary_spanmetrics::{
     Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, GroupId, Labels, Layout,
     SampleValue, SeriesId, SpanIds, Tenant, WindowEnd, encode_exemplars,
 };
-use tributary_store::disk::real::RealDisk;
 use tributary_store::{Options, Store, StoreHandle};
 
 const SHARD: ShardId = ShardId(0);

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::real::RealDisk;
 use tributary_proto::{
     Ack, DeltaBatch, Digest, ProducerMessage, ProposeError, Seq, ShardId, Shutdown,
 };
 use tributary_spanmetrics::{DeltaSet, Labels, SeriesId, Tenant};
-use tributary_store::disk::real::RealDisk;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, Store, StoreHandle};
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use tributary_store::disk::memory::MemoryDisk;
+use tributary_journal::disk::memory::MemoryDisk;
 
 use crate::history::History;
 use crate::names::Names;

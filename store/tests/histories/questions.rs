@@ -6,8 +6,8 @@ use std::fmt;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use tributary_journal::disk;
 use tributary_spanmetrics::{Group, GroupId, LayoutId, Naming, Tenant};
-use tributary_store::disk;
 use tributary_store::{CounterSum, DeltaColumns, GroupHistory, MatchOp, Matcher, Projection, View};
 
 use crate::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
@@ -81,7 +81,7 @@ impl Question {
     }
 
     pub(crate) async fn ask(&self, view: &View, shard: usize, names: &Names) -> Asked {
-        let unreadable = |error: tributary_store::disk::DiskError| error.to_string();
+        let unreadable = |error: tributary_journal::disk::DiskError| error.to_string();
         let answer = match self {
             Question::Groups { tenant, groups, from, to } => {
                 let known = names.groups(shard, *tenant);

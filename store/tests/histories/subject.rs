@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_journal::log::streams;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_store::export::ExportError;
-use tributary_store::log::streams;
 use tributary_store::{Options, Store, StoreHandle, StoreMetrics, View};
 
 use crate::history::edges::Offer;
@@ -218,7 +218,7 @@ impl Counted {
 
 #[cfg(feature = "rocksdb")]
 mod rocksdb {
-    use tributary_store::disk::real::{Options, RealDisk};
+    use tributary_journal::disk::real::{Options, RealDisk};
 
     /// With so little memory for rows that RocksDB flushes on its own as well.
     pub(super) fn disk(folder: &tempfile::TempDir) -> Result<RealDisk, String> {

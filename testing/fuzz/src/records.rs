@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_edge::fuzzing;
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::log::{Index, LogError, Options, Recovered, Result, SegmentLog};
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::log::{Index, LogError, Options, Recovered, Result, SegmentLog};
 
 use crate::block_on::block_on;
 

@@ -11,8 +11,8 @@ use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, EXPECT, RETRY_AFTER};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
+use tributary_journal::plants::{self, Plant};
 use tributary_spanmetrics::Encoding;
-use tributary_store::plants::{self, Plant};
 
 use crate::receivers::body::{Body, Coding, DecodedBody};
 use crate::receivers::export::Signal;

@@ -23,9 +23,9 @@ use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::transport::Channel;
+use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, Shutdown};
-use tributary_store::disk::memory::MemoryDisk;
 use tributary_store::{Options as StoreOptions, Store};
 
 use super::body::BodyBudget;

@@ -1,74 +1,27 @@
-//! The encoding of commands as records of the shard's log.
-//!
-//! Batches are compressed, since their labels repeat: to a third of the size, for a tenth of the time that applying a
-//! batch takes.
-
-use std::ops::RangeInclusive;
+//! The encoding of commands as records of the shard's log. The messages of edges have the encoding of [`message`], and
+//! the other commands use the kinds that it leaves free.
 
 use bytes::Bytes;
-use tributary_proto::{DeltaBatch, Digest, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_journal::message::{self, RECORD_V1};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
 use crate::delete::DeleteCommand;
 use crate::family::RetentionCutoffs;
 use crate::forget::ExpireSeries;
 use crate::intake::{SetRetention, ShardCommand, TimestampedCommand};
-use crate::log::MAX_RECORD_BYTES;
 
-const ENTRY_V1: u8 = 1;
-
-const WATERMARK: u8 = 1;
-const BATCH: u8 = 2;
-// Kind 3 was a close that named the producer's last batch.
 const SET_RETENTION: u8 = 4;
 const DELETE: u8 = 5;
-const EXEMPLARS: u8 = 6;
 const DATA_REPLACED: u8 = 7;
 const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
-const CLOSE: u8 = 10;
-
-/// Encodes a message of an edge, for its outbox and for the wire. Batches are compressed.
-pub fn encode_message(message: &ProducerMessage) -> Bytes {
-    encode(&ShardCommand::from(message.clone()).into())
-}
-
-/// Decodes a message that was encoded by [`encode_message`].
-pub fn decode_message(encoded: &Bytes) -> Result<ProducerMessage, DecodeError> {
-    match decode(encoded)?.command {
-        ShardCommand::FromEdge(message) => Ok(message),
-        _ => Err(DecodeError::Bad("message: it is not one of an edge")),
-    }
-}
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
-    w.u8(ENTRY_V1);
+    w.u8(RECORD_V1);
     match &command.command {
-        ShardCommand::FromEdge(ProducerMessage::Watermark { producer, after, watermark_ms }) => {
-            w.u8(WATERMARK);
-            w.fixed(producer.to_bytes());
-            w.varint(after.0);
-            w.signed(*watermark_ms);
-        }
-        ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => {
-            w.u8(BATCH);
-            w.fixed(batch.producer.to_bytes());
-            w.varint(batch.seq.0);
-            w.varint(batch.shard.0);
-            w.signed(batch.watermark_ms);
-            w.signed(command.received_ms);
-            w.fixed(batch.digest.0.to_le_bytes());
-            compress(&batch.payload, &mut w);
-        }
-        ShardCommand::FromEdge(ProducerMessage::Close { producer }) => {
-            w.u8(CLOSE);
-            w.fixed(producer.to_bytes());
-        }
-        ShardCommand::FromEdge(ProducerMessage::Exemplars { producer, payload }) => {
-            w.u8(EXEMPLARS);
-            w.fixed(producer.to_bytes());
-            w.raw(payload);
+        ShardCommand::FromEdge(message) => {
+            return message::encode_received(message, command.received_ms);
         }
         ShardCommand::SetRetention(SetRetention { tenant, cutoffs }) => {
             w.u8(SET_RETENTION);
@@ -95,110 +48,32 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
 pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> {
     let mut r = Reader::new(record);
     match r.u8()? {
-        ENTRY_V1 => {}
+        RECORD_V1 => {}
         other => return Err(DecodeError::UnknownVersion(other)),
     }
-    let kind = r.u8()?;
-    if kind == SET_RETENTION {
-        let tenant = r.str()?.to_owned();
-        let cutoffs = RetentionCutoffs::read(&mut r)?;
-        r.finish()?;
-        return Ok(ShardCommand::SetRetention(SetRetention { tenant, cutoffs }).into());
-    }
-    if kind == DELETE {
-        let delete = DeleteCommand::decode(&mut r)?;
-        r.finish()?;
-        return Ok(ShardCommand::DeleteCommand(delete).into());
-    }
-    if kind == DATA_REPLACED {
-        r.finish()?;
-        return Ok(ShardCommand::DataReplaced.into());
-    }
-    if kind == EXPIRE_SERIES {
-        let expired = ExpireSeries::decode(&mut r)?;
-        r.finish()?;
-        return Ok(ShardCommand::ExpireSeries(expired).into());
-    }
-    if kind == EXPIRE_PRODUCERS {
-        let until_ms = r.signed()?;
-        r.finish()?;
-        return Ok(ShardCommand::ExpireProducers { until_ms }.into());
-    }
-    let producer: [u8; ProducerId::BYTES] = r.fixed()?;
-    let producer = ProducerId::from_bytes(&producer).ok_or(DecodeError::Bad("producer"))?;
-    if kind == EXEMPLARS {
-        let payload = record.slice(record.len() - r.left()..);
-        return Ok(ShardCommand::FromEdge(ProducerMessage::Exemplars { producer, payload }).into());
-    }
-    if kind == CLOSE {
-        r.finish()?;
-        return Ok(ShardCommand::FromEdge(ProducerMessage::Close { producer }).into());
-    }
-    let seq = Seq(r.varint()?);
-    let message = match kind {
-        WATERMARK => ProducerMessage::Watermark { producer, after: seq, watermark_ms: r.signed()? },
-        BATCH => {
-            let shard = u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?;
-            let (watermark_ms, received_ms) = (r.signed()?, r.signed()?);
-            let digest = Digest(u128::from_le_bytes(r.fixed()?));
-            let payload = decompress(record, &mut r)?;
-            let shard = ShardId(shard);
-            let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms, payload };
-            return Ok(TimestampedCommand {
-                command: ProducerMessage::Batch(batch).into(),
-                received_ms,
-            });
+    let command = match r.u8()? {
+        SET_RETENTION => {
+            let tenant = r.str()?.to_owned();
+            SetRetention { tenant, cutoffs: RetentionCutoffs::read(&mut r)? }.into()
         }
-        _ => return Err(DecodeError::Bad("kind of command")),
+        DELETE => DeleteCommand::decode(&mut r)?.into(),
+        DATA_REPLACED => ShardCommand::DataReplaced,
+        EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
+        EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
+        _ => {
+            let (message, received_ms) = message::decode_received(record)?;
+            return Ok(TimestampedCommand { command: message.into(), received_ms });
+        }
     };
     r.finish()?;
-    Ok(ShardCommand::FromEdge(message).into())
-}
-
-/// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones exceed the limit of a
-/// log record, and a damaged length must not make the decoder allocate more.
-const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=MAX_RECORD_BYTES;
-/// The zstd compression level. It is low, since speed matters more than size.
-const ZSTD_LEVEL: i32 = 1;
-const UNCOMPRESSED: u8 = 0;
-const ZSTD: u8 = 1;
-
-fn compress(payload: &Bytes, w: &mut Writer) {
-    let compressed = COMPRESSED_BYTES
-        .contains(&payload.len())
-        .then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
-    match compressed {
-        Some(Ok(compressed)) if compressed.len() < payload.len() => {
-            w.u8(ZSTD);
-            w.varint_u64(payload.len() as u64);
-            w.raw(&compressed);
-        }
-        // The payload is not in the range, does not shrink, or there is no memory to compress it.
-        _ => {
-            w.u8(UNCOMPRESSED);
-            w.raw(payload);
-        }
-    }
-}
-
-fn decompress(record: &Bytes, r: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
-    match r.u8()? {
-        UNCOMPRESSED => Ok(record.slice(record.len() - r.left()..)),
-        ZSTD => {
-            let bad = DecodeError::Bad("batch: its compressed payload");
-            let len =
-                usize::try_from(r.varint()?).ok().filter(|len| COMPRESSED_BYTES.contains(len));
-            let compressed = r.raw(r.left())?;
-            let payload = zstd::bulk::decompress(compressed, len.ok_or(bad)?).map_err(|_| bad)?;
-            if Some(payload.len()) == len { Ok(payload.into()) } else { Err(bad) }
-        }
-        _ => Err(DecodeError::Bad("batch: its compression")),
-    }
+    Ok(command.into())
 }
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::{BootId, EdgeId};
+    use tributary_proto::{
+        BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    };
     use tributary_spanmetrics::{GroupId, SeriesId, Tenant, codec};
 
     use super::*;

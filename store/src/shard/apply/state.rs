@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tributary_journal::disk::Snapshot;
 use tributary_proto::ProducerId;
 use tributary_spanmetrics::Tenant;
 use tributary_spanmetrics::codec::DecodeError;
 
 use crate::delete::DeleteCommand;
-use crate::disk::Snapshot;
 use crate::family::commit::CheckpointRow;
 use crate::shard::ShardOptions;
 use crate::shard::apply::active_series::ActiveSeriesCache;

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tributary_journal::disk;
 use tributary_spanmetrics::Tenant;
 
-use crate::disk;
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, all_of};
 use crate::index::{self, Directory, largest};

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use tributary_journal::disk;
 use tributary_proto::Digest;
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{DeltaSet, GroupContent, SeriesContent, Tenant};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::disk;
 use crate::shard::read::view::View;
 use crate::windows::Projection;
 

@@ -1,8 +1,8 @@
 //! Reads the exemplars of groups.
 
+use tributary_journal::disk;
 use tributary_spanmetrics::{Exemplars, GroupId, Tenant};
 
-use crate::disk;
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::{self, DAY, HOUR};

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
 use tributary_spanmetrics::{Field, Group, GroupId, Labels, Naming, SeriesId, Tenant};
 
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
-use crate::disk::{self, DiskError, KeyRange, KeyValue};
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, Day, one};

@@ -13,12 +13,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue};
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{Delta, Deltas, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 use crate::CounterSum;
 use crate::delete::TimeRange;
-use crate::disk::{self, FamilyId, KeyRange, KeyValue};
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};

@@ -1,8 +1,8 @@
 //! Finds the groups and series that have no retained data any more, so that they can be removed.
 
+use tributary_journal::disk::{self, FamilyId, KeyRange, Snapshot};
 use tributary_spanmetrics::Tenant;
 
-use crate::disk::{self, FamilyId, KeyRange, Snapshot};
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::ExemplarKey;
 use crate::family::recent::{Kind, RecentRows};

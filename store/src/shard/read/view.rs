@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_journal::disk::{self, DiskError, ErrorKind, FamilyId, KeyRange, Snapshot};
 use tributary_proto::{ProducerMessage, ShardId};
 use tributary_spanmetrics::codec::hex;
 use tributary_spanmetrics::{Group, GroupId, Labels, Layout, LayoutId, SeriesId, Tenant};
 
-use crate::disk::{self, DiskError, ErrorKind, FamilyId, KeyRange, Snapshot};
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points, SampleKey};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use tributary_journal::disk::{self, FamilyId, Snapshot};
 use tributary_spanmetrics::Tenant;
 
-use crate::disk::{self, FamilyId, Snapshot};
 use crate::family::blocks::BlockKey;
 use crate::family::commit::checkpoint_of;
 use crate::family::exemplars::ExemplarKey;

@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-
-use crate::disk::{
+use tributary_journal::disk::{
     self, Batch, DeletedRange, Disk, DiskError, ErrorKind, Families, FamilyId, KeyRange, KeyValue,
     Snapshot,
 };
+
 use crate::family;
 use crate::shard::damage::Damage;
 

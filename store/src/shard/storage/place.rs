@@ -13,10 +13,10 @@
 //! start at the latest.
 
 use tracing::warn;
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
+use tributary_journal::log::streams::{StreamId, StreamsHandle};
 use tributary_proto::ShardId;
 
-use crate::disk::{self, Disk, DiskError, ErrorKind};
-use crate::log::streams::{StreamId, StreamsHandle};
 use crate::number::{self, Found};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,10 +127,10 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use tributary_journal::disk::Files;
+    use tributary_journal::disk::memory::MemoryDisk;
 
     use super::*;
-    use crate::disk::Files;
-    use crate::disk::memory::MemoryDisk;
 
     #[test]
     fn each_number_has_its_own_folder_and_stream() {

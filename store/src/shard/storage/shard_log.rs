@@ -1,9 +1,8 @@
 //! A shard's stream in the node's log, with an entry for each group of commands that was proposed together.
 
 use bytes::Bytes;
-
-use crate::log::Index;
-use crate::log::streams::{Result, StreamId, StreamReader, StreamsHandle};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{Result, StreamId, StreamReader, StreamsHandle};
 
 pub(crate) struct ShardLog {
     streams: StreamsHandle,

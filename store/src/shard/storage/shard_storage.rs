@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::StreamsHandle;
 use tributary_proto::ShardId;
 use tributary_spanmetrics::codec::Writer;
 
-use crate::disk::{self, Disk, DiskError, ErrorKind};
 use crate::export::{self, ExportError, Part};
 use crate::family::commit::CheckpointRow;
 use crate::intake::ShardCommand;
-use crate::log::Index;
-use crate::log::streams::StreamsHandle;
 use crate::shard::ShardOptions;
 use crate::shard::apply::log_entry::{EntryContent, LogEntry, push_command};
 use crate::shard::apply::state::ShardState;

@@ -11,9 +11,9 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{error, info};
+use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_proto::{ProposeError, ShardId, Shutdown};
 
-use crate::disk::{DiskError, ErrorKind};
 use crate::export::ExportError;
 use crate::shard::storage::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::handle::{ReplaceMode, ReplaceShard, ShardRequest};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tributary_journal::log::streams::MetadataKey;
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
 
@@ -14,7 +15,6 @@ use crate::export::{ExportError, Part, ReadExported};
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::intake::{ShardCommand, TimestampedCommand};
-use crate::log::streams::MetadataKey;
 use crate::shard::apply::log_entry::Answer;
 use crate::shard::read::view::View;
 use crate::shard::task::failed::ShardFailure;

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
+use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
+use tributary_journal::log::{Index, LogError};
 use tributary_proto::{ShardId, Shutdown};
 
-use crate::disk::{self, Disk, DiskError, ErrorKind};
 use crate::family;
 use crate::family::commit::{CheckpointRow, StateRow};
-use crate::log::streams::{StreamError, StreamId, StreamsHandle};
-use crate::log::{Index, LogError};
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::deletes::TombstoneSet;
 use crate::shard::apply::head::Head;

@@ -3,11 +3,11 @@
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_proto::{ProposeError, ShardId};
 
 use crate::export::{ExportError, Part, ReadExported};
-use crate::log::Index;
-use crate::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use crate::shard::apply::log_entry::{Answer, Leader};
 use crate::shard::task::handle::{ImportSource, ReplaceMode, ReplaceShard, ShardRequest};
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::StreamError;
 use tributary_proto::{ProposeError, ShardId, Shutdown};
 
-use crate::disk::{DiskError, ErrorKind};
 use crate::family::Damaged;
-use crate::log::Index;
-use crate::log::streams::StreamError;
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry};
 use crate::shard::apply::state::ShardState;

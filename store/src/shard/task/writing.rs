@@ -9,11 +9,11 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
 use tributary_proto::{ProposeError, ShardId};
 
-use crate::disk::{DiskError, ErrorKind};
-use crate::log::Index;
-use crate::log::streams::{StreamError, StreamId, StreamReader};
 use crate::shard::error::ShardError;
 use crate::shard::read::view::View;
 use crate::shard::task::handle::{ExportRequest, ScrubReply};

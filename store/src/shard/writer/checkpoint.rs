@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::task::yield_now;
+use tributary_journal::disk::Batch;
 use tributary_proto::ProducerId;
 use tributary_spanmetrics::{Deltas, GroupId, Layout, LayoutId, SeriesId, Tenant};
 
 use super::{Writer, Written, index};
-use crate::disk::Batch;
 use crate::family::blocks::Block;
 use crate::family::commit::{
     CheckpointRow, ExpiredProducers, ProducerState, StateRow, row_version,

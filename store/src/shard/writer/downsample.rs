@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::task::yield_now;
+use tributary_journal::disk::{Batch, DeletedRange, KeyValue};
 use tributary_spanmetrics::Tenant;
 
 use super::Writer;
@@ -12,7 +13,6 @@ use super::jobs::{DownsampleJob, Job};
 use super::merge::{add_to_partition, read_block};
 use super::merge_recent::by_tier;
 use super::series_rows::next_series;
-use crate::disk::{Batch, DeletedRange, KeyValue};
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::ExemplarKey;

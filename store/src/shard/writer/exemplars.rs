@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_journal::disk::Batch;
 use tributary_spanmetrics::{Exemplars, Tenant};
 
 use super::{CheckpointInput, Writer};
-use crate::disk::Batch;
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::{self, all_of};

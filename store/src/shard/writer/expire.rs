@@ -2,9 +2,10 @@
 //! sums, and the definitions of those that have no other data. Their remaining rows are purged later, as deleted data
 //! is.
 
+use tributary_journal::disk::Batch;
+
 use super::{CheckpointInput, Writer};
 use crate::delete::DeleteCommand;
-use crate::disk::Batch;
 use crate::family;
 use crate::family::dictionary::SeriesRef;
 use crate::family::totals::MonthKey;

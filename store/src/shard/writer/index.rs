@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_journal::disk::{Batch, DeletedRange};
 use tributary_spanmetrics::{Group, GroupId, Labels, SeriesId, Tenant};
 
 use super::Writer;
 use super::merge::{MergePolicy, first_to_merge};
-use crate::disk::{Batch, DeletedRange};
 use crate::family::dictionary::Definition;
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, Day, RetentionCutoffs, after_prefix, all_of};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use tributary_journal::disk::DeletedRange;
 use tributary_spanmetrics::Tenant;
 
 use super::Writer;
 use super::purge::PurgeJob;
-use crate::disk::DeletedRange;
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::recent::RecentRows;
 use crate::family::{Day, RetentionCutoffs, Tier};

@@ -1,8 +1,8 @@
 //! Decides which rows of a partition are merged into one, and merges them.
 
+use tributary_journal::disk::{Batch, KeyValue};
 use tributary_spanmetrics::Layout;
 
-use crate::disk::{Batch, KeyValue};
 use crate::family::Damaged;
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::shard::apply::deletes::{SeriesTombstones, WriteVersion};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::task::yield_now;
 use tracing::warn;
+use tributary_journal::disk::{Batch, DeletedRange, KeyValue, Snapshot};
 use tributary_spanmetrics::{GroupId, Layout, SeriesId, WindowEnd};
 
 use super::jobs::{Job, MergeRecentRows};
@@ -12,7 +13,6 @@ use super::merge::{MergePolicy, add_to_partition, first_to_merge, merge_blocks};
 use super::series_rows::{SeriesRows, next_series};
 use super::{CompactionEffort, Writer};
 use crate::CounterSum;
-use crate::disk::{Batch, DeletedRange, KeyValue, Snapshot};
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};

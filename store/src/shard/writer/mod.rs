@@ -30,8 +30,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use tracing::warn;
+use tributary_journal::disk::{DeletedRange, Snapshot};
 
-use crate::disk::{DeletedRange, Snapshot};
 use crate::family::commit::{CheckpointRow, row_version};
 use crate::shard::apply::deletes::TombstoneSet;
 use crate::shard::apply::taken::IngestedSamples;

@@ -4,9 +4,9 @@
 //! again whenever the row is read. This changes nothing, as the data is gone already.
 
 use tokio::task::yield_now;
+use tributary_journal::disk::{Batch, FamilyId, KeyRange, KeyValue};
 
 use super::Writer;
-use crate::disk::{Batch, FamilyId, KeyRange, KeyValue};
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::commit::StateRow;
 use crate::family::deleted::Tombstone;

@@ -1,8 +1,9 @@
 //! Reads all rows of a shard, a page at a time, and verifies their checksums: those of the database and those of the
 //! values.
 
+use tributary_journal::disk::FamilyId;
+
 use super::Writer;
-use crate::disk::FamilyId;
 use crate::family::{self, after_key, check};
 use crate::shard::error::ShardError;
 

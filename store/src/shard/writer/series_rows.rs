@@ -1,6 +1,7 @@
 //! Reads the rows of a key range one group or series at a time.
 
-use crate::disk::{self, FamilyId, KeyRange, KeyValue, Snapshot};
+use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue, Snapshot};
+
 use crate::family::after_prefix;
 
 /// The rows of one group or series in the order of their versions, after the key prefix that they share.

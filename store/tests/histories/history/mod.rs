@@ -9,8 +9,8 @@ mod values;
 
 use std::fmt;
 
-use tributary_store::disk::ErrorKind;
-use tributary_store::disk::memory::Operation;
+use tributary_journal::disk::ErrorKind;
+use tributary_journal::disk::memory::Operation;
 
 use crate::calendar::text;
 use crate::moves::Interruption;

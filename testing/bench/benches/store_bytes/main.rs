@@ -15,9 +15,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
 use tributary_bench::series::{Shape, Summary};
+use tributary_journal::DataDir;
+use tributary_journal::disk::real::{self, RealDisk};
 use tributary_proto::Shutdown;
-use tributary_store::disk::real::{self, RealDisk};
-use tributary_store::{DataDir, Options, Projection, Store, StoreHandle};
+use tributary_store::{Options, Projection, Store, StoreHandle};
 
 mod feeding;
 mod groups;

@@ -8,14 +8,16 @@ use anyhow::Context;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_edge::{
-    BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, Shards, TraceRequest,
+    BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, TraceRequest,
 };
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::log::{self, Index, SegmentLog};
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shutdown};
+use tributary_proto::{
+    Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
+};
 use tributary_spanmetrics::{Encoding, Labels, Tenant};
-use tributary_store::disk::Files;
-use tributary_store::disk::memory::MemoryDisk;
-use tributary_store::log::{self, Index, SegmentLog};
 
 use super::NOW_NS;
 
