@@ -1,8 +1,8 @@
 //! The parts of the `tributary` binary. They connect the edge, the store and the query engine to ports and signals.
 //!
-//! - [`dev`]: an edge and a core in one process, on loopback ports. `tributary core` is the same, and accepts edges.
-//! - [`edge`]: an edge that sends its counts to a core. [`ctl`]: the certificates that both need, and the
-//!   operator's commands.
+//! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
+//! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
+//! - [`ctl`]: the operator's commands, and the certificates of nodes.
 //! - [`api`]: the Prometheus HTTP API. [`web`]: the web page at `/`.
 //! - [`config`]: the configuration file. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
@@ -15,9 +15,9 @@ mod admin;
 pub mod api;
 mod clock;
 pub mod config;
+pub mod core;
 pub mod ctl;
 pub mod demo;
-pub mod dev;
 pub mod edge;
 mod escape;
 pub mod health;
@@ -25,6 +25,7 @@ pub mod http;
 pub mod logs;
 pub mod memory;
 pub mod probe;
+pub mod process;
 mod remote_write;
 pub mod restore;
 pub mod retention;

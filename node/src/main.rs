@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use tributary_node::config::{Config, Format};
 use tributary_node::ctl::{AdminArgs, EdgeCommand, NodeCommand, ShardCommand};
 use tributary_node::memory::CountingAllocator;
-use tributary_node::{ctl, dev, edge, logs, restore};
+use tributary_node::{core, ctl, edge, logs, process, restore};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -27,11 +27,11 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Runs an edge and a core in one process, on loopback ports, for trying out and for development
-    Dev(EdgeArgs),
+    Dev(NodeArgsWithDemo),
     /// Runs a core: it stores the counts of edges, answers queries, and receives spans itself
     Core(NodeArgs),
     /// Runs an edge: it counts spans and sends the counts to a core
-    Edge(EdgeArgs),
+    Edge(NodeArgsWithDemo),
     /// Tools for operators
     Ctl {
         #[command(subcommand)]
@@ -99,7 +99,7 @@ struct NodeArgs {
 }
 
 #[derive(clap::Args)]
-struct EdgeArgs {
+struct NodeArgsWithDemo {
     #[command(flatten)]
     node: NodeArgs,
     /// Also receives the generated traffic of a small web shop; `dev` with two edges more
@@ -112,21 +112,9 @@ struct EdgeArgs {
 
 fn main() -> ExitCode {
     let ended = match Cli::parse().command {
-        Command::Dev(EdgeArgs { node, demo, demo_seed }) => {
-            run(node, |data, port_offset, config| {
-                let demo = demo.then_some(demo_seed);
-                dev::run(dev::Options { data, demo, port_offset, config, accepts_edges: false })
-            })
-        }
-        Command::Core(node) => run(node, |data, port_offset, config| {
-            dev::run(dev::Options { data, demo: None, port_offset, config, accepts_edges: true })
-        }),
-        Command::Edge(EdgeArgs { node, demo, demo_seed }) => {
-            run(node, |data, port_offset, config| {
-                let demo = demo.then_some(demo_seed);
-                edge::run(edge::Options { data, port_offset, config, demo })
-            })
-        }
+        Command::Dev(args) => run(args.node, args.demo.then_some(args.demo_seed), core::run_dev),
+        Command::Core(args) => run(args, None, core::run),
+        Command::Edge(args) => run(args.node, args.demo.then_some(args.demo_seed), edge::run),
         Command::Ctl { command } => control(command).map(|()| ExitCode::SUCCESS),
         Command::Restore { export, data } => restore(&export, &data),
         Command::Check { file } => check_config(&file),
@@ -187,7 +175,8 @@ fn enable_test_bug() -> Result<()> {
 /// Runs a node until it is stopped.
 fn run<F: Future<Output = Result<()>>>(
     args: NodeArgs,
-    start: impl FnOnce(PathBuf, u16, Config) -> F,
+    demo: Option<u64>,
+    start: impl FnOnce(process::Options) -> F,
 ) -> Result<ExitCode> {
     let mut config = args.config.as_deref().map_or_else(|| Ok(Config::default()), Config::load)?;
     config.log.format = args.log_format.unwrap_or(config.log.format);
@@ -201,7 +190,8 @@ fn run<F: Future<Output = Result<()>>>(
     let format = config.log.format;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let ended = runtime.block_on(start(args.data, args.port_offset, config));
+    let options = process::Options { data: args.data, port_offset: args.port_offset, config, demo };
+    let ended = runtime.block_on(start(options));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
     match (ended, format) {

@@ -1,10 +1,11 @@
-//! The ports of `tributary dev`, on loopback only: 127.0.0.1, and ::1 if the machine has IPv6.
+//! The ports of a process, on loopback only: 127.0.0.1, and ::1 if the machine has IPv6.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, bail};
 use tokio::net::TcpListener;
+use tributary_edge::receivers::Listeners;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ports {
@@ -39,6 +40,13 @@ impl Ports {
             health: port(13133)?,
             link: port(7443)?,
             admin: port(7444)?,
+        })
+    }
+
+    pub(crate) async fn listen_for_otlp(&self) -> anyhow::Result<Listeners> {
+        Ok(Listeners {
+            grpc: listen(self.otlp_grpc, "OTLP/gRPC").await?,
+            http: listen(self.otlp_http, "OTLP/HTTP").await?,
         })
     }
 }

@@ -1,14 +1,10 @@
-//! The text that `tributary dev` prints once all ports answer.
+//! The text that a core prints once all ports answer.
 
-use super::Options;
-use super::ports::Ports;
+use crate::demo::REGIONS;
+use crate::process::Options;
+use crate::process::ports::Ports;
 
-pub(crate) fn banner(
-    role: &str,
-    ports: &Ports,
-    options: &Options,
-    demo: Option<&[String]>,
-) -> String {
+pub(super) fn banner(command: &str, ports: &Ports, options: &Options) -> String {
     let Ports {
         otlp_grpc,
         otlp_http,
@@ -20,14 +16,14 @@ pub(crate) fn banner(
         admin,
         ..
     } = ports;
-    let demo = match demo {
-        Some(regions) => {
-            format!("\n  demo         traffic of a small shop in {}", regions.join(" and "))
+    let demo = match options.demo {
+        Some(_) => {
+            format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and "))
         }
         None => String::new(),
     };
     format!(
-        "tributary {role} is ready. Data folder: {}
+        "tributary {command} is ready. Data folder: {}
   OTLP         localhost:{otlp_grpc} (gRPC), localhost:{otlp_http} (HTTP)
   web page     http://localhost:{api}/
   query API    http://localhost:{api}/api/v1/, also on port {api_second}

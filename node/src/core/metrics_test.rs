@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::*;
+use tributary_spanmetrics::Labels;
+
+use super::running::Core;
+use super::servers::ServerListeners;
 
 const PAGE: &str = include_str!("../../../docs/metrics.md");
 
@@ -14,26 +17,16 @@ type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Metrics that only a core with others has.
 const OF_CLUSTERS: [&str; 1] = ["tributary_core_up"];
-/// Port offset. No process listens on these ports, so no probe succeeds by chance.
-const OFFSET: u16 = 50_000;
 
 #[tokio::test]
 async fn documented_metrics_are_those_of_a_running_node() {
     let dir = tempfile::tempdir().expect("creates a folder");
-    let options = Options {
-        data: dir.path().join("data"),
-        demo: None,
-        port_offset: OFFSET,
-        accepts_edges: false,
-        config: Config::default(),
-    };
-    let mut node = Node::open_alone(&options).await.expect("opens");
-    let edge = node.edge("local", "edge", Labels::default()).await.expect("opens");
-    let ports = Ports::with_offset(OFFSET).expect("fits");
+    let mut core = Core::open_for_test(dir.path()).await;
+    let edge = core.start_edge("local", "edge", &Labels::default()).await.expect("opens");
     // No listeners are needed: metrics exist before they are requested.
-    node.serve(&ports, PageListeners::default(), edge);
+    core.serve(ServerListeners::default(), edge);
     let mut exported = Labelled::new();
-    for metric in node.registry.collect() {
+    for metric in core.process.registry.collect() {
         let labels = exported.entry(metric.name.to_owned()).or_default();
         for (label, value) in metric.labels {
             let values = labels.entry(label.to_owned()).or_default();
@@ -54,7 +47,7 @@ async fn documented_metrics_are_those_of_a_running_node() {
     for (name, labels) in &exported {
         assert_eq!(labels, &on_page[name], "left: the labels of {name}, right: docs/metrics.md");
     }
-    node.stop().await.expect("stops");
+    core.stop().await.expect("stops");
 }
 
 /// Parses a row such as `| `name` | description | `label`, `label`: `value`, `value` | … |` into the metric's name

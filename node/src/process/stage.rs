@@ -1,9 +1,13 @@
 //! Stages of shutdown. Tasks stop in the order of the data path: first those that receive data, last the store.
 
 use anyhow::{Result, anyhow};
+use axum::Router;
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tributary_proto::Shutdown;
+
+use crate::http;
 
 /// Tasks that are stopped together. Stopping waits until all of them have ended.
 pub(crate) struct Stage {
@@ -16,19 +20,54 @@ impl Stage {
         Stage { stop: watch::Sender::new(false), tasks: JoinSet::new() }
     }
 
-    pub(crate) fn shutdown(&self) -> Shutdown {
-        Shutdown::from_sender(&self.stop)
+    /// Starts a task. It must run until its shutdown is requested: ending earlier is a failure.
+    pub(crate) fn spawn<F>(&mut self, name: &'static str, run: impl FnOnce(Shutdown) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let task = run(Shutdown::from_sender(&self.stop));
+        self.tasks.spawn(async move {
+            task.await;
+            name
+        });
     }
 
-    /// Starts a task. It must run until the stage is stopped: ending earlier is a failure.
-    pub(crate) fn spawn(
+    /// Starts a task that is cancelled when the stage stops. Ending earlier is a failure.
+    pub(crate) fn spawn_endless(
         &mut self,
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        self.tasks.spawn(async move {
+        self.spawn(name, |shutdown| async move {
+            tokio::select! {
+                () = task => {}
+                () = shutdown.requested() => {}
+            }
+        });
+    }
+
+    /// Starts a task that may end at any time. It is cancelled if the stage stops first.
+    pub(crate) fn spawn_finite(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let task = Box::pin(task);
+        self.spawn_endless(name, async move {
             task.await;
-            name
+            std::future::pending::<()>().await;
+        });
+    }
+
+    /// Starts an HTTP/1 server.
+    pub(crate) fn serve(
+        &mut self,
+        name: &'static str,
+        listeners: Vec<TcpListener>,
+        router: Router,
+    ) {
+        self.spawn(name, |shutdown| {
+            http::serve(listeners, router, http::Options::default(), shutdown)
         });
     }
 

@@ -1,0 +1,24 @@
+//! Tests of edges that an earlier run had and this one does not.
+
+use tributary_edge::receivers::Listeners;
+use tributary_spanmetrics::Labels;
+
+use super::running::Core;
+
+#[tokio::test]
+async fn metrics_include_drained_edges() {
+    let dir = tempfile::tempdir().expect("creates a folder");
+    let mut earlier = Core::open_for_test(dir.path()).await;
+    earlier.start_edge("demo-east", "edges/demo-east", &Labels::default()).await.expect("opens");
+    earlier.stop().await.expect("stops");
+
+    let mut core = Core::open_for_test(dir.path()).await;
+    core.start_local_edges(Listeners { grpc: Vec::new(), http: Vec::new() }).await.expect("starts");
+    let metrics = core.process.registry.collect();
+    let damaged = metrics.iter().find(|metric| {
+        metric.name == "tributary_edge_journal_records_damaged"
+            && metric.labels == [("edge", "demo-east".to_owned())]
+    });
+    assert!(damaged.is_some(), "the drained edge has metrics");
+    core.stop().await.expect("stops");
+}

@@ -1,0 +1,97 @@
+//! The edges in a core's process, which reach its shards without a link.
+//!
+//! All edges have the same configuration. Those of the demo add their region as a label.
+//!
+//! An earlier run may have had edges that this run does not have, such as those of `--demo`. They are drained: they
+//! send their remaining data to the store, and their producers are closed. Otherwise queries would wait for more data
+//! of them.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use tracing::warn;
+use tributary_edge::receivers::Listeners;
+use tributary_edge::{Edge, EdgeHandle};
+use tributary_journal::disk::Files;
+use tributary_proto::Shards;
+use tributary_spanmetrics::Labels;
+
+use super::running::Core;
+use crate::demo;
+use crate::health::ComponentHealth;
+use crate::probe::Target;
+use crate::process::ports::listen_anywhere;
+
+/// The folder of all edges other than the core's own.
+const EDGES_DIR: &str = "edges";
+
+impl Core {
+    /// Starts all edges of the process. Returns the core's own one, which receives on `otlp`.
+    pub(super) async fn start_local_edges(&mut self, otlp: Listeners) -> Result<EdgeHandle> {
+        let own_edge = self.start_edge("local", "edge", &Labels::default()).await?;
+        self.process.start_receivers(otlp, own_edge.clone());
+        let mut unused = self.process.folder.disk.list(EDGES_DIR).await?;
+        if let Some(seed) = self.process.options.demo {
+            for region in demo::REGIONS {
+                let name = format!("demo-{region}");
+                self.start_demo_edge(&name, region, seed).await?;
+                unused.retain(|other| *other != name);
+            }
+        }
+        for name in unused {
+            self.drain_edge(&name).await;
+        }
+        Ok(own_edge)
+    }
+
+    pub(super) async fn start_edge(
+        &mut self,
+        name: &str,
+        dir: &str,
+        labels: &Labels,
+    ) -> Result<EdgeHandle> {
+        let started = self.process.start_edge(name, dir, labels, self.shards()).await;
+        started.with_context(|| format!("cannot open the edge in {dir}"))
+    }
+
+    /// Starts an edge with the generated traffic of one region.
+    async fn start_demo_edge(&mut self, name: &str, region: &str, seed: u64) -> Result<()> {
+        let labels = Labels::from_pairs([("region", region)]);
+        let edge = self.start_edge(name, &format!("{EDGES_DIR}/{name}"), &labels).await?;
+        let (grpc, grpc_address) = listen_anywhere().await?;
+        let (http, http_address) = listen_anywhere().await?;
+        self.process.start_receivers(Listeners { grpc: vec![grpc], http: vec![http] }, edge);
+        let target = Target::receiver("tributary-edge", http_address);
+        self.process.probe_targets.push(target.with_label("region", region));
+        self.process.start_traffic(seed, region, grpc_address)
+    }
+
+    /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports that and goes on.
+    async fn drain_edge(&mut self, name: &str) {
+        let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
+        let process = &self.process;
+        let options = process.options.config.edge.options(&dir, &Labels::default());
+        let journal_limit = options.journal_limit_bytes;
+        let files = process.folder.disk.clone();
+        match Edge::open_to_drain(options, files, process.clock.clone(), self.shards()).await {
+            Ok(edge) => {
+                let (metrics, clock) = (edge.metrics().clone(), process.clock.clone());
+                process.registry.add(&[("edge", name)], move || {
+                    metrics.observe_time(clock.now_ms());
+                    metrics.collect()
+                });
+                process.watch_edge(&component, edge.metrics().clone(), journal_limit);
+                self.draining_stage.spawn("a draining edge", |shutdown| edge.run(shutdown));
+            }
+            Err(error) => {
+                warn!(dir, %error, "cannot send the remaining data of an edge of an earlier run");
+                let health = ComponentHealth::degraded(error.to_string());
+                process.health.watch(&component, move || health.clone());
+            }
+        }
+    }
+
+    fn shards(&self) -> Arc<dyn Shards> {
+        Arc::new(self.cluster.store.clone())
+    }
+}

@@ -1,0 +1,53 @@
+//! The data folder of a process.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use rand::Rng;
+use tributary_journal::DataDir;
+use tributary_journal::disk::real::RealDisk;
+use tributary_raft::node_id;
+
+use super::options::Options;
+
+/// A data folder that is locked for this process.
+pub(crate) struct DataFolder {
+    pub(crate) disk: Arc<RealDisk>,
+    path: PathBuf,
+    _lock: DataDir,
+}
+
+impl DataFolder {
+    pub(crate) async fn open_for_core(options: &Options) -> Result<Self> {
+        let (disk, path) = (open_disk(options)?, options.data.clone());
+        let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
+        Ok(DataFolder { disk, path, _lock: lock })
+    }
+
+    pub(crate) async fn open_for_edge(options: &Options) -> Result<Self> {
+        let (disk, path) = (open_disk(options)?, options.data.clone());
+        let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
+        Ok(DataFolder { disk, path, _lock: lock })
+    }
+
+    /// The id of the core that owns the folder. The first start draws it.
+    pub(crate) async fn core_id(&self) -> Result<u64> {
+        let new_id = rand::thread_rng().r#gen();
+        node_id(&*self.disk, new_id).await.context(self.cannot_open())
+    }
+
+    /// The context for errors of opening something in the folder.
+    pub(crate) fn cannot_open(&self) -> String {
+        cannot_open(&self.path)
+    }
+}
+
+fn open_disk(options: &Options) -> Result<Arc<RealDisk>> {
+    let disk = RealDisk::open(options.data.clone(), options.config.edge.disk());
+    Ok(Arc::new(disk.with_context(|| cannot_open(&options.data))?))
+}
+
+fn cannot_open(path: &Path) -> String {
+    format!("cannot open the data folder {}", path.display())
+}

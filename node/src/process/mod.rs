@@ -1,0 +1,16 @@
+//! What the commands `core`, `dev` and `edge` have in common: options, ports, signals, the data folder, and a
+//! `Process` that runs edges and stops its tasks in stages.
+
+mod data_folder;
+mod edges;
+mod options;
+pub(crate) mod ports;
+mod running;
+mod signals;
+mod stage;
+
+pub(crate) use data_folder::DataFolder;
+pub use options::Options;
+pub(crate) use running::Process;
+pub(crate) use signals::StopSignals;
+pub(crate) use stage::Stage;

@@ -1,0 +1,16 @@
+//! What the command line and the configuration file say about a process.
+
+use std::path::PathBuf;
+
+use crate::config::Config;
+
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The path of the data folder.
+    pub data: PathBuf,
+    /// The number that is added to every port.
+    pub port_offset: u16,
+    pub config: Config,
+    /// The seed of the demo's traffic, if the process runs the demo.
+    pub demo: Option<u64>,
+}
