@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: &[&str] = &["tributary/admin/v1/admin.proto"];
+const FILES: &[&str] = &["tributary/admin/v1/admin.proto", "tributary/query/v1/query.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=tributary");

@@ -6,20 +6,12 @@ use tributary_proto::ShardId;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::ShardReader;
 
-use crate::api::{ShardStatistics, StatisticsRequest};
-
 /// Reads shards of this core for others.
-pub(crate) struct Reader {
-    pub(crate) source: SpanSeries,
-    pub(crate) statistics: ShardStatistics,
-}
+pub(crate) struct Reader(pub(crate) SpanSeries);
 
 #[async_trait]
 impl ShardReader for Reader {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, String> {
-        match StatisticsRequest::is_one(&request) {
-            true => self.statistics.answer(&shards, &request).await,
-            false => self.source.answer_node(&shards, &request).await.map(Bytes::from),
-        }
+        self.0.answer_node(&shards, &request).await.map(Bytes::from)
     }
 }

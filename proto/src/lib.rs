@@ -24,6 +24,7 @@ pub mod link;
 mod message;
 mod metric;
 mod other_nodes;
+pub mod query;
 mod shards;
 mod shutdown;
 #[cfg(feature = "testing")]

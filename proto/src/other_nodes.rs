@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::ShardId;
 
-/// Reads shards through other nodes. Requests and answers are encoded as the asking node defines.
+/// Reads shards through other nodes. Requests and answers are encoded messages of [`query`](crate::query).
 #[async_trait]
 pub trait OtherNodes: Send + Sync {
     /// The shards of which this node has no replica that follows the others.
@@ -16,6 +16,9 @@ pub trait OtherNodes: Send + Sync {
 
     /// Asks a node that was found. Its answer may take long.
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String>;
+
+    /// Reports that a node sent an answer that cannot be decoded or does not fit the request. `what` describes the answer.
+    fn report_violation(&self, node: u64, what: &str);
 }
 
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::source::TimeMs;
 
 /// The latest evaluation time, in milliseconds. Beyond it, subtracting ranges could overflow.
-const MAX_TIME_MS: TimeMs = i64::MAX / 1_000;
+pub(crate) const MAX_TIME_MS: TimeMs = i64::MAX / 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Steps {

@@ -131,6 +131,10 @@ impl OtherNodes for ShardReads {
             }
         })
     }
+
+    fn report_violation(&self, core: u64, what: &str) {
+        tracing::error!(core, what, "a core violated the protocol");
+    }
 }
 
 /// Why a core did not answer a query.

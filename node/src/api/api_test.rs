@@ -43,8 +43,8 @@ fn storage(rig: &Rig) -> Storage {
         scrubber.run(stopped).await;
         drop(stop);
     });
-    let statistics = super::ShardStatistics::new(store.clone(), None);
-    Storage { store, scrub, disk: None, naming: Naming::default(), statistics }
+    let source = (*rig.source).clone();
+    Storage { store, scrub, disk: None, naming: Naming::default(), source }
 }
 
 impl World {

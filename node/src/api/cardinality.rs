@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::Serialize;
+use tributary_proto::query::{Cardinality, FieldValues};
 use tributary_spanmetrics::{Field, Labels, METRIC_NAME, Naming};
-use tributary_store::{FieldValues, Members};
 
 pub(super) struct SeriesCounts<'a> {
     naming: &'a Naming,
@@ -45,7 +45,7 @@ impl<'a> SeriesCounts<'a> {
     }
 
     /// Adds the groups of a shard.
-    pub(super) fn add_groups(&mut self, groups: &Members) {
+    pub(super) fn add_groups(&mut self, groups: &Cardinality) {
         if groups.count == 0 {
             return;
         }
@@ -67,7 +67,7 @@ impl<'a> SeriesCounts<'a> {
     }
 
     /// Adds the stored series of a shard.
-    pub(super) fn add_series(&mut self, series: &Members) {
+    pub(super) fn add_series(&mut self, series: &Cardinality) {
         self.series += series.count;
         series.fields.iter().for_each(|field| self.add_field(&field.name, field, 1));
     }
@@ -143,13 +143,13 @@ mod tests {
     /// The name of a field, its number of values, and those that the shard returns.
     type TestField<'a> = (&'a str, u64, &'a [(&'a str, u64)]);
 
-    fn members(count: u64, fields: &[TestField<'_>]) -> Members {
+    fn members(count: u64, fields: &[TestField<'_>]) -> Cardinality {
         let field = |(name, values, largest): &TestField<'_>| FieldValues {
             name: (*name).to_owned(),
             values: *values,
             largest: largest.iter().map(|(value, members)| ((*value).into(), *members)).collect(),
         };
-        Members { count, fields: fields.iter().map(field).collect(), ..Members::default() }
+        Cardinality { count, fields: fields.iter().map(field).collect(), ..Cardinality::default() }
     }
 
     fn pairs(stats: Vec<Stat>) -> Vec<(String, u64)> {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
-use tributary_journal::disk::DiskError;
 use tributary_journal::disk::real::RealDisk;
 use tributary_query::source::SourceError;
+use tributary_query::span_series::SpanSeries;
 use tributary_spanmetrics::{Naming, Tenant};
 use tributary_store::{ScrubHandle, StoreHandle};
 
@@ -15,7 +15,6 @@ use super::cardinality::{SeriesCounts, Stat};
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
-use super::shard_statistics::{ShardStatistics, StatisticsRequest, TenantStatus};
 use super::state::Api;
 
 /// The store and related handles, for the parts of the API that are not PromQL queries.
@@ -26,7 +25,8 @@ pub struct Storage {
     pub disk: Option<RealDisk>,
     /// The names of span metrics and their labels.
     pub naming: Naming,
-    pub statistics: ShardStatistics,
+    /// Reads the statistics of all shards, also those of other cores.
+    pub source: SpanSeries,
 }
 
 /// The response: Prometheus's fields, and our own ones in `tributary`.
@@ -59,6 +59,16 @@ struct StoreStatus {
     bytes: StoreBytes,
 }
 
+/// The sums of a tenant's [`TenantSize`](tributary_proto::query::TenantSize) in all shards.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TenantStatus {
+    groups: u64,
+    stored_series: u64,
+    samples: u64,
+    bytes: u64,
+}
+
 /// The sizes on this core.
 #[derive(Serialize)]
 struct StoreBytes {
@@ -85,13 +95,9 @@ pub(super) async fn status(
             return Err(ApiError::bad_parameter("limit", problem));
         }
     };
-    let work = async { read_status(api.storage(), api.tenant(), limit).await.map_err(store_error) };
+    let work = read_status(api.storage(), api.tenant(), limit);
     let (status, warnings) = api.admit(api.engine().options().timeout, work).await?;
     success(status, &warnings, &[])
-}
-
-fn store_error(error: DiskError) -> ApiError {
-    SourceError::Store(error.to_string()).into()
 }
 
 /// Counts the series of one tenant, and measures the data of all. Returns warnings for the client too.
@@ -99,29 +105,30 @@ async fn read_status(
     storage: &Storage,
     tenant: &Tenant,
     limit: usize,
-) -> Result<(Status, Vec<String>), DiskError> {
-    let max_values = limit.max(MIN_VALUES);
-    let request = StatisticsRequest { tenant: tenant.as_str().to_owned(), max_values };
-    let (shards, mut warnings) = storage.statistics.all(&request).await?;
+) -> Result<(Status, Vec<String>), ApiError> {
+    let max_values = limit.max(MIN_VALUES) as u32;
+    let (shards, mut warnings) = storage.source.statistics(tenant, max_values).await?;
     let bounds: BTreeSet<u64> = shards.iter().flat_map(|shard| &shard.bounds_ns).copied().collect();
     let mut counts = SeriesCounts::new(&storage.naming, &bounds);
     let mut tenants = BTreeMap::<String, TenantStatus>::new();
     for shard in &shards {
-        for (name, part) in &shard.tenants {
-            let status = tenants.entry(name.clone()).or_default();
+        for part in &shard.tenants {
+            let status = tenants.entry(part.tenant.clone()).or_default();
             status.groups += part.groups;
             status.stored_series += part.stored_series;
             status.samples += part.samples;
             status.bytes += part.bytes;
         }
-        counts.add_groups(&shard.groups);
-        counts.add_series(&shard.series);
+        shard.groups.iter().for_each(|groups| counts.add_groups(groups));
+        shard.series.iter().for_each(|series| counts.add_series(series));
     }
-    let days = shards.iter().flat_map(|shard| [shard.groups.day_ms, shard.series.day_ms]);
-    let first = days.flatten().min();
+    let counted = shards.iter().flat_map(|shard| shard.groups.iter().chain(&shard.series));
+    let first = counted.filter_map(|cardinality| cardinality.day_ms).min();
     let complete_to = shards.iter().filter_map(|shard| shard.complete_to_ms).min();
     let tables = match &storage.disk {
-        Some(disk) => disk.table_bytes().await?,
+        Some(disk) => {
+            disk.table_bytes().await.map_err(|error| SourceError::Store(error.to_string()))?
+        }
         None => BTreeMap::new(),
     };
     let partial = counts.partial().map(|label| {

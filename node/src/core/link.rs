@@ -14,7 +14,6 @@ use tributary_raft::{
 };
 
 use super::running::Core;
-use crate::api::ShardStatistics;
 use crate::process::ports::loopback;
 use crate::process::{DataFolder, Stage};
 use crate::shard_reader::Reader;
@@ -80,10 +79,7 @@ impl CoreLink {
 impl Core {
     /// Accepts the requests of edges and of other cores.
     pub(super) fn accept_links(&mut self, link: RunningLink, own_edge: EdgeId) {
-        let reader = Arc::new(Reader {
-            source: self.local_series(),
-            statistics: ShardStatistics::new(self.cluster.store.clone(), None),
-        });
+        let reader = Arc::new(Reader(self.local_series()));
         link.core.serve(CoreService { cluster: self.cluster.clone(), reader });
         self.link_stage = link.stage;
         let stage = &mut self.process.input_stage;

@@ -6,14 +6,13 @@ use anyhow::Result;
 use axum::Router;
 use tokio::net::TcpListener;
 use tributary_edge::EdgeHandle;
-use tributary_proto::OtherNodes;
 use tributary_query::{self as query, Engine};
 use tributary_raft::ShardReads;
 use tributary_spanmetrics::Tenant;
 
 use super::running::Core;
 use crate::admin::{AdminService, EdgeDirectory, cluster_router, edges_router};
-use crate::api::{self, Api, ShardStatistics};
+use crate::api::{self, Api};
 use crate::http::{self, Protocol};
 use crate::probe::{self, Target};
 use crate::process::ports::{Ports, listen, loopback};
@@ -71,18 +70,16 @@ impl Core {
 
     fn query_api(&self, probes: probe::Handle) -> Api {
         let config = &self.process.options.config;
-        let others =
-            self.has_peers.then(|| ShardReads::new(self.cluster.clone()) as Arc<dyn OtherNodes>);
+        let mut source = self.local_series();
+        if self.has_peers {
+            source = source.with_others(ShardReads::new(self.cluster.clone()));
+        }
         let storage = api::Storage {
             store: self.cluster.store.clone(),
             scrub: self.scrub.clone(),
             disk: Some((*self.process.folder.disk).clone()),
             naming: config.names.naming(),
-            statistics: ShardStatistics::new(self.cluster.store.clone(), others.clone()),
-        };
-        let source = match others {
-            Some(others) => self.local_series().with_others(others),
-            None => self.local_series(),
+            source: source.clone(),
         };
         let options = api::Options {
             configuration: config.to_yaml(),

@@ -27,6 +27,8 @@ mod lag;
 mod nodes;
 mod requested_series;
 mod resolution;
+mod statistics;
+mod task;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -48,7 +50,7 @@ use tributary_store::{
 use self::columns::CounterColumns;
 use self::grid::Grid;
 use self::lag::Lag;
-use self::nodes::{PartOfSeries, with_retries};
+use self::nodes::with_retries;
 use self::requested_series::RequestedSeries;
 use crate::memory::MemoryCheck;
 use crate::source::{
@@ -103,6 +105,16 @@ pub struct SpanSeries {
     others: Option<Arc<dyn OtherNodes>>,
 }
 
+/// The series of some shards.
+#[derive(Debug, PartialEq)]
+struct PartOfSeries {
+    series: Vec<Series>,
+    /// The labels of all series, if another node was asked only for labels.
+    labels: Vec<Labels>,
+    /// Whether any of them are span metrics.
+    has_span_metrics: bool,
+}
+
 /// The maximum number of groups whose histories are read together, for each shard.
 const MAX_GROUPS_AT_ONCE: usize = 256;
 /// The maximum number of windows that are read together. Each takes up to 200 bytes.
@@ -124,10 +136,9 @@ impl SpanSeries {
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
-        let (points, range) = (AtomicUsize::new(0), (selection, lag.complete_to));
         let (own, others) = try_join(
-            self.read_views(&shards.views, range, visit, &points),
-            self.series_of_others(&shards.parts, range, visit.is_some()),
+            self.read_views(&shards.views, selection, lag.complete_to, visit),
+            self.series_of_others(&shards.parts, selection, lag.complete_to, visit.is_some()),
         )
         .await?;
         let (mut answer, mut has_span_metrics) = (SeriesSet::default(), false);
@@ -150,15 +161,16 @@ impl SpanSeries {
         Ok(answer)
     }
 
-    /// Reads the shards of this node. `points`: the number of points in the answer so far.
+    /// Reads the shards of this node.
     async fn read_views(
         &self,
         views: &[View],
-        (selection, complete_to): (&Selection, Option<TimeMs>),
+        selection: &Selection,
+        complete_to: Option<TimeMs>,
         visit: Option<LabelVisitor<'_>>,
-        points: &AtomicUsize,
     ) -> Result<PartOfSeries, SourceError> {
         let requested = RequestedSeries::of(&selection.matchers, &self.options.naming);
+        let points = &AtomicUsize::new(0);
         let has_span_metrics = AtomicBool::new(false);
         let shards = views.iter().map(|view| {
             let reader = ShardReader {

@@ -3,7 +3,9 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use prost::Message;
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_proto::query::{self as proto, answer};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeAnswer, ProducerId, ProducerMessage,
@@ -104,12 +106,19 @@ impl World {
 struct HalfElsewhere {
     source: SpanSeries,
     asked: AtomicUsize,
+    /// Replaces the answer to each request that follows the opening one.
+    forged: Option<Bytes>,
+    violations: AtomicUsize,
 }
 
 impl HalfElsewhere {
     fn of(source: &SpanSeries) -> SpanSeries {
-        let others = HalfElsewhere { source: source.clone(), asked: AtomicUsize::new(0) };
-        source.clone().with_others(Arc::new(others))
+        source.clone().with_others(Self::new(source, None))
+    }
+
+    fn new(source: &SpanSeries, forged: Option<Bytes>) -> Arc<Self> {
+        let source = source.clone();
+        Arc::new(HalfElsewhere { source, asked: 0.into(), forged, violations: 0.into() })
     }
 }
 
@@ -132,10 +141,39 @@ impl OtherNodes for HalfElsewhere {
 
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
         assert!(shards.iter().all(|shard| u64::from(shard.0 % 4).div_ceil(2) == node));
+        if let Some(forged) = &self.forged {
+            return Ok(forged.clone());
+        }
         if self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(5) {
             return Err("it was killed".into());
         }
         self.source.answer_node(shards, &request).await.map(Bytes::from)
+    }
+
+    fn report_violation(&self, _: u64, _: &str) {
+        self.violations.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not() {
+    let clock = Arc::new(ManualClock::at_ms(T));
+    let source = SpanSeries::new(World::new().await.store, Options::default(), clock);
+    let selection = Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 1 };
+    let encoded = |kind| proto::Answer { kind: Some(kind) }.encode_to_vec();
+    for (answer, expected, violations) in [
+        (vec![0xff], "failed to decode", 1),
+        (Vec::new(), "no known kind", 1),
+        (encoded(answer::Kind::Open(proto::OpenAnswer::default())), "kind of answer", 1),
+        (encoded(answer::Kind::Series(proto::SeriesAnswer::default())), "labels", 1),
+        (encoded(answer::Kind::TooMuch("points".into())), "reads too much: points", 0),
+        (encoded(answer::Kind::Failed("damage".into())), "store: damage", 0),
+    ] {
+        let others = HalfElsewhere::new(&source, Some(answer.into()));
+        let split = source.clone().with_others(others.clone());
+        let error = split.select(&selection).await.expect_err("fails").to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(others.violations.load(Ordering::Relaxed), violations, "{error}");
     }
 }
 
@@ -171,6 +209,17 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
         seen.into_inner().expect("no panics")
     };
     assert_eq!(visited(&split).await, visited(&source).await);
+    let exemplars = split.exemplars(&selection).await.expect("answers");
+    assert_eq!(exemplars, source.exemplars(&selection).await.expect("answers"));
+
+    // Statistics are not asked for again: the shards of a lost node are left out with a warning.
+    let split = HalfElsewhere::of(&source);
+    let (expected, _) = source.statistics(&selection.tenant, 100).await.expect("answers");
+    let (shards, warnings) = split.statistics(&selection.tenant, 100).await.expect("answers");
+    assert_eq!((shards.len(), warnings.len()), (expected.len() * 3 / 4, 1));
+    let (shards, warnings) = split.statistics(&selection.tenant, 100).await.expect("answers");
+    assert!(warnings.is_empty() && expected.iter().all(|shard| shards.contains(shard)));
+    assert_eq!(shards.iter().flat_map(|shard| &shard.groups).map(|of| of.count).sum::<u64>(), 40);
 }
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";

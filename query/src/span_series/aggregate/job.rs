@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tributary_store::View;
 
 use super::outputs::Outputs;
@@ -12,7 +11,7 @@ use super::request::NodeRequest;
 use super::rows::Extreme;
 use crate::source::{Selection, SourceError, TimeMs};
 use crate::span_series::requested_series::{Metric, RequestedSeries};
-use crate::span_series::{Options, ShardReader};
+use crate::span_series::{Options, ShardReader, task};
 
 pub(super) struct Job {
     request: NodeRequest,
@@ -49,21 +48,12 @@ impl Job {
         for task in 0..tasks {
             let later = views.split_off(views.len() / (tasks - task));
             let own = std::mem::replace(&mut views, later);
-            let (send, receive) = oneshot::channel();
             let own_job = job.clone();
-            let work = async move {
-                // The query may have ended meanwhile.
-                let _ = send.send(own_job.read(own).await);
-            };
-            running.push((tokio::spawn((job.options.wrap_task)(Box::pin(work))), receive));
+            running.push(task::spawn(&job.options, async move { own_job.read(own).await }));
         }
-        let _abort = AbortOnDrop(running.iter().map(|(task, _)| task.abort_handle()).collect());
         let mut outputs = Outputs::default();
-        for (_, receive) in running {
-            let outcome = receive.await;
-            let of_task =
-                outcome.map_err(|_| SourceError::Store("a reading task ended".into()))??;
-            outputs.add(of_task, Extreme::of(&job.request.aggregate));
+        for task in running {
+            outputs.add(task.await??, Extreme::of(&job.request.aggregate));
         }
         Ok(outputs)
     }
@@ -105,14 +95,5 @@ impl Job {
             reader.aggregate(aggregate, self.metric, &mut outputs).await?;
         }
         Ok(outputs)
-    }
-}
-
-/// Ends the tasks of a query that is cancelled.
-struct AbortOnDrop(Vec<tokio::task::AbortHandle>);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.iter().for_each(tokio::task::AbortHandle::abort);
     }
 }

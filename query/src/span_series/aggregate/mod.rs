@@ -23,7 +23,6 @@ mod rows;
 mod sampled_stretches;
 mod shard;
 mod step_ranges;
-mod wire;
 
 use std::sync::Arc;
 
@@ -33,10 +32,10 @@ use tributary_store::View;
 
 use self::finish::Finish;
 use self::job::Job;
-pub(super) use self::outputs::Outputs;
+pub(super) use self::outputs::{OfLayout, Outputs};
 pub(super) use self::request::NodeRequest;
 use self::rows::Extreme;
-pub(super) use self::wire::{list, read_row, write_row};
+pub(super) use self::rows::Rows;
 use super::lag::Lag;
 use super::requested_series::RequestedSeries;
 use super::{Options, SpanSeries, resolution, store_error};
@@ -70,7 +69,7 @@ impl SpanSeries {
             let job = Job::new(part.clone(), metric, &self.options, Arc::clone(&points));
             let (mut of_part, of_others) = try_join(
                 job.run(shards.views.clone()),
-                self.outputs_of_others(&shards.parts, &part),
+                self.outputs_of_others(&shards.parts, part),
             )
             .await?;
             let Some(of_others) = of_others else { return Ok(None) };
@@ -104,16 +103,19 @@ impl SpanSeries {
     }
 }
 
-/// Reads shards of this node for another one.
+/// Reads shards of this node for another one. Returns `None` if the request also selects stored series.
 pub(super) async fn run_node_request(
     request: NodeRequest,
     options: &Options,
     views: Vec<View>,
-) -> Result<Outputs, SourceError> {
+) -> Result<Option<Outputs>, SourceError> {
     let requested = RequestedSeries::of(&request.aggregate.matchers, &request.naming);
+    if has_stored_series(&views, &request.aggregate.selection(), &requested).await? {
+        return Ok(None);
+    }
     let metric = requested.only_metric();
     let metric = metric.ok_or_else(|| SourceError::Store("more than one metric".into()))?;
-    Job::new(request, metric, options, Arc::default()).run(views).await
+    Job::new(request, metric, options, Arc::default()).run(views).await.map(Some)
 }
 
 /// The longest time that is read at once, unless the range of each step is long too. A group's windows of that time are
@@ -132,7 +134,7 @@ fn portions(request: &AggregateRequest) -> impl Iterator<Item = (usize, Steps)> 
     })
 }
 
-pub(super) async fn has_stored_series(
+async fn has_stored_series(
     views: &[View],
     selection: &Selection,
     requested: &RequestedSeries<'_>,

@@ -9,27 +9,27 @@ use super::rows::{Extreme, Rows};
 use crate::source::TimeMs;
 
 /// The outputs of several shards add up, entry by entry.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(in crate::span_series) struct Outputs {
     /// The labels of each output, without `le`.
-    pub(super) labels: Vec<Labels>,
+    pub(in crate::span_series) labels: Vec<Labels>,
     indexes: HashMap<Labels, usize>,
     /// Mostly one: groups have different layouts after the configuration was changed.
-    pub(super) by_layout: Vec<OfLayout>,
+    pub(in crate::span_series) by_layout: Vec<OfLayout>,
     /// Whether any group has samples in the time range of the request.
-    pub(super) have_samples: bool,
+    pub(in crate::span_series) have_samples: bool,
     /// The time of the first sample, of those groups whose series were evaluated one by one. `MAX` if there are none.
-    pub(super) first_sample: TimeMs,
+    pub(in crate::span_series) first_sample: TimeMs,
 }
 
 /// The outputs of groups with the same windows and buckets.
 #[derive(Debug, PartialEq)]
-pub(super) struct OfLayout {
-    pub(super) width_ms: TimeMs,
+pub(in crate::span_series) struct OfLayout {
+    pub(in crate::span_series) width_ms: TimeMs,
     /// The upper bounds of all buckets but the last, in nanoseconds.
-    pub(super) bounds: Arc<[u64]>,
+    pub(in crate::span_series) bounds: Arc<[u64]>,
     /// The rows of each output, by the index of its labels.
-    pub(super) rows: Vec<Option<Rows>>,
+    pub(in crate::span_series) rows: Vec<Option<Rows>>,
 }
 
 impl Default for Outputs {
@@ -46,7 +46,7 @@ impl Default for Outputs {
 
 impl Outputs {
     /// Returns the index of an output's labels.
-    pub(super) fn index(&mut self, labels: Labels) -> usize {
+    pub(in crate::span_series) fn index(&mut self, labels: Labels) -> usize {
         *self.indexes.entry(labels).or_insert_with_key(|labels| {
             self.labels.push(labels.clone());
             self.labels.len() - 1
@@ -54,7 +54,7 @@ impl Outputs {
     }
 
     /// Returns the rows of an output, which may not exist yet.
-    pub(super) fn rows(
+    pub(in crate::span_series) fn rows(
         &mut self,
         width_ms: TimeMs,
         bounds: &Arc<[u64]>,

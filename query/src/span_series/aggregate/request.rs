@@ -4,13 +4,7 @@ use tributary_spanmetrics::Naming;
 
 use crate::source::{AggregateRequest, TimeMs};
 
-impl NodeRequest {
-    pub(in crate::span_series) fn steps(&self) -> usize {
-        self.aggregate.steps.count()
-    }
-}
-
-/// This is data only, so that another node can be asked the same.
+/// An aggregation with the settings of the node that runs the query, so that other nodes compute their parts alike.
 #[derive(Clone, Debug)]
 pub(in crate::span_series) struct NodeRequest {
     pub(in crate::span_series) aggregate: AggregateRequest,

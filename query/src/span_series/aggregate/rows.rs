@@ -10,13 +10,13 @@ use crate::source::{AggregateRequest, SampleFunction};
 
 /// Rows of one value for each step, one after the other: a row for each bucket, or a single one.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Rows {
+pub(in crate::span_series) struct Rows {
     /// What groups gained, for each bucket by itself. These are integers, which floats hold exactly up to 2^53.
-    pub(super) bucket_sums: Vec<f64>,
+    pub(in crate::span_series) bucket_sums: Vec<f64>,
     /// Values that are added after the sums were multiplied, for each bucket with all below it. Empty if there are none.
-    pub(super) cumulative: Vec<f64>,
+    pub(in crate::span_series) cumulative: Vec<f64>,
     /// The number of groups that have a value at each step.
-    pub(super) groups: Vec<u32>,
+    pub(in crate::span_series) groups: Vec<u32>,
 }
 
 impl Rows {

@@ -7,21 +7,29 @@
 //!
 //! A node that was found in the first step also answers the second one, so that both see the same data. If it is lost in
 //! between, the query starts again.
+//!
+//! The messages are those of `query.proto`. This file asks, `serve` answers, and `requests` and `answers` convert.
 
-mod answer;
-mod wire;
+mod answers;
+mod packed_rows;
+mod requests;
+mod serve;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
+use prost::Message;
+use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
+use tributary_spanmetrics::Tenant;
+use tributary_spanmetrics::codec::DecodeError;
 use tributary_store::{Completeness, RetentionCutoffs, View};
 
-pub(super) use self::wire::PartOfSeries;
-use self::wire::{Answer, Question, ShardState};
+use self::answers::ShardState;
+use self::requests::ReadRequest;
 use super::aggregate::{NodeRequest, Outputs};
-use super::{SpanSeries, missing};
+use super::{PartOfSeries, SpanSeries, missing};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
 /// How often a query starts again when a node is lost.
@@ -76,29 +84,19 @@ impl SpanSeries {
         SpanSeries { others: Some(others), ..self }
     }
 
-    fn question(&self, selection: &Selection, complete_to: Option<TimeMs>) -> Question {
-        Question {
-            selection: selection.clone(),
-            naming: self.options.naming.clone(),
-            idle_ms: self.options.idle.as_millis() as TimeMs,
-            complete_to,
-        }
-    }
-
-    /// Finds out who reads which shard.
+    /// Finds out which node reads which shard.
     pub(super) async fn open_shards(
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
         let (mut views, mut failed) = self.store.views_and_failures();
-        let others = self.others.as_ref().map(|others| (others, others.elsewhere()));
+        let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
         let Some((others, elsewhere)) = others.filter(|(_, elsewhere)| !elsewhere.is_empty())
         else {
             return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });
         };
-        let request = self.question(selection, None).open();
         let FoundNodes { parts, missing: unread, reason } =
-            others.find(elsewhere.clone(), request.into()).await;
+            others.find(elsewhere.clone(), open_request(&selection.tenant)).await;
         let is_ours = |shard| !elsewhere.contains(&shard) || unread.contains(&shard);
         views.retain(|view| is_ours(view.shard()));
         failed.retain(|failure| is_ours(failure.shard));
@@ -114,48 +112,23 @@ impl SpanSeries {
                 )));
             }
         }
-        let part = |NodeAnswer { node, shards, answer }| {
-            let Answer::Opened(states) = Answer::decode(&answer, 0)? else {
-                return Err(unexpected());
-            };
-            Ok(NodePart { node, shards, states })
-        };
-        let parts = parts.into_iter().map(part).collect::<Result<_, SourceError>>()?;
-        Ok(OpenShards { views, parts, warnings })
-    }
-
-    /// Has other nodes read their shards. `steps` is the number of steps of an aggregation.
-    async fn ask_parts(
-        &self,
-        parts: &[NodePart],
-        request: Vec<u8>,
-        steps: usize,
-    ) -> Result<Vec<Answer>, SourceError> {
-        let Some(others) = &self.others else { return Ok(Vec::new()) };
-        let request = Bytes::from(request);
-        let ask = |part: &NodePart| {
-            let (node, shards, request) = (part.node, part.shards.clone(), request.clone());
-            async move {
-                let answer = others.ask(node, &shards, request).await;
-                Answer::decode(&answer.map_err(SourceError::Lost)?, steps)
-            }
-        };
-        try_join_all(parts.iter().map(ask)).await
+        let parts = parts.into_iter().map(|opened| NodePart::new(others, opened));
+        Ok(OpenShards { views, parts: parts.collect::<Result<_, _>>()?, warnings })
     }
 
     pub(super) async fn series_of_others(
         &self,
         parts: &[NodePart],
-        (selection, complete_to): (&Selection, Option<TimeMs>),
+        selection: &Selection,
+        complete_to: Option<TimeMs>,
         labels_only: bool,
     ) -> Result<Vec<PartOfSeries>, SourceError> {
-        let request = self.question(selection, complete_to).series(labels_only);
-        let answers = self.ask_parts(parts, request, 0).await?.into_iter();
-        let series = answers.map(|answer| match answer {
-            Answer::Series(series) => Ok(series),
-            _ => Err(unexpected()),
-        });
-        series.collect()
+        let request = self.read_request(selection, complete_to);
+        if labels_only {
+            self.ask_parts(parts, request::Kind::Labels(request), answers::read_labels).await
+        } else {
+            self.ask_parts(parts, request::Kind::Series(request), answers::read_series).await
+        }
     }
 
     pub(super) async fn exemplars_of_others(
@@ -163,32 +136,107 @@ impl SpanSeries {
         parts: &[NodePart],
         selection: &Selection,
     ) -> Result<Vec<ExemplarSet>, SourceError> {
-        let request = self.question(selection, None).exemplars();
-        let answers = self.ask_parts(parts, request, 0).await?.into_iter();
-        let exemplars = answers.map(|answer| match answer {
-            Answer::Exemplars(exemplars) => Ok(exemplars),
-            _ => Err(unexpected()),
-        });
-        exemplars.collect()
+        let request = request::Kind::Exemplars(self.read_request(selection, None));
+        self.ask_parts(parts, request, answers::read_exemplars).await
     }
 
-    /// `None` if the request also selects other series than span metrics.
+    /// Returns `None` if the request also selects stored series.
     pub(super) async fn outputs_of_others(
         &self,
         parts: &[NodePart],
-        request: &NodeRequest,
+        request: NodeRequest,
     ) -> Result<Option<Vec<Outputs>>, SourceError> {
-        let steps = request.steps();
-        let answers = self.ask_parts(parts, wire::aggregate(request), steps).await?.into_iter();
-        let outputs = answers.map(|answer| match answer {
-            Answer::Outputs(outputs) => Ok(Some(outputs)),
-            Answer::OtherSeries => Ok(None),
-            _ => Err(unexpected()),
-        });
-        outputs.collect()
+        let steps = request.aggregate.steps.count();
+        let read = |answer| answers::read_aggregate(answer, steps);
+        let outputs = self.ask_parts(parts, request::Kind::Aggregate(request.into()), read).await?;
+        Ok(outputs.into_iter().collect())
+    }
+
+    fn read_request(
+        &self,
+        selection: &Selection,
+        complete_to: Option<TimeMs>,
+    ) -> proto::ReadRequest {
+        let naming = self.options.naming.clone();
+        let idle_ms = self.options.idle.as_millis() as TimeMs;
+        ReadRequest { selection: selection.clone(), naming, idle_ms, complete_to }.into()
+    }
+
+    /// Sends a request to the node of each part, and converts the answers with `read`.
+    async fn ask_parts<T>(
+        &self,
+        parts: &[NodePart],
+        request: request::Kind,
+        read: impl Fn(answer::Kind) -> Result<T, DecodeError> + Copy,
+    ) -> Result<Vec<T>, SourceError> {
+        let Some(others) = self.others.as_deref() else { return Ok(Vec::new()) };
+        let request = encode(request);
+        try_join_all(parts.iter().map(|part| part.ask(others, request.clone(), read))).await
     }
 }
 
-fn unexpected() -> SourceError {
-    SourceError::Store("a core sent an answer to another question".into())
+impl NodePart {
+    /// `opened` is a node's answer to an [`open_request`].
+    fn new(others: &dyn OtherNodes, opened: NodeAnswer) -> Result<Self, SourceError> {
+        let NodeAnswer { node, shards, answer } = opened;
+        let states = decode(others, node, answer, |kind| answers::read_open(kind, shards.len()))?;
+        Ok(NodePart { node, shards, states })
+    }
+
+    async fn ask<T>(
+        &self,
+        others: &dyn OtherNodes,
+        request: Bytes,
+        read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+    ) -> Result<T, SourceError> {
+        let answer = others.ask(self.node, &self.shards, request).await;
+        decode(others, self.node, answer.map_err(SourceError::Lost)?, read)
+    }
 }
+
+/// The request with which nodes are found.
+pub(super) fn open_request(tenant: &Tenant) -> Bytes {
+    encode(request::Kind::Open(proto::OpenRequest { tenant: tenant.as_str().to_owned() }))
+}
+
+/// Asks a node that was found for the statistics of its shards.
+pub(super) async fn statistics_of_other(
+    others: &dyn OtherNodes,
+    opened: NodeAnswer,
+    tenant: &Tenant,
+    max_values: u32,
+) -> Result<Vec<proto::ShardStatistics>, SourceError> {
+    let part = NodePart::new(others, opened)?;
+    let request = proto::StatisticsRequest { tenant: tenant.as_str().to_owned(), max_values };
+    let read = |answer| answers::read_statistics(answer, part.shards.len());
+    part.ask(others, encode(request::Kind::Statistics(request)), read).await
+}
+
+fn encode(request: request::Kind) -> Bytes {
+    proto::Request { kind: Some(request) }.encode_to_vec().into()
+}
+
+/// Decodes a node's answer and converts it with `read`. An answer that the protocol does not allow is reported.
+fn decode<T>(
+    others: &dyn OtherNodes,
+    node: u64,
+    answer: Bytes,
+    read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+) -> Result<T, SourceError> {
+    let converted = match proto::Answer::decode(answer).map(|answer| answer.kind) {
+        Ok(Some(answer::Kind::TooMuch(reason))) => return Err(SourceError::TooMuch(reason)),
+        Ok(Some(answer::Kind::Failed(reason))) => return Err(SourceError::Store(reason)),
+        Ok(Some(kind)) => read(kind).map_err(|error| error.to_string()),
+        Ok(None) => Err("it is of no known kind".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    converted.map_err(|problem| {
+        let what = format!("an invalid answer to a query: {problem}");
+        others.report_violation(node, &what);
+        SourceError::Store(format!("a core sent {what}"))
+    })
+}
+
+#[cfg(test)]
+#[path = "messages_test.rs"]
+mod tests;

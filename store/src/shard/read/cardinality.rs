@@ -2,7 +2,6 @@
 //! with data, and from the index entries in the head.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tributary_journal::disk;
 use tributary_spanmetrics::Tenant;
 
@@ -22,7 +21,7 @@ pub struct Cardinality {
 }
 
 /// Statistics of one day's groups or series.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// The start of that day. `None`: the tenant has no data.
     pub day_ms: Option<i64>,
@@ -32,7 +31,7 @@ pub struct Members {
 }
 
 /// How many values a field or label has, and the most frequent ones.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldValues {
     pub name: String,
     /// Number of different values.
