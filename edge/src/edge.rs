@@ -2,25 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
-use thiserror::Error;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
-use tributary_journal::disk::{DiskError, Files};
-use tributary_journal::log::streams::{StreamError, StreamsService};
-use tributary_journal::log::{self, Index, LogError, SegmentLog};
+use tributary_journal::disk::Files;
+use tributary_journal::log::streams::StreamsService;
+use tributary_journal::log::{self, Index, SegmentLog};
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
-use tributary_spanmetrics::codec::DecodeError;
-use tributary_spanmetrics::{Config, GroupTable};
+use tributary_spanmetrics::GroupTable;
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::edge_id;
+use crate::error::EdgeError;
 use crate::ingest::EdgeHandle;
 use crate::journal_state::JournalState;
 use crate::journal_trimmer::JournalTrimmer;
-use crate::memory_limits::MemoryLimits;
 use crate::metrics::EdgeMetrics;
+use crate::options::Options;
 use crate::outbox::Outbox;
 use crate::record::Record;
 use crate::replay::replay;
@@ -28,58 +26,6 @@ use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs
 use crate::shard_sender::{Latest, ShardSender};
 use crate::totals::{MAX_WAITING, TotalsHandle};
 use crate::walker_pool::WalkerPool;
-
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The edge's folder on its disk.
-    pub dir: String,
-    pub config: Config,
-    /// Time between a window's end and its flush.
-    pub grace: Duration,
-    /// Size of the journal, in bytes, above which requests are rejected until the outbox has taken older data.
-    pub journal_limit_bytes: u64,
-    /// Size of the outbox in bytes, which is never exceeded. While it is full, windows stay in the journal.
-    pub outbox_limit_bytes: u64,
-    /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges its segments if
-    /// there are many groups, since each segment defines them again.
-    pub segment_bytes: u64,
-    /// If windows had to wait, they are flushed in parts of about this many bytes in memory for each shard.
-    pub batch_bytes: usize,
-    /// Memory for requests that wait for the journal, in bytes. Beyond it requests are rejected.
-    pub queue_bytes: usize,
-    /// Maximum number of groups. Beyond it, spans of new groups count in their tenant's overflow group.
-    pub groups: usize,
-    /// Maximum memory of the groups, in bytes. Beyond it, spans of new groups count in the overflow group too.
-    pub group_bytes: usize,
-    /// A group that received nothing for this long is removed from memory.
-    pub group_idle: Duration,
-    /// A request that is repeated within this time is not counted again. Only time in which the edge runs counts.
-    pub dedup_window: Duration,
-    /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed early.
-    pub dedup_bytes: usize,
-    pub memory_limits: MemoryLimits,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Options {
-            dir: "edge".into(),
-            config: Config::default(),
-            grace: Duration::from_secs(6),
-            journal_limit_bytes: 1 << 30,
-            outbox_limit_bytes: 10 << 30,
-            segment_bytes: 8 << 20,
-            batch_bytes: 8 << 20,
-            queue_bytes: 64 << 20,
-            groups: 1_000_000,
-            group_bytes: 512 << 20,
-            group_idle: Duration::from_secs(3600),
-            dedup_window: Duration::from_secs(600),
-            dedup_bytes: 64 << 20,
-            memory_limits: MemoryLimits::default(),
-        }
-    }
-}
 
 /// The random values of a new process, which the node generates.
 #[derive(Clone, Copy, Debug)]
@@ -89,20 +35,6 @@ pub struct BootIdentity {
     pub boot: BootId,
     /// Seed of the edge's hash tables. Clients must not know it: they could cause collisions.
     pub seed: u64,
-}
-
-#[derive(Debug, Error)]
-pub enum EdgeError {
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    #[error("journal: {0}")]
-    Journal(#[from] LogError),
-    #[error("outbox: {0}")]
-    Outbox(#[from] StreamError),
-    #[error("fingerprints: {0}")]
-    Fingerprints(String),
-    #[error("journal record {at}: {error}: start the build that wrote it, or move the folder away")]
-    Record { at: Index, error: DecodeError },
 }
 
 pub struct Edge {

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_journal::plants::{self, Plant};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use tributary_spanmetrics::{
-    Config, DeltaSet, Encoding, Exemplar, Labels, RequestDeltas, Tenant, WalkError, Walked,
+    Config, DeltaSet, Encoding, Exemplar, Labels, RequestDeltas, Tenant, Walked,
 };
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::answer::{IngestError, TraceAnswer};
 use crate::dedup::{
     Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
 };
 use crate::memory_limits::MemoryLimits;
-use crate::metrics::EdgeMetrics;
+use crate::metrics::{EdgeMetrics, RequestCounts};
 use crate::record::{Record, RequestHeader};
 use crate::totals::TotalsHandle;
 use crate::walker_pool::WalkerPool;
@@ -31,73 +31,12 @@ pub struct TraceRequest {
     pub body: Bytes,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TraceAnswer {
-    pub accepted: u64,
-    /// Spans that were dropped because they ended too long ago.
-    pub late: u64,
-    /// Spans that were dropped because they end too far ahead of the clock.
-    pub future: u64,
-}
-
-impl TraceAnswer {
-    fn of(walked: &Walked) -> Self {
-        TraceAnswer { accepted: walked.accepted, late: walked.late, future: walked.future }
-    }
-}
-
 /// A sample of one of the node's own series.
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub labels: Labels,
     pub time_ms: i64,
     pub value: f64,
-}
-
-impl From<WalkError> for IngestError {
-    fn from(error: WalkError) -> Self {
-        match error {
-            WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
-            WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),
-        }
-    }
-}
-
-/// Why an edge rejected a request. Nothing in the request is counted.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum IngestError {
-    #[error("{0}")]
-    BadData(String),
-    #[error("{0}")]
-    TooLarge(String),
-    #[error("the edge is busy: {waiting_bytes} bytes wait for its journal; try again")]
-    Overload { waiting_bytes: usize },
-    #[error(
-        "the edge is short of memory: {used_bytes} bytes are in use, the limit is {limit_bytes}; try again"
-    )]
-    Memory { used_bytes: usize, limit_bytes: usize },
-    #[error("the journal cannot take the request now: {0}; try again")]
-    Journal(String),
-    /// The request repeats one that was in progress, and that one failed.
-    #[error("the same request was already in progress, and failed; try again")]
-    Unfinished,
-    #[error("the edge is stopping; try again")]
-    Stopping,
-}
-
-impl IngestError {
-    /// Returns an error if the journal is above its limit.
-    pub(crate) fn if_full(journal_bytes: u64, limit_bytes: u64) -> Result<(), IngestError> {
-        if journal_bytes <= limit_bytes {
-            return Ok(());
-        }
-        let full = format!("it holds {journal_bytes} bytes of at most {limit_bytes}");
-        Err(IngestError::Journal(full))
-    }
-
-    pub fn is_retryable(&self) -> bool {
-        !matches!(self, IngestError::BadData(_) | IngestError::TooLarge(_))
-    }
 }
 
 /// Passes requests to an edge. Receivers hold a clone of it.
@@ -118,20 +57,6 @@ pub struct EdgeHandle {
     pub(crate) queue_bytes: usize,
     pub(crate) journal_limit_bytes: u64,
     pub(crate) memory_limits: MemoryLimits,
-}
-
-/// What a request adds to the edge's metrics, once its record is on disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RequestCounts {
-    /// Spans with a text that was cut to the maximum length.
-    pub(crate) shortened: u64,
-    /// Spans that ended before they started.
-    pub(crate) clamped: u64,
-    /// Spans that count in an overflow group.
-    pub(crate) overflowed: u64,
-    /// Spans in an unusual protobuf encoding.
-    pub(crate) slow: u64,
-    pub(crate) answer: TraceAnswer,
 }
 
 /// A record that waits for the journal.

@@ -5,7 +5,8 @@ use tributary_proto::{BootId, EdgeId};
 use tributary_store::{Options as StoreOptions, Store};
 
 use super::*;
-use crate::edge::{BootIdentity, Edge, Options};
+use crate::edge::{BootIdentity, Edge};
+use crate::options::Options;
 
 /// A clock that sends the same request a second time when it is read, while the first is in progress.
 #[derive(Default)]

@@ -6,8 +6,8 @@ use tributary_proto::{BootId, EdgeId};
 use tributary_spanmetrics::{ConfigVersion, Group, Labels, Tenant};
 
 use super::*;
+use crate::answer::TraceAnswer;
 use crate::dedup::{Fingerprint, Uptime};
-use crate::ingest::TraceAnswer;
 use crate::record::RequestHeader;
 
 const SHARDS: u16 = 4;

@@ -20,9 +20,11 @@
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 //! - `receivers` (a feature) serves OTLP over gRPC and HTTP.
 
+mod answer;
 mod dedup;
 mod edge;
 mod edge_id;
+mod error;
 mod exemplars;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -32,6 +34,7 @@ mod journal_trimmer;
 mod membership;
 mod memory_limits;
 mod metrics;
+mod options;
 mod outbox;
 #[cfg(feature = "receivers")]
 pub mod receivers;
@@ -45,10 +48,13 @@ mod totals;
 mod walker_pool;
 mod windows;
 
-pub use edge::{BootIdentity, Edge, EdgeError, Options};
-pub use ingest::{EdgeHandle, IngestError, Sample, SampleDelivery, TraceAnswer, TraceRequest};
+pub use answer::{IngestError, TraceAnswer};
+pub use edge::{BootIdentity, Edge};
+pub use error::EdgeError;
+pub use ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
 pub use membership::{ClusterId, Membership};
 pub use memory_limits::MemoryLimits;
 pub use metrics::EdgeMetrics;
+pub use options::Options;
 pub use remote_shards::RemoteShards;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};

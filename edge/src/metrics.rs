@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use tributary_journal::log::Damage;
 use tributary_proto::{Counter, Gauge, Histogram, Metric, ShardId};
 
-use crate::ingest::{IngestError, RequestCounts};
+use crate::answer::{IngestError, TraceAnswer};
 
 #[derive(Debug, Default)]
 pub struct EdgeMetrics {
@@ -88,6 +88,20 @@ pub struct EdgeMetrics {
     pub buffered_bytes: Gauge,
     pub(crate) unacked_since: UnackedSince,
     pub unacked_age_seconds: Gauge,
+}
+
+/// What a request adds to the edge's metrics, once its record is on disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RequestCounts {
+    /// Spans with a text that was cut to the maximum length.
+    pub(crate) shortened: u64,
+    /// Spans that ended before they started.
+    pub(crate) clamped: u64,
+    /// Spans that count in an overflow group.
+    pub(crate) overflowed: u64,
+    /// Spans in an unusual protobuf encoding.
+    pub(crate) slow: u64,
+    pub(crate) answer: TraceAnswer,
 }
 
 /// For each shard with unacknowledged batches: when the last window of the first one ended, in milliseconds.

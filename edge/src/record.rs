@@ -21,8 +21,8 @@ use tributary_spanmetrics::{
     ConfigVersion, DeltaSet, Group, GroupNumber, Layout, RequestDeltas, Tenant,
 };
 
+use crate::answer::TraceAnswer;
 use crate::dedup::{Fingerprint, Uptime};
-use crate::ingest::TraceAnswer;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {

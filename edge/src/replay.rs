@@ -6,7 +6,7 @@ use tracing::warn;
 use tributary_journal::log::{Index, Recovered, SegmentLog};
 
 use crate::dedup::{AnsweredRequest, Dedup};
-use crate::edge::EdgeError;
+use crate::error::EdgeError;
 use crate::journal_state::{FlushedBatches, JournalState};
 use crate::record::{Record, RequestHeader};
 

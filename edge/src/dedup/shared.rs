@@ -16,7 +16,7 @@ use tributary_journal::plants::{self, Plant};
 
 use super::table::{DedupTable, LookupResult, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::{IngestError, TraceAnswer};
+use crate::answer::{IngestError, TraceAnswer};
 
 /// Maximum number of requests that wait for another one with the same content. Further ones must try again.
 const MAX_WAITERS: usize = 16 << 10;

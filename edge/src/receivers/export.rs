@@ -9,38 +9,11 @@ use super::count;
 use super::options::Limits;
 use super::reject_reason::RejectReason;
 use super::response::{ExportResponse, PartialSuccess};
-use crate::ingest::{EdgeHandle, TraceAnswer, TraceRequest};
+use super::signal::Signal;
+use crate::answer::TraceAnswer;
+use crate::ingest::{EdgeHandle, TraceRequest};
 use crate::memory_limits::LARGE_BYTES;
 use crate::metrics::EdgeMetrics;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Signal {
-    Traces,
-    Metrics,
-    Logs,
-}
-
-impl Signal {
-    pub(crate) fn of_grpc_path(path: &str) -> Option<Self> {
-        match path {
-            "/opentelemetry.proto.collector.trace.v1.TraceService/Export" => Some(Signal::Traces),
-            "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export" => {
-                Some(Signal::Metrics)
-            }
-            "/opentelemetry.proto.collector.logs.v1.LogsService/Export" => Some(Signal::Logs),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn of_http_path(path: &str) -> Option<Self> {
-        match path {
-            "/v1/traces" => Some(Signal::Traces),
-            "/v1/metrics" => Some(Signal::Metrics),
-            "/v1/logs" => Some(Signal::Logs),
-            _ => None,
-        }
-    }
-}
 
 pub(crate) struct ExportHandler {
     handle: EdgeHandle,

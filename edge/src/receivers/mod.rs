@@ -35,6 +35,7 @@ use server::{ConnectionLimiter, Port};
 use service::Service;
 
 mod body;
+mod cors;
 mod count;
 mod export;
 #[cfg(feature = "fuzzing")]
@@ -47,6 +48,8 @@ mod reject_reason;
 mod response;
 mod server;
 mod service;
+mod signal;
+mod slots;
 mod status;
 mod tenant;
 #[cfg(test)]

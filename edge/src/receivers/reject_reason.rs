@@ -6,7 +6,7 @@ use http::StatusCode;
 use thiserror::Error;
 use tonic::Code;
 
-use crate::ingest::IngestError;
+use crate::answer::IngestError;
 use crate::metrics::EdgeMetrics;
 
 /// The maximum length of an error message to a client, in bytes. Only messages that quote the

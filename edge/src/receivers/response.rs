@@ -14,7 +14,7 @@ use prost::Message;
 use serde_json::json;
 use tributary_spanmetrics::Encoding;
 
-use super::export::Signal;
+use super::signal::Signal;
 
 /// An `Export*ServiceResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]

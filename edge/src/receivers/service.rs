@@ -5,8 +5,8 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt;
 use tributary_proto::Shutdown;
 
+use super::cors::CorsRules;
 use super::export::ExportHandler;
-use super::http::CorsRules;
 use super::options::{Options, Timeouts};
 use super::reject_reason::RejectReason;
 use crate::ingest::EdgeHandle;

@@ -10,7 +10,7 @@ use tributary_journal::plants::{self, Plant};
 use tributary_proto::{ProducerId, ProducerMessage, ShardId};
 
 use super::Sequencer;
-use crate::edge::EdgeError;
+use crate::error::EdgeError;
 use crate::journal_state::FlushedBatches;
 use crate::record::{FlushScope, Record};
 use crate::shard_sender::Watermark;

@@ -21,13 +21,14 @@ mod flushing;
 mod journal;
 
 use self::flushing::{ByShard, by_shard};
+use crate::answer::IngestError;
 use crate::dedup::Dedup;
-use crate::edge::Options;
 use crate::exemplars::OpenExemplars;
-use crate::ingest::{Command, CommandPayload, IngestError, PendingRequest, SampleDelivery};
+use crate::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
 use crate::journal_state::{FlushedBatches, JournalState};
 use crate::journal_trimmer::JournalTrimmer;
 use crate::metrics::EdgeMetrics;
+use crate::options::Options;
 use crate::outbox::Outbox;
 use crate::record::Record;
 use crate::segment_definitions::{PendingDefinitions, SegmentDefinitions};

@@ -21,8 +21,7 @@ use super::envelope::success;
 use super::error::{ApiError, ApiErrorKind};
 use super::origin::reject_cross_origin;
 use super::params::Parameters;
-use super::state::Api;
-use super::tsdb::Storage;
+use super::state::{Api, Storage};
 use crate::http::rfc3339;
 
 pub(super) fn routes() -> Router<Api> {

@@ -44,5 +44,4 @@ mod api_test;
 pub use metrics::ApiMetrics;
 pub use options::Options;
 pub use router::router;
-pub use state::Api;
-pub use tsdb::Storage;
+pub use state::{Api, Storage};

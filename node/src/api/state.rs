@@ -4,21 +4,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use tributary_journal::disk::real::RealDisk;
 use tributary_proto::Clock;
 use tributary_query::source::SeriesSource;
+use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error as QueryError};
-use tributary_spanmetrics::Tenant;
+use tributary_spanmetrics::{Naming, Tenant};
+use tributary_store::{ScrubHandle, StoreHandle};
 
 use super::error::ApiError;
 use super::limiter::{QueryLimiter, RunningSlot};
 use super::metrics::ApiMetrics;
 use super::options::Options;
-use super::tsdb::Storage;
 use crate::probe;
 
 /// The API's shared state. Clones refer to the same state.
 #[derive(Clone)]
 pub struct Api(Arc<Shared>);
+
+/// The store and related handles, for the parts of the API that are not PromQL queries.
+pub struct Storage {
+    pub store: StoreHandle,
+    pub scrub: ScrubHandle,
+    /// The disk with the store's tables. `None` for a store in memory.
+    pub disk: Option<RealDisk>,
+    /// The names of span metrics and their labels.
+    pub naming: Naming,
+    /// Reads the statistics of all shards, also those of other cores.
+    pub source: SpanSeries,
+}
 
 struct Shared {
     options: Options,

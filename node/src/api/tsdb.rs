@@ -5,29 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
-use tributary_journal::disk::real::RealDisk;
 use tributary_query::source::SourceError;
-use tributary_query::span_series::SpanSeries;
-use tributary_spanmetrics::{Naming, Tenant};
-use tributary_store::{ScrubHandle, StoreHandle};
+use tributary_spanmetrics::Tenant;
 
 use super::cardinality::{SeriesCounts, Stat};
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
-use super::state::Api;
-
-/// The store and related handles, for the parts of the API that are not PromQL queries.
-pub struct Storage {
-    pub store: StoreHandle,
-    pub scrub: ScrubHandle,
-    /// The disk with the store's tables. `None` for a store in memory.
-    pub disk: Option<RealDisk>,
-    /// The names of span metrics and their labels.
-    pub naming: Naming,
-    /// Reads the statistics of all shards, also those of other cores.
-    pub source: SpanSeries,
-}
+use super::state::{Api, Storage};
 
 /// The response: Prometheus's fields, and our own ones in `tributary`.
 #[derive(Serialize)]

@@ -5,8 +5,7 @@
 
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::output::Output;
-use super::unpacker::DecodeProgress;
+use super::output::{DecodeProgress, Output};
 use crate::receivers::reject_reason::RejectReason;
 
 /// Memory reserved for a decoder's window and tables, in bytes.

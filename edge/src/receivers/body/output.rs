@@ -18,6 +18,15 @@ const MAX_PREALLOCATION_FACTOR: usize = 16;
 /// The most bytes that a decoder writes in one step.
 const STEP_BYTES: usize = 256 << 10;
 
+/// The result of one decompression step.
+#[derive(Debug)]
+pub(crate) struct DecodeProgress {
+    /// The number of input bytes that were read.
+    pub(crate) consumed: usize,
+    /// Whether the decoder may have output left that did not fit into the buffer.
+    pub(crate) has_more: bool,
+}
+
 pub(crate) struct Output {
     /// A large body that arrived in one part, kept without copying. `bytes` is empty then.
     whole: Bytes,

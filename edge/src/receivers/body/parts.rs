@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 
 use crate::receivers::reject_reason::RejectReason;
-use crate::receivers::server::SlotGuard;
+use crate::receivers::slots::SlotGuard;
 
 pub(crate) struct Body {
     stream: BodyStream,

@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 use super::budget::{BodyBudget, BodyPermit};
 use super::coding::Coding;
 use super::inflate::Inflate;
-use super::output::Output;
+use super::output::{DecodeProgress, Output};
 use super::unzstd::Unzstd;
 use crate::receivers::reject_reason::RejectReason;
 
@@ -103,15 +103,6 @@ impl Unpacker {
         let (bytes, permit) = output.finish();
         Ok(DecodedBody { bytes, permit })
     }
-}
-
-/// The result of one decompression step.
-#[derive(Debug)]
-pub(crate) struct DecodeProgress {
-    /// The number of input bytes that were read.
-    pub(crate) consumed: usize,
-    /// Whether the decoder may have output left that did not fit into the buffer.
-    pub(crate) has_more: bool,
 }
 
 #[cfg(test)]

@@ -6,8 +6,7 @@
 
 use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 
-use super::output::Output;
-use super::unpacker::DecodeProgress;
+use super::output::{DecodeProgress, Output};
 use crate::receivers::reject_reason::RejectReason;
 
 const WINDOW_LOG: u32 = 23;

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::codec::CompressionEncoding;
 
-use crate::edge::Options as EdgeOptions;
+use crate::options::Options as EdgeOptions;
 use crate::receivers::status::{RetryInfo, RpcStatus};
 use crate::receivers::testing::{
     CallResult, FUTURE_S, Hook, Http2Client, LATE_S, LOGS, METRICS, Rig, TRACES, call, channel,

@@ -14,11 +14,11 @@ use tonic::{Code, Status};
 use tributary_spanmetrics::Encoding;
 
 use crate::receivers::body::{Body, Coding, DecodedBody, Unpacker};
-use crate::receivers::export::Signal;
 use crate::receivers::http::{self as otlp_http, encoding_of};
 use crate::receivers::read_timeout::BodyReadTimeout;
 use crate::receivers::reject_reason::RejectReason;
 use crate::receivers::service::{CallOutcome, Service, catch_panic};
+use crate::receivers::signal::Signal;
 use crate::receivers::status::RpcStatus;
 use crate::receivers::tenant::tenant_of;
 use frame::{Unframer, framed};

@@ -13,8 +13,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::edge::Options as EdgeOptions;
 use crate::memory_limits::LARGE_BYTES;
+use crate::options::Options as EdgeOptions;
 use crate::receivers::status::{RetryInfo, RpcStatus};
 use crate::receivers::testing::{
     FUTURE_S, Hook, Http2Client, LATE_S, Reply, Rig, deflate, gzip, head, memory_limits,

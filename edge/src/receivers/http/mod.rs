@@ -15,17 +15,16 @@ use tributary_journal::plants::{self, Plant};
 use tributary_spanmetrics::Encoding;
 
 use crate::receivers::body::{Body, Coding, DecodedBody};
-use crate::receivers::export::Signal;
 use crate::receivers::read_timeout::BodyReadTimeout;
 use crate::receivers::reject_reason::RejectReason;
 use crate::receivers::response::ExportResponse;
-use crate::receivers::server::Tasks;
 use crate::receivers::service::{CallOutcome, Service, catch_panic};
+use crate::receivers::signal::Signal;
 use crate::receivers::status::{RETRY_AFTER_SECONDS, RpcStatus};
 use crate::receivers::tenant::tenant_of;
-pub(crate) use cors::CorsRules;
+pub(crate) use tasks::Tasks;
 
-mod cors;
+mod tasks;
 
 const SUPPORTED_CONTENT_TYPES: &str = "application/x-protobuf or application/json";
 /// How long to read and discard the rest of a rejected request, so that the client can read the

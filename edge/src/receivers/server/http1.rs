@@ -20,18 +20,17 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 use tributary_spanmetrics::Encoding;
 
-use super::Port;
 use super::head::trim_head;
-use super::slots::ConnectionSlot;
+use super::port::Port;
 use super::sniff::Sniffed;
 use super::stage::{ExpiredWait, Stage};
-use super::tasks::Tasks;
 use super::timers::{ConnectionTimers, TimerAction};
 use crate::receivers::body::Body;
 use crate::receivers::grpc;
-use crate::receivers::http::{DISCARD_TIMEOUT, answer_http1, encoding_of, error_response};
+use crate::receivers::http::{DISCARD_TIMEOUT, Tasks, answer_http1, encoding_of, error_response};
 use crate::receivers::reject_reason::RejectReason;
 use crate::receivers::service::Service;
+use crate::receivers::slots::ConnectionSlot;
 
 /// The size of the read buffer in bytes. A request's head must fit into it.
 pub(crate) const BUFFER_BYTES: usize = 32 << 10;

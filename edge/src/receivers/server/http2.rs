@@ -27,18 +27,18 @@ use http::Request;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
-use super::Port;
+use super::flow_control::{FlowControlGrant, FlowControlWindow};
 use super::head::trim_head;
-use super::slots::ConnectionSlot;
+use super::port::Port;
 use super::sniff::Sniffed;
 use super::timers::{ConnectionTimers, TimerAction};
-use super::windows::{FlowControlGrant, FlowControlWindow};
 use crate::metrics::EdgeMetrics;
 use crate::receivers::body::{Body, ReleasedBytes};
 use crate::receivers::grpc;
 use crate::receivers::http::answer_http2;
 use crate::receivers::options::Limits;
 use crate::receivers::service::{CallOutcome, Service};
+use crate::receivers::slots::ConnectionSlot;
 
 /// The maximum number of calls that the client has reset before h2 returned them. With more, h2
 /// closes the connection.

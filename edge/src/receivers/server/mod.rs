@@ -1,6 +1,6 @@
 //! Accepts connections within the limits, detects their protocol, serves them, and closes them at shutdown.
 //!
-//! If there is no room for a new connection, an idle one is evicted (see [`slots`]), or the new one waits.
+//! If there is no room for a new connection, an idle one is evicted (see [`super::slots`]), or the new one waits.
 
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
@@ -13,48 +13,26 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::export::Signal;
 use super::options::Limits;
 use super::service::Service;
+use super::slots::{ConnectionSlot, ConnectionSlots};
 use crate::metrics::EdgeMetrics;
-pub(crate) use slots::SlotGuard;
-use slots::{ConnectionSlot, ConnectionSlots};
+use flow_control::{FlowControlBudget, FlowControlGrant};
+pub(crate) use port::Port;
 use sniff::{Protocol, Sniffed};
-pub(crate) use tasks::Tasks;
-use windows::{FlowControlBudget, FlowControlGrant};
 
+mod flow_control;
 mod head;
 mod http1;
 mod http2;
-mod slots;
+mod port;
 mod sniff;
 mod stage;
-mod tasks;
 mod timers;
-mod windows;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a new connection waits before another one is evicted for it.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The protocol of a port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Port {
-    Grpc,
-    Http,
-}
-
-impl Port {
-    /// Whether a request to this path is an export, which is passed to the ingest once it has
-    /// arrived completely.
-    fn exports(self, path: &str) -> bool {
-        let signal = match self {
-            Port::Grpc => Signal::of_grpc_path(path),
-            Port::Http => Signal::of_http_path(path),
-        };
-        signal.is_some()
-    }
-}
 
 /// Limits the connections of all ports together: their number, and the bytes that they may receive
 /// unasked.

@@ -31,10 +31,11 @@ use tributary_store::{Options as StoreOptions, Store};
 use super::body::BodyBudget;
 use super::export::ExportHandler;
 use super::{Listeners, Options, Receivers};
-use crate::edge::{BootIdentity, Edge, Options as EdgeOptions};
+use crate::edge::{BootIdentity, Edge};
 use crate::ingest::EdgeHandle;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::EdgeMetrics;
+use crate::options::Options as EdgeOptions;
 pub(crate) use http2::{CallResult, Http2Client};
 
 pub(crate) mod frames;

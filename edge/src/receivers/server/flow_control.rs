@@ -210,5 +210,5 @@ impl Drop for FlowControlGrant {
 }
 
 #[cfg(test)]
-#[path = "windows_test.rs"]
+#[path = "flow_control_test.rs"]
 mod tests;

@@ -1,0 +1,59 @@
+//! The settings of an edge.
+
+use std::time::Duration;
+
+use tributary_spanmetrics::Config;
+
+use crate::memory_limits::MemoryLimits;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The edge's folder on its disk.
+    pub dir: String,
+    pub config: Config,
+    /// Time between a window's end and its flush.
+    pub grace: Duration,
+    /// Size of the journal, in bytes, above which requests are rejected until the outbox has taken older data.
+    pub journal_limit_bytes: u64,
+    /// Size of the outbox in bytes, which is never exceeded. While it is full, windows stay in the journal.
+    pub outbox_limit_bytes: u64,
+    /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges its segments if
+    /// there are many groups, since each segment defines them again.
+    pub segment_bytes: u64,
+    /// If windows had to wait, they are flushed in parts of about this many bytes in memory for each shard.
+    pub batch_bytes: usize,
+    /// Memory for requests that wait for the journal, in bytes. Beyond it requests are rejected.
+    pub queue_bytes: usize,
+    /// Maximum number of groups. Beyond it, spans of new groups count in their tenant's overflow group.
+    pub groups: usize,
+    /// Maximum memory of the groups, in bytes. Beyond it, spans of new groups count in the overflow group too.
+    pub group_bytes: usize,
+    /// A group that received nothing for this long is removed from memory.
+    pub group_idle: Duration,
+    /// A request that is repeated within this time is not counted again. Only time in which the edge runs counts.
+    pub dedup_window: Duration,
+    /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed early.
+    pub dedup_bytes: usize,
+    pub memory_limits: MemoryLimits,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options {
+            dir: "edge".into(),
+            config: Config::default(),
+            grace: Duration::from_secs(6),
+            journal_limit_bytes: 1 << 30,
+            outbox_limit_bytes: 10 << 30,
+            segment_bytes: 8 << 20,
+            batch_bytes: 8 << 20,
+            queue_bytes: 64 << 20,
+            groups: 1_000_000,
+            group_bytes: 512 << 20,
+            group_idle: Duration::from_secs(3600),
+            dedup_window: Duration::from_secs(600),
+            dedup_bytes: 64 << 20,
+            memory_limits: MemoryLimits::default(),
+        }
+    }
+}
