@@ -252,7 +252,7 @@ impl EdgeHandle {
 
     fn walk(&self, request: &TraceRequest, arrival_ns: u64) -> Result<Walked, IngestError> {
         let TraceRequest { tenant, encoding, body } = request;
-        Ok(self.walkers.take().walk(body, *encoding, tenant, arrival_ns)?)
+        Ok(self.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns))?)
     }
 
     /// Whether a new request is accepted at all. Receivers check it before they read a body; it is checked again once

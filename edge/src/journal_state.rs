@@ -67,10 +67,7 @@ struct ProducerState {
 }
 
 /// The batches of one flush. Shards without a batch only receive the flush's watermark.
-#[derive(Debug, Default)]
-pub(crate) struct FlushedBatches {
-    pub(crate) batches: Vec<DeltaBatch>,
-}
+pub(crate) type FlushedBatches = Vec<DeltaBatch>;
 
 impl JournalState {
     pub(crate) fn new(groups: Arc<GroupTable>) -> Self {
@@ -340,7 +337,7 @@ impl JournalState {
         if !batches.is_empty() {
             self.unstored.insert(at, taken.first_needed.unwrap_or(at));
         }
-        FlushedBatches { batches }
+        batches
     }
 
     /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does not name are in the

@@ -133,7 +133,7 @@ impl TestEdge {
         self.next += 1;
         self.journal.insert(at, record.clone());
         if let Some(flushed) = self.state.apply(at, record).expect("all is defined") {
-            self.unstored.insert(at, flushed.batches);
+            self.unstored.insert(at, flushed);
         }
         self.unstored.retain(|flush, _| self.state.is_unstored(*flush));
         at
@@ -322,7 +322,7 @@ fn a_flush_without_data_has_no_batches_and_needs_no_ack() {
     };
     let flushed = state.apply(Index(9), Record::Flush(flush)).expect("a flush refers to no group");
     let flushed = flushed.expect("a flush returns batches");
-    assert_eq!((flushed.batches.len(), state.unstored.len()), (0, 0));
+    assert_eq!((flushed.len(), state.unstored.len()), (0, 0));
     let last: Vec<_> =
         (0..SHARDS).map(|shard| state.last_seq(producer(1), ShardId(shard))).collect();
     assert_eq!(last, last_seqs, "its batch numbers apply all the same");
@@ -388,7 +388,7 @@ fn replay_without(
         if damaged.contains(at) {
             next.state.skip_damage();
         } else if let Some(of) = next.state.apply(*at, record.clone()).expect("all is defined") {
-            flushed.insert(*at, of.batches);
+            flushed.insert(*at, of);
         }
     }
     next.state.end_replay();

@@ -1,6 +1,5 @@
 //! A pool of walkers, which decode and count requests. It grows to the number of requests that are decoded at once.
 
-use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tributary_spanmetrics::{Config, GroupTable, Walker};
@@ -18,46 +17,18 @@ impl WalkerPool {
         WalkerPool { config, groups, seed, idle: Mutex::new(Vec::new()) }
     }
 
-    pub(crate) fn take(&self) -> PooledWalker<'_> {
+    /// Lends a walker to `walk`. After a panic the walker does not return to the pool, since its state may be invalid.
+    pub(crate) fn with_walker<T>(&self, walk: impl FnOnce(&mut Walker) -> T) -> T {
         let idle = self.lock().pop();
-        let walker = idle
+        let mut walker = idle
             .unwrap_or_else(|| Walker::new(self.config.clone(), self.groups.clone(), self.seed));
-        PooledWalker { pool: self, walker: Some(walker) }
+        let walked = walk(&mut walker);
+        self.lock().push(walker);
+        walked
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Walker>> {
         // A panic cannot leave the list half changed.
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// A walker for one request. It returns to the pool when dropped.
-pub(crate) struct PooledWalker<'a> {
-    pool: &'a WalkerPool,
-    walker: Option<Walker>,
-}
-
-impl Deref for PooledWalker<'_> {
-    type Target = Walker;
-
-    fn deref(&self) -> &Walker {
-        self.walker.as_ref().expect("the walker is only taken out on drop")
-    }
-}
-
-impl DerefMut for PooledWalker<'_> {
-    fn deref_mut(&mut self) -> &mut Walker {
-        self.walker.as_mut().expect("the walker is only taken out on drop")
-    }
-}
-
-impl Drop for PooledWalker<'_> {
-    fn drop(&mut self) {
-        // A walker that panicked may be in an invalid state.
-        if !std::thread::panicking()
-            && let Some(walker) = self.walker.take()
-        {
-            self.pool.lock().push(walker);
-        }
     }
 }

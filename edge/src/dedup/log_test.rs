@@ -1,10 +1,8 @@
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_journal::disk::real::{self, RealDisk};
 use tributary_spanmetrics::codec::hex;
 
 use super::*;
@@ -297,69 +295,4 @@ async fn a_repeat_after_the_journal_was_trimmed_and_a_crash_is_known() {
         };
         assert_eq!(answer, entry(n).answer);
     }
-}
-
-/// Prints measurements: `cargo test --release -p tributary-edge --lib full_window -- --ignored --nocapture`.
-#[tokio::test]
-#[ignore = "measures; takes long without optimisation"]
-async fn a_full_window_is_loaded() {
-    const FULL: u64 = 1_500_000;
-    let folder = tempfile::tempdir().unwrap();
-    let disk = RealDisk::open(folder.path().into(), real::Options::default()).unwrap();
-    let mut rng = StdRng::seed_from_u64(1);
-    // 2500 requests a second.
-    let window: Vec<_> = (0..FULL)
-        .map(|n| {
-            let answer = TraceAnswer { accepted: rng.gen_range(1..2_000), late: 0, future: 0 };
-            let (fingerprint, uptime) = (Fingerprint(rng.r#gen()), Uptime(n * 2 / 5));
-            AnsweredRequest { fingerprint, uptime, answer }
-        })
-        .collect();
-    let files: Arc<dyn Files> = Arc::new(disk);
-    let (mut log, _) =
-        FingerprintLog::open(files.clone(), DIR, &Dedup::new(Options::default(), 7)).await.unwrap();
-    let began = Instant::now();
-    log.append(&window).await.unwrap();
-    println!("append {FULL}: {:?}, {} bytes", began.elapsed(), log.bytes());
-    drop(log);
-
-    let before = resident_bytes();
-    let began = Instant::now();
-    let dedup = Dedup::new(Options::default(), 7);
-    FingerprintLog::open(files, DIR, &dedup).await.unwrap();
-    println!("load: {:?}", began.elapsed());
-    let (bytes, len) = (dedup.bytes(), dedup.len());
-    assert_eq!((len, dedup.evicted()), (FULL, 0));
-    println!(
-        "table: {bytes} bytes, {:.2} an entry; resident {:.2} an entry",
-        bytes as f64 / len as f64,
-        (resident_bytes() - before) as f64 / len as f64
-    );
-
-    let mut slowest = Duration::ZERO;
-    let began = Instant::now();
-    let times = 2_000_000;
-    for n in 0..times {
-        let one = Instant::now();
-        let now = Uptime((FULL + n) * 2 / 5);
-        match dedup.register(Fingerprint(rng.r#gen()), now) {
-            Registration::New(new) => new.complete(now, entry(n).answer),
-            other => panic!("{other:?}"),
-        }
-        slowest = slowest.max(one.elapsed());
-    }
-    let each = began.elapsed() / times as u32;
-    println!("register and complete, full: {each:?} each, the slowest {slowest:?}");
-    let began = Instant::now();
-    for known in &window[window.len() - 100_000..] {
-        dedup.register(known.fingerprint, known.uptime);
-    }
-    println!("look-ups of what is expired or known: {:?} each", began.elapsed() / 100_000);
-    println!("then {} entries, {} bytes, {} evicted", dedup.len(), dedup.bytes(), dedup.evicted());
-}
-
-fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    let pages: u64 = statm.split(' ').nth(1).unwrap().parse().unwrap();
-    pages * 4096
 }

@@ -1,12 +1,6 @@
 //! The response to an accepted OTLP export request, in protobuf and JSON.
 
 use bytes::Bytes;
-use opentelemetry_proto::tonic::collector::logs::v1::{
-    ExportLogsPartialSuccess, ExportLogsServiceResponse,
-};
-use opentelemetry_proto::tonic::collector::metrics::v1::{
-    ExportMetricsPartialSuccess, ExportMetricsServiceResponse,
-};
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceResponse,
 };
@@ -38,30 +32,13 @@ impl ExportResponse {
         }
     }
 
+    /// The responses of all three signals have the same field numbers and types.
     fn protobuf(self) -> Vec<u8> {
-        let partial = self.partial.map(|PartialSuccess { rejected, message }| {
-            (i64::try_from(rejected).unwrap_or(i64::MAX), message)
+        let partial_success = self.partial.map(|partial| ExportTracePartialSuccess {
+            rejected_spans: i64::try_from(partial.rejected).unwrap_or(i64::MAX),
+            error_message: partial.message,
         });
-        match self.signal {
-            Signal::Traces => {
-                let partial_success = partial.map(|(rejected_spans, error_message)| {
-                    ExportTracePartialSuccess { rejected_spans, error_message }
-                });
-                ExportTraceServiceResponse { partial_success }.encode_to_vec()
-            }
-            Signal::Metrics => {
-                let partial_success = partial.map(|(rejected_data_points, error_message)| {
-                    ExportMetricsPartialSuccess { rejected_data_points, error_message }
-                });
-                ExportMetricsServiceResponse { partial_success }.encode_to_vec()
-            }
-            Signal::Logs => {
-                let partial_success = partial.map(|(rejected_log_records, error_message)| {
-                    ExportLogsPartialSuccess { rejected_log_records, error_message }
-                });
-                ExportLogsServiceResponse { partial_success }.encode_to_vec()
-            }
-        }
+        ExportTraceServiceResponse { partial_success }.encode_to_vec()
     }
 
     /// The JSON mapping of protobuf writes a 64-bit integer as a string.

@@ -210,7 +210,7 @@ impl Sequencer {
 
 pub(super) fn by_shard(flushed: FlushedBatches) -> ByShard {
     let mut messages = ByShard::new();
-    for batch in flushed.batches {
+    for batch in flushed {
         messages.entry(batch.shard).or_default().push(ProducerMessage::Batch(batch));
     }
     messages

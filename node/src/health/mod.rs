@@ -7,8 +7,8 @@
 //!   and `status` has a different meaning in each. The HTTP status remains 200 while a component is degraded, since the
 //!   node continues to work.
 //!
-//! A component sets its health itself ([`Component`]), or is checked for each request ([`Health::watch`]). Components
-//! do not depend on this port. It needs no credentials, and ignores them.
+//! Each request checks all components ([`Health::watch`]), which do not depend on this port.
+//! The port needs no credentials, and ignores them.
 
 mod available;
 mod edge;
@@ -25,11 +25,11 @@ use axum::routing::get;
 use serde::Serialize;
 
 pub use edge::edge;
-pub use registry::{Component, ComponentHealth, Health};
+pub use registry::{ComponentHealth, Health};
 pub use store::store;
 pub use target::target;
 
-/// The routes of the health port. The port opens once all other ports answer.
+/// The routes of the health port. A core opens it once all other ports answer.
 pub fn router(health: Health) -> Router {
     let available = {
         let health = health.clone();

@@ -40,16 +40,6 @@ struct WatchedComponent {
     since_ms: i64,
 }
 
-/// A handle with which a component sets its own health.
-#[derive(Clone, Default)]
-pub struct Component(Arc<Mutex<ComponentHealth>>);
-
-impl Component {
-    pub fn set(&self, health: ComponentHealth) {
-        *lock(&self.0) = health;
-    }
-}
-
 /// The result of checking a component.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ComponentStatus {
@@ -63,14 +53,6 @@ impl Health {
         let since_ms = clock.now_ms();
         let (stopping, components) = (AtomicBool::new(false), Mutex::default());
         Health { shared: Arc::new(Shared { clock, since_ms, stopping, components }) }
-    }
-
-    /// Adds a component that sets its own health. It starts as healthy.
-    pub fn component(&self, name: &str) -> Component {
-        let component = Component::default();
-        let handle = component.clone();
-        self.watch(name, move || lock(&handle.0).clone());
-        component
     }
 
     /// Adds a component that is checked for each request to the health port. `check` must be fast.
@@ -113,7 +95,7 @@ impl Health {
     }
 }
 
-/// Ignores poisoning: both the health and the list are replaced or extended in one step, so a panic leaves them valid.
+/// Ignores poisoning: the list and its entries change in one step, so a panic leaves them valid.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -128,16 +110,17 @@ mod tests {
     fn status_has_the_time_of_the_last_change() {
         let clock = Arc::new(ManualClock::default());
         let health = Health::new(clock.clone());
-        let disk = health.component("disk");
-        let _other = health.component("other");
+        let (disk, state) = tokio::sync::watch::channel(ComponentHealth::Ok);
+        health.watch("disk", move || state.borrow().clone());
+        health.watch("other", || ComponentHealth::Ok);
         let expected = |since_ms, health| ComponentStatus { name: "disk".into(), health, since_ms };
         assert_eq!(health.check()[0], expected(0, ComponentHealth::Ok));
         clock.set_ms(5);
-        disk.set(ComponentHealth::degraded("slow"));
+        disk.send_replace(ComponentHealth::degraded("slow"));
         assert_eq!(health.check()[0], expected(5, ComponentHealth::degraded("slow")));
         clock.set_ms(7);
         assert_eq!(health.check()[0], expected(5, ComponentHealth::degraded("slow")));
-        disk.set(ComponentHealth::Ok);
+        disk.send_replace(ComponentHealth::Ok);
         assert_eq!(health.check()[0], expected(7, ComponentHealth::Ok));
         let other =
             ComponentStatus { name: "other".into(), health: ComponentHealth::Ok, since_ms: 0 };

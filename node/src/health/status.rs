@@ -90,8 +90,9 @@ mod tests {
     fn report_has_the_format_of_healthcheckv2() {
         let clock = Arc::new(ManualClock::at_ms(1_767_361_020_000));
         let health = Health::new(clock.clone());
-        let disk = health.component("disk");
-        health.component("page");
+        let (disk, state) = tokio::sync::watch::channel(ComponentHealth::Ok);
+        health.watch("disk", move || state.borrow().clone());
+        health.watch("page", || ComponentHealth::Ok);
         let healthy =
             json!({"healthy": true, "status": "StatusOK", "status_time": "2026-01-02T13:37:00Z"});
         assert_eq!(
@@ -103,7 +104,7 @@ mod tests {
             })
         );
         clock.set_ms(1_767_361_021_000);
-        disk.set(ComponentHealth::degraded("is slow"));
+        disk.send_replace(ComponentHealth::degraded("is slow"));
         let slow = json!({
             "healthy": true, "status": "StatusRecoverableError", "error": "is slow",
             "status_time": "2026-01-02T13:37:01Z",
