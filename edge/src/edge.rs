@@ -71,8 +71,16 @@ impl Edge {
         let (commands_in, commands) = mpsc::unbounded_channel();
         let (totals_requests_in, totals_requests) = mpsc::channel(MAX_WAITING);
         let inputs = SequencerInputs { commands, totals_requests };
-        let current = Some((producer, identity.seed));
-        let opened = Self::start(options, current, files, clock.clone(), shards, inputs).await?;
+        let opened = Self::start(
+            options,
+            Some(producer),
+            identity.seed,
+            files,
+            clock.clone(),
+            shards,
+            inputs,
+        )
+        .await?;
         let sequencer = &opened.sequencer;
         let groups = sequencer.groups().clone();
         let handle = EdgeHandle {
@@ -105,7 +113,7 @@ impl Edge {
             commands: mpsc::unbounded_channel().1,
             totals_requests: mpsc::channel(MAX_WAITING).1,
         };
-        Self::start(options, None, files, clock, shards, inputs).await
+        Self::start(options, None, 0, files, clock, shards, inputs).await
     }
 
     /// The edge's metrics, for an edge that was opened without a handle.
@@ -136,7 +144,8 @@ impl Edge {
 
     async fn start(
         options: Options,
-        current: Option<(ProducerId, u64)>,
+        current: Option<ProducerId>,
+        seed: u64,
         files: Arc<dyn Files>,
         clock: Arc<dyn Clock>,
         shards: Arc<dyn Shards>,
@@ -145,7 +154,7 @@ impl Edge {
         let metrics = Arc::new(EdgeMetrics::default());
         let dedup_options =
             dedup::Options { window: options.dedup_window, limit_bytes: options.dedup_bytes };
-        let dedup = Dedup::new(dedup_options, current.map_or(0, |(_, seed)| seed));
+        let dedup = Dedup::new(dedup_options, seed);
         let dir = format!("{}/fingerprints", options.dir);
         let (fingerprints, loaded) = FingerprintLog::open(files.clone(), &dir, &dedup)
             .await
@@ -168,7 +177,7 @@ impl Edge {
         journal_state.add_layout(&options.config.layout);
         let damaged = journal_state.damaged_producers();
         let mut checkpoint_at = None;
-        if let Some((producer, _)) = current {
+        if let Some(producer) = current {
             let boot = Record::Boot { producer };
             let record = boot.encode().into();
             journal_state
@@ -178,7 +187,6 @@ impl Edge {
             checkpoint_at = Some(Index(log.append(vec![record, checkpoint]).await?.start.0 + 1));
         }
         let trimmer = JournalTrimmer::new(fingerprints, fingerprints_until, checkpoint_at);
-        let current = current.map(|(producer, _)| producer);
         let senders = Senders {
             shards,
             outbox: outbox.clone(),

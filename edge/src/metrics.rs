@@ -150,9 +150,10 @@ impl EdgeMetrics {
         self.spans_shortened.add(counts.shortened);
         self.spans_clamped.add(counts.clamped);
         self.spans_slow.add(counts.slow);
-        match is_group_memory_full {
-            true => self.spans_overflowed_memory.add(counts.overflowed),
-            false => self.spans_overflowed_limit.add(counts.overflowed),
+        if is_group_memory_full {
+            self.spans_overflowed_memory.add(counts.overflowed);
+        } else {
+            self.spans_overflowed_limit.add(counts.overflowed);
         }
     }
 

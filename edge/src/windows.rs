@@ -160,8 +160,9 @@ mod tests {
 
     #[test]
     fn restored_windows_are_the_same_as_if_they_had_stayed_open() {
-        let (mut all, mut earlier, mut later) =
-            <(OpenWindows, OpenWindows, OpenWindows)>::default();
+        let mut all = OpenWindows::default();
+        let mut earlier = OpenWindows::default();
+        let mut later = OpenWindows::default();
         for (at, ends) in [(5, [10_000, 20_000]), (6, [20_000, 30_000])] {
             merge(&mut all, at, &ends);
             merge(if at == 5 { &mut earlier } else { &mut later }, at, &ends);

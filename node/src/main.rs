@@ -153,7 +153,9 @@ fn check_config(file: &Path) -> Result<ExitCode> {
 fn restore(export: &Path, data: &Path) -> Result<ExitCode> {
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     let restored = runtime.block_on(restore::restore(export, data))?;
-    let (shards, bytes, data) = (restored.shards, restored.bytes, data.display());
+    let shards = restored.shards;
+    let bytes = restored.bytes;
+    let data = data.display();
     println!(
         "restored {shards} shards ({bytes} bytes) into {data}; start with: tributary dev --data {data}"
     );

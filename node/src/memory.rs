@@ -2,7 +2,7 @@
 //!
 //! The allocator is mimalloc. It reuses freed memory for the next requests, where the C library's allocator would
 //! return it to the kernel and cause page faults. Each thread counts its allocations and adds them to the total in
-//! batches, so the total may be off by up to [`THREAD_BATCH_BYTES`] for each thread.
+//! batches, so the total may be off by up to `THREAD_BATCH_BYTES` for each thread.
 //!
 //! Memory in use also includes resident memory from elsewhere: RocksDB's caches and write buffers, which C++ allocates,
 //! the program's code, stacks, and freed memory that was not returned to the kernel yet. It changes slowly, so it is
@@ -134,15 +134,17 @@ impl<T> CountedQuery<T> {
         /// Ends the count even if the query panics.
         struct Step<'a> {
             memory: &'a QueryMemory,
-            outer: (bool, i64, Option<Arc<QueryMemory>>),
+            // The state of the thread before the step, which may be inside another step.
+            is_in_query: bool,
+            of_query: i64,
+            polled: Option<Arc<QueryMemory>>,
         }
         impl Drop for Step<'_> {
             fn drop(&mut self) {
-                let (is_in_query, of_query, polled) = std::mem::take(&mut self.outer);
-                POLLED.replace(polled);
+                POLLED.replace(self.polled.take());
                 THREAD_COUNT.with(|count| {
-                    count.set_in_query(is_in_query);
-                    self.memory.bytes.fetch_add(count.of_query.replace(of_query), Relaxed);
+                    count.set_in_query(self.is_in_query);
+                    self.memory.bytes.fetch_add(count.of_query.replace(self.of_query), Relaxed);
                 });
             }
         }
@@ -152,7 +154,7 @@ impl<T> CountedQuery<T> {
             count.set_in_query(true);
             (is_in_query, count.of_query.take())
         });
-        let _step = Step { memory: &self.memory, outer: (is_in_query, of_query, polled) };
+        let _step = Step { memory: &self.memory, is_in_query, of_query, polled };
         step(&mut self.part)
     }
 }

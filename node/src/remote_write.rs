@@ -109,12 +109,13 @@ async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Refusal> {
-    let outcome = match is_version_1(&headers) {
-        true => target.store(body).await,
-        false => Err((
+    let outcome = if is_version_1(&headers) {
+        target.store(body).await
+    } else {
+        Err((
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "only version 1.0 of remote write is supported: set protobuf_message to prometheus.WriteRequest".into(),
-        )),
+        ))
     };
     target.metrics.refused.add(u64::from(outcome.is_err()));
     outcome
@@ -142,9 +143,12 @@ impl RemoteWrite {
         let count = samples.len() as u64;
         let written =
             self.edge.ingest_samples(&Tenant::default(), samples, SampleDelivery::Soon).await;
-        written.map_err(|error: IngestError| match error.is_retryable() {
-            true => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-            false => bad(error.to_string()),
+        written.map_err(|error: IngestError| {
+            if error.is_retryable() {
+                (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+            } else {
+                bad(error.to_string())
+            }
         })?;
         self.metrics.samples.add(count);
         if histograms > 0 {

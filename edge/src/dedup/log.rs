@@ -178,12 +178,8 @@ fn decode(bytes: &[u8]) -> Result<Vec<AnsweredRequest>, DecodeError> {
     while !r.is_empty() {
         let fingerprint = Fingerprint(u128::from_le_bytes(r.fixed()?));
         let uptime = Uptime(before.0.wrapping_add(r.signed()? as u64));
-        let (accepted, late, future) = (r.varint()?, r.varint()?, r.varint()?);
-        entries.push(AnsweredRequest {
-            fingerprint,
-            uptime,
-            answer: TraceAnswer { accepted, late, future },
-        });
+        let answer = TraceAnswer { accepted: r.varint()?, late: r.varint()?, future: r.varint()? };
+        entries.push(AnsweredRequest { fingerprint, uptime, answer });
         before = uptime;
     }
     Ok(entries)

@@ -211,7 +211,9 @@ async fn history(seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut disk = MemoryDisk::new();
     // Entries below `durable` are on disk, those below `tried` may be, and those from `kept` on must not be trimmed.
-    let (mut durable, mut tried, mut kept) = (0, 0, 0);
+    let mut durable = 0;
+    let mut tried = 0;
+    let mut kept = 0;
     for _life in 0..6 {
         let Ok((mut log, found, loaded)) = open(&disk).await else {
             disk.clear_faults();

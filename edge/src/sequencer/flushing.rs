@@ -45,12 +45,11 @@ impl Sequencer {
         match self.flush(producer, scope, watermark_ms).await {
             Ok(()) => {
                 // Exemplars wait for the next window: the senders keep only the latest.
-                match watermark_ms > self.watermark_ms {
-                    true => {
-                        self.watermark_ms = watermark_ms;
-                        self.publish_latest();
-                    }
-                    false => self.publish(BTreeMap::new()),
+                if watermark_ms > self.watermark_ms {
+                    self.watermark_ms = watermark_ms;
+                    self.publish_latest();
+                } else {
+                    self.publish(BTreeMap::new());
                 }
                 self.has_more_parts = scope == FlushScope::FirstPart;
             }
@@ -175,10 +174,9 @@ impl Sequencer {
             self.flush_remaining(*producer).await?;
         }
         let watermark_ms = self.watermark_ms;
-        let first = self.current.into_iter().map(|producer| (producer, watermark_ms));
         let mut messages = ByShard::new();
         for shard in (0..self.senders.len() as u16).map(ShardId) {
-            let watermarks = first.clone().map(|(producer, watermark_ms)| {
+            let watermarks = self.current.into_iter().map(|producer| {
                 let after = self.journal_state.last_seq(producer, shard);
                 ProducerMessage::Watermark { producer, after, watermark_ms }
             });

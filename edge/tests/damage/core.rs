@@ -111,9 +111,10 @@ impl Held {
             ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. } => Ack::Applied,
             ProducerMessage::Batch(batch) if batch.seq.0 > last + 1 => resend,
             ProducerMessage::Batch(batch) if batch.seq.0 <= last => {
-                match known.digests[batch.seq.0 as usize - 1] == batch.digest {
-                    true => Ack::Duplicate,
-                    false => Ack::DigestMismatch,
+                if known.digests[batch.seq.0 as usize - 1] == batch.digest {
+                    Ack::Duplicate
+                } else {
+                    Ack::DigestMismatch
                 }
             }
             ProducerMessage::Batch(batch) => {

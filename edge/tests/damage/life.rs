@@ -133,9 +133,10 @@ impl World {
                 let mood = [Mood::Well, Mood::Well, Mood::Away, Mood::Mute][rng.gen_range(0..4)];
                 self.core.set_mood(rng.gen_range(0..usize::from(SHARDS)), mood);
             }
-            match rng.gen_ratio(1, 6) {
-                true => self.send_samples(life).await,
-                false => self.send(life, rng).await,
+            if rng.gen_ratio(1, 6) {
+                self.send_samples(life).await;
+            } else {
+                self.send(life, rng).await;
             }
         }
     }
@@ -198,9 +199,14 @@ impl World {
                 }
             }
         }
-        let (held, acked) = (self.core.held(), self.acked.clone());
-        let (now_ns, boots, segment_bytes) = (self.clock.now_ns(), self.boots, self.segment_bytes);
-        Left { folder, held, acked, now_ns, boots, segment_bytes }
+        Left {
+            folder,
+            held: self.core.held(),
+            acked: self.acked.clone(),
+            now_ns: self.clock.now_ns(),
+            boots: self.boots,
+            segment_bytes: self.segment_bytes,
+        }
     }
 }
 

@@ -43,7 +43,9 @@ struct Outcome {
 impl Case {
     fn new(left: &Left, records: &Rc<[Found]>, damaged: &[Found], how: Harm, seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let (mut left, records, damaged) = (left.clone(), records.clone(), damaged.to_vec());
+        let mut left = left.clone();
+        let records = records.clone();
+        let damaged = damaged.to_vec();
         damaged.iter().for_each(|record| record.harm(&mut left.folder, how, &mut rng));
         let kinds: Vec<_> = damaged.iter().map(|record| (record.index, record.kind)).collect();
         let dies_again = rng.r#gen();
@@ -176,7 +178,9 @@ fn a_journal_without_damage_is_whole() {
 
 #[test]
 fn each_record_is_damaged_in_turn() {
-    let (mut cases, mut missing, mut dropped) = (0, 0, 0);
+    let mut cases = 0;
+    let mut missing = 0;
+    let mut dropped = 0;
     for (left, records) in journals() {
         for (at, record) in records.iter().enumerate() {
             let damaged = std::slice::from_ref(record);

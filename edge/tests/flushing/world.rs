@@ -51,15 +51,13 @@ impl Shards for Core {
     }
 
     async fn propose(&self, shard: ShardId, entry: ProducerMessage) -> Result<Ack, ProposeError> {
-        match self.is_silent.load(Relaxed) {
-            true => Err(ProposeError::Unavailable { shard, reason: "told to".into() }),
-            false => {
-                if let ProducerMessage::Batch(batch) = &entry {
-                    self.largest_bytes.fetch_max(batch.payload.len(), Relaxed);
-                }
-                self.store.propose(shard, entry).await
-            }
+        if self.is_silent.load(Relaxed) {
+            return Err(ProposeError::Unavailable { shard, reason: "the test says so".into() });
         }
+        if let ProducerMessage::Batch(batch) = &entry {
+            self.largest_bytes.fetch_max(batch.payload.len(), Relaxed);
+        }
+        self.store.propose(shard, entry).await
     }
 }
 

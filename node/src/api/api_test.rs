@@ -76,8 +76,9 @@ impl World {
     /// Starts another API, which reads from `source`.
     async fn read_from(&mut self, source: Arc<dyn SeriesSource>) {
         let (storage, targets) = (storage(&self.rig), self.api.targets().clone());
-        let (options, engine, clock) =
-            (Options::default(), Engine::default(), Arc::new(SystemClock));
+        let options = Options::default();
+        let engine = Engine::default();
+        let clock = Arc::new(SystemClock);
         let api = Api::new(options, engine, source, storage, Tenant::default(), targets, clock);
         self.at = self.rig.serve(router(api.clone())).await;
         self.api = api;

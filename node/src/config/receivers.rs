@@ -114,9 +114,10 @@ fn is_origin(origin: &str) -> bool {
     };
     let bracketed = name.starts_with('[') && name.ends_with(']');
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._*".contains(&b);
-    let named = match bracketed {
-        true => name[1..name.len() - 1].parse::<std::net::Ipv6Addr>().is_ok(),
-        false => !name.is_empty() && name.bytes().all(plain),
+    let named = if bracketed {
+        name[1..name.len() - 1].parse::<std::net::Ipv6Addr>().is_ok()
+    } else {
+        !name.is_empty() && name.bytes().all(plain)
     };
     named && port.is_none_or(|port| port == "*" || port.parse::<u16>().is_ok())
 }

@@ -41,9 +41,10 @@ pub fn router(health: Health) -> Router {
     let status = move |RawQuery(query): RawQuery| {
         let health = health.clone();
         async move {
-            match is_verbose(query.as_deref()) {
-                true => answer(&health, &status::report(&health)),
-                false => answer(&health, &status::brief(&health)),
+            if is_verbose(query.as_deref()) {
+                answer(&health, &status::report(&health))
+            } else {
+                answer(&health, &status::brief(&health))
             }
         }
     };

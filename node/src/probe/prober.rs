@@ -197,7 +197,9 @@ fn samples(states: &[TargetState], registry: &Registry, time_ms: i64) -> Vec<Sam
 /// The type and help text of each metric that the prober stores.
 fn metadata(registry: &Registry) -> impl Iterator<Item = Metadata> {
     let entry = |metric: &str, kind: &str, help: &str| {
-        let (metric, kind, help) = (metric.into(), kind.into(), help.into());
+        let metric = metric.into();
+        let kind = kind.into();
+        let help = help.into();
         Metadata { metric, kind, help, unit: String::new() }
     };
     let own = registry.collect().into_iter().map(move |metric| {

@@ -74,7 +74,9 @@ impl Rig {
 
     /// Repeats an instant query until it returns at least `count` series, and returns them with their values.
     pub(crate) async fn values(&self, query: &str, count: usize) -> Vec<(String, f64)> {
-        let (engine, tenant, params) = (Engine::default(), Tenant::default(), Params::default());
+        let engine = Engine::default();
+        let tenant = Tenant::default();
+        let params = Params::default();
         for _ in 0..200 {
             let now = SystemClock.now_ms();
             let answer = engine.instant(&*self.source, &tenant, query, now, &params);

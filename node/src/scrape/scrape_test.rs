@@ -142,7 +142,9 @@ fn unchunked(mut rest: &[u8]) -> Option<Vec<u8>> {
 /// Parses the page into series and values. Checks that no series is there twice, and that the samples of each family
 /// are together.
 fn series(text: &str) -> BTreeMap<String, f64> {
-    let (mut found, mut families, mut family) = (BTreeMap::new(), BTreeSet::new(), "");
+    let mut found = BTreeMap::new();
+    let mut families = BTreeSet::new();
+    let mut family = "";
     for line in text.lines() {
         if let Some(of) = line.strip_prefix("# TYPE ") {
             family = of.split(' ').next().unwrap();
@@ -282,7 +284,9 @@ async fn a_million_groups_stream_in_bounded_memory() {
     for headers in ["", "Accept-Encoding: gzip\r\n"] {
         let (before, began) = (resident_mib(), std::time::Instant::now());
         let mut stream = world.request(headers).await;
-        let (mut bytes, mut lines, mut most) = (0, 0, before);
+        let mut bytes = 0;
+        let mut lines = 0;
+        let mut most = before;
         let (mut chunk, mut looked_at) = (vec![0; 256 << 10], 0);
         loop {
             let read = stream.read(&mut chunk).await.unwrap();

@@ -47,7 +47,9 @@ pub(crate) async fn serve(
     let stage = Stage::new(Instant::now());
     let io = TokioIo::new(io.with_stage(stage.clone()));
     let answer = |request: Request<Incoming>| {
-        let (service, tasks, stage) = (service.clone(), tasks.clone(), stage.clone());
+        let service = service.clone();
+        let tasks = tasks.clone();
+        let stage = stage.clone();
         async move {
             stage.request_started();
             let slot_guard = Port::Http.exports(request.uri().path()).then(|| slot.guard());
