@@ -121,8 +121,8 @@ impl Edge {
         self.sequencer.metrics()
     }
 
-    /// Runs until a shutdown is requested, or until a shard closes the edge's producer. All acknowledged requests are in the journal by then. What the shards have
-    /// not acknowledged is sent after the next start.
+    /// Runs until a shutdown is requested, or until a shard closes the edge's producer. All acknowledged requests are in
+    /// the journal by then. What the shards have not acknowledged is sent after the next start.
     pub async fn run(self, shutdown: Shutdown) {
         let Edge { sequencer, outbox, senders } = self;
         // The outbox stops last, since the others write to it.
@@ -227,7 +227,7 @@ impl Senders {
             (latest_in, tokio::spawn(sender.run(shutdown.clone())))
         };
         let (channels, running): (_, Vec<_>) = (0..shards).map(create).unzip();
-        // The sequencer only ends before on a shutdown.
+        // The sequencer has only ended by now if a shutdown was requested.
         let _ = connect.send(channels);
         for ended in join_all(running).await {
             // A sender that panicked must end the edge: its shard would receive no more data.

@@ -31,7 +31,7 @@ pub struct TraceRequest {
     pub body: Bytes,
 }
 
-/// A sample of one of the node's own series.
+/// A sample that is stored as it is: one of the node's own metrics, or one that came by remote write.
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub labels: Labels,
@@ -263,7 +263,7 @@ impl EdgeHandle {
     }
 
     fn check_limits(&self) -> Result<(), IngestError> {
-        if let Some(used_bytes) = self.memory_limits.exceeded_by() {
+        if let Some(used_bytes) = self.memory_limits.used_above_soft_limit() {
             return Err(IngestError::Memory {
                 used_bytes,
                 limit_bytes: self.memory_limits.soft_bytes,

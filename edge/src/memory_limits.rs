@@ -32,7 +32,7 @@ pub struct MemoryLimits {
 
 impl MemoryLimits {
     /// The memory in use, if it is above the soft limit.
-    pub(crate) fn exceeded_by(&self) -> Option<usize> {
+    pub(crate) fn used_above_soft_limit(&self) -> Option<usize> {
         let used = (self.used_bytes)();
         (used > self.soft_bytes).then_some(used)
     }
@@ -84,7 +84,7 @@ mod tests {
             [
                 !memory_limits.allows(0, 4 * MIB),
                 !memory_limits.allows(4 * MIB, 1),
-                memory_limits.exceeded_by().is_some(),
+                memory_limits.used_above_soft_limit().is_some(),
                 !memory_limits.allows(0, 1),
                 !memory_limits.allows(1, MIB),
             ]

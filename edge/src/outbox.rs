@@ -76,8 +76,8 @@ impl Outbox {
         Ok((service, Outbox { streams, acked: Arc::default(), most_bytes, is_damaged }))
     }
 
-    /// Adds messages to the streams of their shards, and waits until they are durable. Removes those that are from
-    /// `messages`: after an error, the call can be repeated with the rest.
+    /// Adds messages to the streams of their shards, and waits until they are durable. Each durable one is removed
+    /// from `messages`: after an error, the call can be repeated with the rest.
     pub(crate) async fn append(
         &self,
         messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
@@ -148,13 +148,13 @@ impl Outbox {
     pub(crate) async fn acked(&self, shard: ShardId, next: Index) -> Result<(), StreamError> {
         self.acked.lock().expect("nothing panics while it is held").insert(shard, next);
         if next.0.is_multiple_of(DURABLE_PURGE_EVERY) {
-            return self.acked_for_good(shard, next).await;
+            return self.purge_durably(shard, next).await;
         }
         self.streams.purge_lazily(stream(shard), next).await
     }
 
     /// Removes the messages before `next`. They do not come back.
-    pub(crate) async fn acked_for_good(
+    pub(crate) async fn purge_durably(
         &self,
         shard: ShardId,
         next: Index,

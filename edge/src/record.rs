@@ -32,7 +32,7 @@ pub(crate) enum Record {
     },
     Definitions(DefinitionsRecord),
     Request(RequestRecord),
-    /// Samples of the node's own series, which are stored as they are.
+    /// Samples of the node's own metrics or of remote write, which are stored as they are.
     Samples {
         producer: ProducerId,
         content: DeltaSet,

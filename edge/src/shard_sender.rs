@@ -122,7 +122,7 @@ impl ShardSender {
                 }
                 Err(error) => {
                     warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry");
-                    self.rest(&mut pause).await;
+                    back_off(&mut pause).await;
                     continue;
                 }
             };
@@ -163,9 +163,9 @@ impl ShardSender {
             // A batch that came again after the close would be taken for one that the shard does not have.
             ProducerMessage::Close { .. } => {
                 let mut pause = FIRST_PAUSE;
-                while let Err(error) = self.outbox.acked_for_good(self.shard, index).await {
+                while let Err(error) = self.outbox.purge_durably(self.shard, index).await {
                     warn!(shard = self.shard.0, %error, "the outbox could not be purged; will retry");
-                    self.rest(&mut pause).await;
+                    back_off(&mut pause).await;
                 }
             }
             ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. } => {}
@@ -248,7 +248,7 @@ impl ShardSender {
                 None => {}
             }
             self.metrics.proposals_retried.add(1);
-            self.rest(&mut pause).await;
+            back_off(&mut pause).await;
         }
     }
 
@@ -262,11 +262,11 @@ impl ShardSender {
         let answer = self.shards.propose(shard, ProducerMessage::Batch(batch)).await;
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
     }
+}
 
-    async fn rest(&self, pause: &mut Duration) {
-        tokio::time::sleep(*pause).await;
-        *pause = (*pause * 2).min(LONGEST_PAUSE);
-    }
+async fn back_off(pause: &mut Duration) {
+    tokio::time::sleep(*pause).await;
+    *pause = (*pause * 2).min(LONGEST_PAUSE);
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@
 //! A request's message stays encoded until the ingest reads it. A large message that arrives in one frame is never
 //! copied.
 //!
-//! All buffered data is counted before it is received or allocated (see "every queue is bounded" in
+//! All buffered data is counted before it is received or allocated (see invariant 9 in
 //! `ARCHITECTURE.md`). Data that clients may send without waiting for permission counts against
-//! [`Limits::window_bytes`]. The bodies of both ports share [`Limits::held_bytes`], and a body that does not fit is
-//! rejected with a retryable error. Decompression stops at the size limit, so a decompression bomb uses no more memory
-//! than that, and it regularly yields to other tasks.
+//! [`Limits::flow_control_bytes`]. The bodies of both ports share [`Limits::max_buffered_bytes`], and a body that does
+//! not fit is rejected with a retryable error. Decompression stops at the size limit, so a decompression bomb uses no
+//! more memory than that, and it regularly yields to other tasks.
 //!
 //! A request that has been passed to the ingest is processed to the end, even if the client resets it or disconnects.
 //! After a panic, the client gets a retryable error.

@@ -43,7 +43,8 @@ impl Sequencer {
         }
     }
 
-    /// Deletes the segments that neither an open window nor an unacknowledged flush needs. The last checkpoint stays.
+    /// Deletes the segments that neither an open window nor a flush that is not in the outbox yet needs. The last
+    /// checkpoint stays.
     pub(super) async fn trim(&mut self) {
         if let Err(error) = self.try_trim().await {
             warn!(%error, "the journal could not be trimmed; will retry");

@@ -204,7 +204,7 @@ impl Sequencer {
                     {
                         waiting.push(command);
                     }
-                    self.take(&mut waiting).await;
+                    self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
                 }
                 taken = self.inputs.commands.recv_many(&mut waiting, BATCH_REQUESTS),
@@ -213,13 +213,14 @@ impl Sequencer {
                     if taken == 0 {
                         break;
                     }
-                    self.take(&mut waiting).await;
+                    self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
                 }
             }
         }
     }
 
+    /// Moves the next flush forward if samples are due before it.
     fn bring_forward(&self, flush_due: Pin<&mut Sleep>) {
         if let Some(due) = self.samples_due.filter(|due| *due < flush_due.deadline()) {
             flush_due.reset(due);
@@ -237,7 +238,8 @@ impl Sequencer {
         self.publish_latest();
     }
 
-    async fn take(&mut self, waiting: &mut Vec<Command>) {
+    /// Writes the waiting commands to the journal, and answers each of them.
+    async fn commit(&mut self, waiting: &mut Vec<Command>) {
         if waiting.is_empty() {
             return;
         }

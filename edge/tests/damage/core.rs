@@ -1,4 +1,4 @@
-//! A core in memory that judges as a shard does, can be copied, and goes away or falls silent when told to.
+//! A core in memory that checks batch numbers as a shard does. Tests can copy its state and make its shards fail.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,35 +13,35 @@ use tributary_spanmetrics::DeltaSet;
 pub(crate) const SHARDS: u16 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum Availability {
     #[default]
-    Well,
-    /// It takes nothing.
-    Away,
-    /// It takes what is proposed, and its answers are lost.
-    Mute,
+    Up,
+    /// The shard applies nothing.
+    Down,
+    /// The shard applies what is proposed, and its answers are lost.
+    LosesAnswers,
 }
 
 /// Spans by service and window, samples by series and time.
 pub(crate) type Counted = BTreeMap<(String, i64), u64>;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Held {
-    producers: BTreeMap<(ProducerId, ShardId), Known>,
+pub(crate) struct CoreState {
+    producers: BTreeMap<(ProducerId, ShardId), ProducerState>,
     pub(crate) counted: Counted,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Known {
-    /// By seq, from one.
+struct ProducerState {
+    /// The digest of each batch, in the order of their numbers.
     digests: Vec<Digest>,
     closed: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Core {
-    held: Mutex<Held>,
-    moods: Mutex<[Mood; SHARDS as usize]>,
+    held: Mutex<CoreState>,
+    availability: Mutex<[Availability; SHARDS as usize]>,
 }
 
 /// The connection of one edge process to the core. It ends with that process, even in the middle of a proposal.
@@ -51,20 +51,20 @@ pub(crate) struct Link {
 }
 
 impl Core {
-    pub(crate) fn of(held: Held) -> Arc<Self> {
-        Arc::new(Core { held: Mutex::new(held), moods: Mutex::default() })
+    pub(crate) fn of(held: CoreState) -> Arc<Self> {
+        Arc::new(Core { held: Mutex::new(held), availability: Mutex::default() })
     }
 
     pub(crate) fn link(self: &Arc<Self>) -> Arc<Link> {
         Arc::new(Link { core: Arc::clone(self), is_up: AtomicBool::new(true) })
     }
 
-    pub(crate) fn held(&self) -> Held {
+    pub(crate) fn held(&self) -> CoreState {
         self.held.lock().expect("nothing panics while it is held").clone()
     }
 
-    pub(crate) fn set_mood(&self, shard: usize, mood: Mood) {
-        self.moods.lock().expect("nothing panics while it is held")[shard] = mood;
+    pub(crate) fn set_availability(&self, shard: usize, availability: Availability) {
+        self.availability.lock().expect("nothing panics while it is held")[shard] = availability;
     }
 
     /// Producers that a shard waits for.
@@ -83,20 +83,20 @@ impl Shards for Link {
 
     async fn propose(&self, shard: ShardId, entry: ProducerMessage) -> Result<Ack, ProposeError> {
         tokio::task::yield_now().await;
-        let away = || ProposeError::Unavailable { shard, reason: "told to".into() };
-        let mood =
-            self.core.moods.lock().expect("nothing panics while it is held")[usize::from(shard.0)];
-        if mood == Mood::Away || !self.is_up.load(Ordering::Relaxed) {
+        let away = || ProposeError::Unavailable { shard, reason: "the test says so".into() };
+        let availability = self.core.availability.lock().expect("nothing panics while it is held")
+            [usize::from(shard.0)];
+        if availability == Availability::Down || !self.is_up.load(Ordering::Relaxed) {
             return Err(away());
         }
         let answer =
-            self.core.held.lock().expect("nothing panics while it is held").take(shard, &entry);
-        if mood == Mood::Mute { Err(away()) } else { Ok(answer) }
+            self.core.held.lock().expect("nothing panics while it is held").apply(shard, &entry);
+        if availability == Availability::LosesAnswers { Err(away()) } else { Ok(answer) }
     }
 }
 
-impl Held {
-    fn take(&mut self, shard: ShardId, entry: &ProducerMessage) -> Ack {
+impl CoreState {
+    fn apply(&mut self, shard: ShardId, entry: &ProducerMessage) -> Ack {
         let known = self.producers.entry((entry.producer(), shard)).or_default();
         let last = known.digests.len() as u64;
         let resend = Ack::OutOfSequence(Seq(last + 1));

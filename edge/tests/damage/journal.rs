@@ -1,4 +1,4 @@
-//! The journal's files as bytes: what stands in them, and ways to damage it.
+//! The journal's files as bytes: their records, and ways to damage them.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rand::Rng;
 use tributary_proto::ProducerId;
 
-/// By path, as an edge left them.
+/// The files that an edge left, by path.
 pub(crate) type Folder = BTreeMap<String, Bytes>;
 
 pub(crate) const DIR: &str = "edge/journal";
@@ -25,19 +25,19 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct StoredRecord {
     pub(crate) path: String,
     pub(crate) index: u64,
     pub(crate) kind: Kind,
-    /// Of a request.
+    /// When the request arrived, if the record is one.
     pub(crate) arrival_ns: Option<u64>,
-    /// Of samples, the text: in it stands which they are.
+    /// The record's content. Samples are recognized by a label in it.
     pub(crate) payload: Bytes,
     at: usize,
     end: usize,
 }
 
-pub(crate) fn records(folder: &Folder) -> Vec<Found> {
+pub(crate) fn records(folder: &Folder) -> Vec<StoredRecord> {
     let mut found = Vec::new();
     for (path, bytes) in folder.iter().filter(|(path, _)| path.starts_with(DIR)) {
         let mut at = HEADER_BYTES;
@@ -55,7 +55,7 @@ pub(crate) fn records(folder: &Folder) -> Vec<Found> {
     found
 }
 
-fn read(path: &str, index: u64, payload: Bytes, at: usize, end: usize) -> Found {
+fn read(path: &str, index: u64, payload: Bytes, at: usize, end: usize) -> StoredRecord {
     let kind = match payload[1] {
         1 => Kind::Boot,
         2 => Kind::Request,
@@ -72,7 +72,7 @@ fn read(path: &str, index: u64, payload: Bytes, at: usize, end: usize) -> Found 
         varint(&mut rest);
         varint(&mut rest)
     });
-    Found { path: path.to_owned(), index, kind, arrival_ns, payload, at, end }
+    StoredRecord { path: path.to_owned(), index, kind, arrival_ns, payload, at, end }
 }
 
 fn varint(bytes: &mut &[u8]) -> u64 {
@@ -89,24 +89,24 @@ fn varint(bytes: &mut &[u8]) -> u64 {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Harm {
-    /// One bit of its payload.
+pub(crate) enum Damage {
+    /// Flips one bit of the payload.
     Flip,
-    /// One bit of its length.
+    /// Flips one bit of the length.
     Length,
-    /// All of it.
+    /// Overwrites the whole record with zeros.
     Zeros,
 }
 
-impl Found {
-    pub(crate) fn harm(&self, folder: &mut Folder, how: Harm, rng: &mut impl Rng) {
+impl StoredRecord {
+    pub(crate) fn damage(&self, folder: &mut Folder, how: Damage, rng: &mut impl Rng) {
         let mut bytes = folder[&self.path].to_vec();
         match how {
-            Harm::Flip => {
+            Damage::Flip => {
                 bytes[rng.gen_range(self.at + HEAD_BYTES..self.end)] ^= 1 << rng.gen_range(0..8);
             }
-            Harm::Length => bytes[self.at + 4] ^= 1 << rng.gen_range(0..6),
-            Harm::Zeros => bytes[self.at..self.end].fill(0),
+            Damage::Length => bytes[self.at + 4] ^= 1 << rng.gen_range(0..6),
+            Damage::Zeros => bytes[self.at..self.end].fill(0),
         }
         folder.insert(self.path.clone(), bytes.into());
     }

@@ -1,11 +1,11 @@
 //! Damage to a journal that an edge wrote: the edge starts and goes on, no span counts twice, and what the damaged
 //! records did not hold arrives.
 //!
-//! `DAMAGE_SEED` makes other journals of it.
+//! `DAMAGE_SEED` chooses other random journals.
 
 mod core;
 mod journal;
-mod life;
+mod world;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
 
 use core::Counted;
-use journal::{Found, Harm, Kind, records};
-use life::{Acked, Left, World, lived, paused};
+use journal::{Damage, Kind, StoredRecord, records};
+use world::{Acked, Snapshot, World, after_crashes, paused};
 
 struct Case {
     name: String,
-    left: Left,
-    /// What stood in the journal before.
-    records: Rc<[Found]>,
-    damaged: Vec<Found>,
+    snapshot: Snapshot,
+    /// The records of the journal before the damage.
+    records: Rc<[StoredRecord]>,
+    damaged: Vec<StoredRecord>,
     /// The first start on the damaged journal dies as well, after some steps with a core that comes and goes.
     dies_again: bool,
     seed: u64,
@@ -41,39 +41,45 @@ struct Outcome {
 }
 
 impl Case {
-    fn new(left: &Left, records: &Rc<[Found]>, damaged: &[Found], how: Harm, seed: u64) -> Self {
+    fn new(
+        snapshot: &Snapshot,
+        records: &Rc<[StoredRecord]>,
+        damaged: &[StoredRecord],
+        how: Damage,
+        seed: u64,
+    ) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut left = left.clone();
+        let mut snapshot = snapshot.clone();
         let records = records.clone();
         let damaged = damaged.to_vec();
-        damaged.iter().for_each(|record| record.harm(&mut left.folder, how, &mut rng));
+        damaged.iter().for_each(|record| record.damage(&mut snapshot.folder, how, &mut rng));
         let kinds: Vec<_> = damaged.iter().map(|record| (record.index, record.kind)).collect();
         let dies_again = rng.r#gen();
         let name = format!("seed {seed}, {how:?} of {kinds:?}, dies again: {dies_again}");
-        Case { name, left, records, damaged, dies_again, seed }
+        Case { name, snapshot, records, damaged, dies_again, seed }
     }
 
     fn run(&self) -> Outcome {
         paused(async {
-            let mut world = World::of(&self.left).await;
+            let mut world = World::of(&self.snapshot).await;
             let mut rng = StdRng::seed_from_u64(self.seed);
-            let mut life = world.open().await;
-            let first = life.edge.metrics().clone();
+            let mut process = world.open().await;
+            let first = process.edge.metrics().clone();
             if self.dies_again {
                 let steps = rng.gen_range(1..20);
-                world.live(&life, steps, &mut rng).await;
-                world.kill(life);
-                life = world.open().await;
+                world.send_traffic(&process, steps, &mut rng).await;
+                world.kill(process);
+                process = world.open().await;
             }
-            let metrics = life.edge.metrics().clone();
-            world.live(&life, 15, &mut rng).await;
-            world.comfort();
+            let metrics = process.edge.metrics().clone();
+            world.send_traffic(&process, 15, &mut rng).await;
+            world.heal_shards();
             for second in 0.. {
                 sleep(Duration::from_secs(1)).await;
                 let unacked = metrics.outbox_messages.get();
                 let mut live = world.core.live();
-                live.retain(|producer| *producer != life.producer);
-                // Of a start nothing is left where all records that name it are damaged.
+                live.retain(|producer| *producer != process.producer);
+                // A producer is never closed if all records that name it are damaged.
                 let is_closed = live.is_empty() || self.damaged.len() > 1;
                 if second > 60 && unacked == 0 && is_closed {
                     break;
@@ -94,7 +100,7 @@ impl Case {
         })
     }
 
-    /// Nothing counts twice.
+    /// Runs the case, and checks that nothing counts twice.
     fn check(&self) -> Outcome {
         let outcome = self.run();
         let acked = sum(outcome.acked.iter());
@@ -105,7 +111,7 @@ impl Case {
         outcome
     }
 
-    /// And nothing is missing but what the damaged records held. Answers how much that is.
+    /// Checks that only the content of damaged records is missing, and returns the missing count.
     fn check_strictly(&self, outcome: &Outcome) -> u64 {
         let lost = sum(outcome.acked.iter().filter(|acked| self.is_lost(outcome, acked)));
         let mut missing = 0;
@@ -121,11 +127,11 @@ impl Case {
 
     fn is_lost(&self, outcome: &Outcome, acked: &Acked) -> bool {
         self.damaged.iter().any(|damaged| {
-            // Nothing vouches for the last batch: there the journal is cut.
+            // Damage in the last append looks like a torn write, so the journal is cut there.
             let is_cut = outcome.records_damaged == 0;
-            let goes_along = |record: &Found| match damaged.kind {
+            let goes_along = |record: &StoredRecord| match damaged.kind {
                 _ if is_cut => record.index >= damaged.index,
-                // The requests of its segment that name what it says.
+                // Later requests of the segment may need these definitions.
                 Kind::Definitions => record.path == damaged.path && record.index >= damaged.index,
                 _ => record.index == damaged.index,
             };
@@ -134,13 +140,13 @@ impl Case {
     }
 }
 
-/// Whether it is the record of what was acked.
-fn holds(record: &Found, acked: &Acked) -> bool {
+/// Whether the record holds this acknowledged request.
+fn holds(record: &StoredRecord, acked: &Acked) -> bool {
     let text = acked.at_ns.to_string();
-    let is_said = || record.payload.windows(text.len()).any(|bytes| bytes == text.as_bytes());
+    let has_label = || record.payload.windows(text.len()).any(|bytes| bytes == text.as_bytes());
     match record.kind {
         Kind::Request => record.arrival_ns == Some(acked.at_ns),
-        Kind::Samples => is_said(),
+        Kind::Samples => has_label(),
         _ => false,
     }
 }
@@ -153,23 +159,27 @@ fn sum<'a>(acked: impl Iterator<Item = &'a Acked>) -> Counted {
     sum
 }
 
-const HARMS: [Harm; 3] = [Harm::Flip, Harm::Length, Harm::Zeros];
+const DAMAGES: [Damage; 3] = [Damage::Flip, Damage::Length, Damage::Zeros];
 
-/// Journals of many small segments that were trimmed, and of one that never was; after one life and after
-/// several, with what earlier ones left still under way.
-fn journals() -> Vec<(Left, Rc<[Found]>)> {
+/// Journals with many small segments that were trimmed, and with one that never was. Some are from several starts, and
+/// still hold data of the earlier ones.
+fn journals() -> Vec<(Snapshot, Rc<[StoredRecord]>)> {
     let seeds: u64 = std::env::var("DAMAGE_SEED").map_or(0, |seed| seed.parse().expect("a number"));
-    let lives =
+    let histories =
         [(1, 1 << 20, 1, 40), (2, 2 << 10, 1, 60), (3, 3 << 10, 3, 25), (4, 1 << 20, 3, 20)];
-    let lived =
-        lives.map(|(seed, segment, lives, steps)| lived(seeds * 4 + seed, segment, lives, steps));
-    lived.into_iter().map(|left| (left.clone(), records(&left.folder).into())).collect()
+    let snapshots = histories.map(|(seed, segment, starts, steps)| {
+        after_crashes(seeds * 4 + seed, segment, starts, steps)
+    });
+    snapshots
+        .into_iter()
+        .map(|snapshot| (snapshot.clone(), records(&snapshot.folder).into()))
+        .collect()
 }
 
 #[test]
 fn a_journal_without_damage_is_whole() {
-    for (left, records) in journals() {
-        let case = Case::new(&left, &records, &[], Harm::Flip, 0);
+    for (snapshot, records) in journals() {
+        let case = Case::new(&snapshot, &records, &[], Damage::Flip, 0);
         let outcome = case.check();
         assert_eq!((outcome.records_damaged, outcome.batches_dropped), (0, 0));
         assert_eq!(case.check_strictly(&outcome), 0);
@@ -181,10 +191,10 @@ fn each_record_is_damaged_in_turn() {
     let mut cases = 0;
     let mut missing = 0;
     let mut dropped = 0;
-    for (left, records) in journals() {
+    for (snapshot, records) in journals() {
         for (at, record) in records.iter().enumerate() {
             let damaged = std::slice::from_ref(record);
-            let case = Case::new(&left, &records, damaged, HARMS[at % 3], at as u64);
+            let case = Case::new(&snapshot, &records, damaged, DAMAGES[at % 3], at as u64);
             let outcome = case.check();
             cases += 1;
             // With a flush record, the windows that it flushed are lost.
@@ -196,13 +206,13 @@ fn each_record_is_damaged_in_turn() {
         }
     }
     println!("{cases} cases, {missing} spans missing, {dropped} cases that dropped windows");
-    assert!(missing > 0 && dropped > 0, "the sweep has met nothing");
+    assert!(missing > 0 && dropped > 0, "no damage had an effect");
 }
 
 #[test]
 fn many_records_are_damaged() {
     let mut rng = StdRng::seed_from_u64(6);
-    for (left, records) in journals() {
+    for (snapshot, records) in journals() {
         for seed in 0..60 {
             let from = rng.gen_range(0..records.len());
             let to = (from + rng.gen_range(2..12)).min(records.len());
@@ -210,7 +220,7 @@ fn many_records_are_damaged() {
                 0 => records[from..to].to_vec(),
                 _ => records.iter().filter(|_| rng.gen_ratio(1, 12)).cloned().collect(),
             };
-            Case::new(&left, &records, &damaged, HARMS[seed as usize % 3], seed).check();
+            Case::new(&snapshot, &records, &damaged, DAMAGES[seed as usize % 3], seed).check();
         }
     }
 }

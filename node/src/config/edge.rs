@@ -37,7 +37,7 @@ section! {
         /// Recognises requests that are sent again, so that they count once.
         pub dedup: Dedup = Dedup::default(),
         /// Limits of the label sets that are counted.
-        pub groups: Groups = Groups::default(),
+        pub groups: GroupLimits = GroupLimits::default(),
         /// Requests on disk that were not counted into batches yet.
         pub journal: Journal = Journal::default(),
         /// Batches on disk that the core does not have yet.
@@ -72,7 +72,7 @@ section! {
 
 section! {
     /// Limits of the label sets that are counted.
-    pub struct Groups {
+    pub struct GroupLimits {
         /// Maximum number of groups. Spans of further ones count in one overflow group of their tenant.
         pub limit: u64 = 1_000_000,
         /// Maximum memory of the groups. If it is full, spans of new groups count in the overflow group too.
@@ -111,7 +111,7 @@ section! {
 
 impl Edge {
     pub(super) fn check(&self, checks: &mut Checks) {
-        // Queries step back by this much to what is whole, so a window and its grace have to fit.
+        // How long queries wait for complete data. A window and its grace period together must not be longer.
         let most = Duration::ms(MAX_HOLD_MS.unsigned_abs());
         let window = Duration::ms(self.window.as_ms());
         let in_range = (Duration::seconds(1)..=most).contains(&window);
@@ -208,7 +208,7 @@ impl Histogram {
     }
 }
 
-/// Names that begin with two underscores are the engine's own, and `le` is the buckets'.
+/// The query engine reserves names that begin with two underscores, and histograms reserve `le`.
 fn is_label_name(name: &str) -> bool {
     let letters = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     let first = name.bytes().next().is_some_and(|b| !b.is_ascii_digit());

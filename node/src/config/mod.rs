@@ -33,7 +33,7 @@ use std::path::Path;
 
 pub use checks::InvalidValue;
 pub use duration::Duration;
-pub use edge::{Dedup, Edge, Groups, Histogram, Journal, Memory};
+pub use edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use error::Error;
 pub use link::Link;
 pub use log::{Format, InvalidFormat, Level, Log};

@@ -99,9 +99,9 @@ impl Cors {
     }
 }
 
-/// As a browser sends it, or with one `*` in it: no path, no user, nothing but text without blanks.
+/// Whether the text is an origin as a browser sends it, without a path, a user or blanks. It may contain one `*`.
 fn is_origin(origin: &str) -> bool {
-    // The receivers' patterns have no second one.
+    // The receivers support only one `*` in a pattern.
     if origin.matches('*').count() > 1 {
         return false;
     }

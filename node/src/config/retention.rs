@@ -52,7 +52,7 @@ impl Retention {
         }
     }
 
-    /// `at`: what it is called where its fields stand.
+    /// `at` is the path of this section in the configuration file.
     pub(super) fn check(&self, at: &str, checks: &mut Checks) {
         checks.within(&format!("{at}.raw"), self.raw, LEAST..=MOST);
         checks.within(&format!("{at}.exemplars"), self.exemplars, LEAST..=MOST);

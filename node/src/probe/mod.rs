@@ -6,7 +6,7 @@
 //! each 10 s └─ POST ─▶ receivers     ┘─▶ samples: up{job,instance,…}, own metrics ─▶ edge
 //! ```
 //!
-//! `tributary dev` probes its own metrics page, the API and all OTLP/HTTP receivers, including those of the demo. It
+//! A core probes its own metrics page, the API and all OTLP/HTTP receivers, including those of the demo. It
 //! does not probe OTLP/gRPC, the health port and the API's second port. The probe of a receiver is a request without
 //! spans, which the receiver counts as accepted: six a minute.
 //!

@@ -1,4 +1,4 @@
-//! Lives of an edge on paused time, each on what the one before left.
+//! Runs an edge on paused time, kills it, and starts it again on the files that it left.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,25 +25,25 @@ use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 use tributary_spanmetrics::{Encoding, Labels, Tenant};
 
-use crate::core::{Core, Counted, Held, Link, Mood, SHARDS};
+use crate::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::journal::{DIR, Folder};
 
 const SERVICES: [&str; 7] = ["cart", "pay", "mail", "search", "stock", "login", "ads"];
 const WINDOW_MS: i64 = 10_000;
 const EDGE: EdgeId = EdgeId([1; 16]);
 
-/// What was acknowledged together.
+/// The counts of one acknowledged request.
 #[derive(Clone, Debug)]
 pub(crate) struct Acked {
     pub(crate) at_ns: u64,
     pub(crate) counts: Counted,
 }
 
-/// What an edge and its core are when the edge has died.
+/// The state of an edge and its core after the edge was killed.
 #[derive(Clone, Debug)]
-pub(crate) struct Left {
+pub(crate) struct Snapshot {
     pub(crate) folder: Folder,
-    pub(crate) held: Held,
+    pub(crate) held: CoreState,
     pub(crate) acked: Vec<Acked>,
     now_ns: u64,
     boots: u64,
@@ -59,7 +59,7 @@ pub(crate) struct World {
     pub(crate) acked: Vec<Acked>,
 }
 
-pub(crate) struct Life {
+pub(crate) struct EdgeProcess {
     pub(crate) edge: EdgeHandle,
     pub(crate) producer: ProducerId,
     link: Arc<Link>,
@@ -67,12 +67,17 @@ pub(crate) struct Life {
     _stop: watch::Sender<bool>,
 }
 
-/// Some lives of an edge with a core that comes and goes; the last one is killed.
-pub(crate) fn lived(seed: u64, segment_bytes: u64, lives: usize, steps: usize) -> Left {
+/// Starts and kills an edge `starts` times, while shards fail and recover.
+pub(crate) fn after_crashes(
+    seed: u64,
+    segment_bytes: u64,
+    starts: usize,
+    steps: usize,
+) -> Snapshot {
     paused(async move {
-        let nothing = Left {
+        let nothing = Snapshot {
             folder: Folder::new(),
-            held: Held::default(),
+            held: CoreState::default(),
             acked: Vec::new(),
             now_ns: 1_700_000_000_000_000_000,
             boots: 0,
@@ -80,72 +85,89 @@ pub(crate) fn lived(seed: u64, segment_bytes: u64, lives: usize, steps: usize) -
         };
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = World::of(&nothing).await;
-        for _ in 0..lives {
-            let life = world.open().await;
-            world.live(&life, steps, &mut rng).await;
-            world.kill(life);
+        for _ in 0..starts {
+            let process = world.open().await;
+            world.send_traffic(&process, steps, &mut rng).await;
+            world.kill(process);
         }
-        world.left().await
+        world.snapshot().await
     })
 }
 
 impl World {
-    pub(crate) async fn of(left: &Left) -> Self {
+    pub(crate) async fn of(snapshot: &Snapshot) -> Self {
         let disk = MemoryDisk::new();
-        disk.create_dir(DIR).await.expect("a sound disk");
-        disk.create_dir("edge/fingerprints").await.expect("a sound disk");
-        disk.create_dir("edge/outbox").await.expect("a sound disk");
-        for (path, bytes) in &left.folder {
-            disk.replace(path, bytes.clone()).await.expect("a sound disk");
+        disk.create_dir(DIR).await.expect("the disk works");
+        disk.create_dir("edge/fingerprints").await.expect("the disk works");
+        disk.create_dir("edge/outbox").await.expect("the disk works");
+        for (path, bytes) in &snapshot.folder {
+            disk.replace(path, bytes.clone()).await.expect("the disk works");
         }
-        let clock = Arc::new(TokioClock::starting_at_ns(left.now_ns));
+        let clock = Arc::new(TokioClock::starting_at_ns(snapshot.now_ns));
         World {
             clock,
-            core: Core::of(left.held.clone()),
+            core: Core::of(snapshot.held.clone()),
             disk,
-            segment_bytes: left.segment_bytes,
-            boots: left.boots,
-            acked: left.acked.clone(),
+            segment_bytes: snapshot.segment_bytes,
+            boots: snapshot.boots,
+            acked: snapshot.acked.clone(),
         }
     }
 
-    pub(crate) async fn open(&mut self) -> Life {
+    pub(crate) async fn open(&mut self) -> EdgeProcess {
         self.boots += 1;
         let boot = BootId(self.boots.to_be_bytes());
-        let fresh = BootIdentity { edge: EDGE, boot, seed: 7 };
+        let identity = BootIdentity { edge: EDGE, boot, seed: 7 };
         let options = Options { segment_bytes: self.segment_bytes, ..Options::default() };
         let link = self.core.link();
         let files = Arc::new(self.disk.clone());
-        let opened = Edge::open(options, fresh, files, self.clock.clone(), link.clone()).await;
+        let opened = Edge::open(options, identity, files, self.clock.clone(), link.clone()).await;
         let (edge, handle) = opened.expect("an edge opens on a damaged journal");
         let (stop, stopped) = Shutdown::channel();
         let task = tokio::spawn(edge.run(stopped));
-        Life { edge: handle, producer: ProducerId { edge: EDGE, boot }, link, task, _stop: stop }
+        EdgeProcess {
+            edge: handle,
+            producer: ProducerId { edge: EDGE, boot },
+            link,
+            task,
+            _stop: stop,
+        }
     }
 
-    /// Takes requests and samples while shards go away, fall silent and come back.
-    pub(crate) async fn live(&mut self, life: &Life, steps: usize, rng: &mut StdRng) {
+    /// Sends requests and samples while shards fail and recover.
+    pub(crate) async fn send_traffic(
+        &mut self,
+        process: &EdgeProcess,
+        steps: usize,
+        rng: &mut StdRng,
+    ) {
         for _ in 0..steps {
             // After a long pause no window is open, and all that is acknowledged can be trimmed.
             let pause = if rng.gen_ratio(1, 10) { 20_000..30_000 } else { 100..2_500 };
             sleep(Duration::from_millis(rng.gen_range(pause))).await;
             if rng.gen_ratio(1, 3) {
-                let mood = [Mood::Well, Mood::Well, Mood::Away, Mood::Mute][rng.gen_range(0..4)];
-                self.core.set_mood(rng.gen_range(0..usize::from(SHARDS)), mood);
+                let availability = [
+                    Availability::Up,
+                    Availability::Up,
+                    Availability::Down,
+                    Availability::LosesAnswers,
+                ][rng.gen_range(0..4)];
+                self.core.set_availability(rng.gen_range(0..usize::from(SHARDS)), availability);
             }
             if rng.gen_ratio(1, 6) {
-                self.send_samples(life).await;
+                self.send_samples(process).await;
             } else {
-                self.send(life, rng).await;
+                self.send(process, rng).await;
             }
         }
     }
 
-    pub(crate) fn comfort(&self) {
-        (0..usize::from(SHARDS)).for_each(|shard| self.core.set_mood(shard, Mood::Well));
+    pub(crate) fn heal_shards(&self) {
+        (0..usize::from(SHARDS))
+            .for_each(|shard| self.core.set_availability(shard, Availability::Up));
     }
 
-    async fn send(&mut self, life: &Life, rng: &mut impl Rng) {
+    async fn send(&mut self, process: &EdgeProcess, rng: &mut impl Rng) {
         let at_ns = self.clock.now_ns();
         let mut counts = Counted::new();
         let resource_spans = (0..rng.gen_range(1..5)).map(|number: u64| {
@@ -165,41 +187,42 @@ impl World {
         let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
         let request =
             TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body };
-        let answer = life.edge.ingest(request).await.expect("a request is acked");
+        let answer = process.edge.ingest(request).await.expect("a request is acked");
         assert_eq!(answer.accepted, counts.values().sum::<u64>());
         self.acked.push(Acked { at_ns, counts });
     }
 
-    async fn send_samples(&mut self, life: &Life) {
+    async fn send_samples(&mut self, process: &EdgeProcess) {
         let at_ns = self.clock.now_ns();
         let time_ms = (at_ns / 1_000_000) as i64;
         let labels = Labels::from_pairs([("__name__", "up"), ("at", &at_ns.to_string())]);
         let sample = Sample { labels, time_ms, value: 1.0 };
-        life.edge
+        process
+            .edge
             .ingest_samples(&Tenant::default(), vec![sample], SampleDelivery::WithWindow)
             .await
             .expect("acked");
         self.acked.push(Acked { at_ns, counts: [(("sample".into(), time_ms), 1)].into() });
     }
 
-    pub(crate) fn kill(&mut self, life: Life) {
-        life.link.is_up.store(false, Ordering::Relaxed);
-        life.task.abort();
+    pub(crate) fn kill(&mut self, process: EdgeProcess) {
+        process.link.is_up.store(false, Ordering::Relaxed);
+        process.task.abort();
         self.disk.kill(0);
         self.disk = self.disk.reopen();
     }
 
-    pub(crate) async fn left(&self) -> Left {
+    pub(crate) async fn snapshot(&self) -> Snapshot {
         let mut folder = Folder::new();
         for dir in ["edge", DIR, "edge/fingerprints", "edge/outbox"] {
-            for name in self.disk.list(dir).await.expect("a sound disk") {
+            for name in self.disk.list(dir).await.expect("the disk works") {
                 let path = format!("{dir}/{name}");
                 if let Ok(Some(bytes)) = self.disk.read(&path).await {
                     folder.insert(path, bytes);
                 }
             }
         }
-        Left {
+        Snapshot {
             folder,
             held: self.core.held(),
             acked: self.acked.clone(),
