@@ -37,7 +37,7 @@ async fn goes_on(world: &World, mut sent: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_start_with_a_clock_that_is_ahead_flushes_once_it_is_set_right() {
-    let world = World::start(options(), DAY).await;
+    let world = World::start_ahead(options(), DAY).await;
     world.send("early").await.expect("there is room");
     sleep(Duration::from_secs(30)).await;
     world.clock.set_ahead(Duration::ZERO);
@@ -47,7 +47,7 @@ async fn a_start_with_a_clock_that_is_ahead_flushes_once_it_is_set_right() {
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_stepped_there_and_back_delays_no_flush() {
-    let world = World::start(options(), Duration::ZERO).await;
+    let world = World::start(options()).await;
     world.send("before").await.expect("there is room");
     world.clock.set_ahead(DAY);
     sleep(FLUSHED).await;
@@ -58,7 +58,7 @@ async fn a_clock_that_stepped_there_and_back_delays_no_flush() {
 
 #[tokio::test(start_paused = true)]
 async fn the_watermark_advances_when_the_clock_has_reached_it() {
-    let world = World::start(options(), Duration::from_secs(100)).await;
+    let world = World::start_ahead(options(), Duration::from_secs(100)).await;
     sleep(Duration::from_secs(15)).await;
     world.clock.set_ahead(Duration::ZERO);
     let watermark_ms = world.complete_to_ms();

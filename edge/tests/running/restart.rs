@@ -1,4 +1,4 @@
-//! An edge keeps its name: the id that was drawn first outlives every start and every crash.
+//! An edge keeps the id of its first start over restarts and crashes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,23 +14,32 @@ use tributary_store::{Store, StoreHandle};
 const ID_FILE: &str = "edge/edge-id";
 const NOW_MS: i64 = 1_700_000_000_000;
 
-fn fresh(edge: u8, boot: u8) -> BootIdentity {
+fn identity(edge: u8, boot: u8) -> BootIdentity {
     BootIdentity { edge: EdgeId([edge; 16]), boot: BootId([boot; 8]), seed: 7 }
 }
 
-/// Starts the edge, lets it live for a while, and answers in whose name it spoke.
-async fn live(disk: &MemoryDisk, fresh: BootIdentity, store: &StoreHandle) -> BTreeSet<ProducerId> {
+/// Runs the edge for a minute, and returns the producers that are not closed afterwards.
+async fn run_edge(
+    disk: &MemoryDisk,
+    identity: BootIdentity,
+    store: &StoreHandle,
+) -> BTreeSet<ProducerId> {
     let files = Arc::new(disk.clone());
     let shards = Arc::new(store.clone());
-    let opened =
-        Edge::open(Options::default(), fresh, files, Arc::new(ManualClock::at_ms(NOW_MS)), shards)
-            .await;
+    let opened = Edge::open(
+        Options::default(),
+        identity,
+        files,
+        Arc::new(ManualClock::at_ms(NOW_MS)),
+        shards,
+    )
+    .await;
     let (edge, _handle) = opened.expect("an edge opens");
     let (stop, stopped) = Shutdown::channel();
     let running = tokio::spawn(edge.run(stopped));
     tokio::time::sleep(Duration::from_secs(60)).await;
     stop.send_replace(true);
-    running.await.expect("the edge ends in peace");
+    running.await.expect("the edge does not panic");
     let views = store.views();
     let live = views.iter().map(tributary_store::View::completeness);
     live.flat_map(|of| of.live.iter().map(|(producer, _)| *producer).collect::<Vec<_>>()).collect()
@@ -46,7 +55,7 @@ async fn the_edges_id_is_drawn_once() {
     let disk = MemoryDisk::new();
     let named =
         |boot| BTreeSet::from([ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) }]);
-    assert_eq!(live(&disk, fresh(1, 1), &handle).await, named(1));
+    assert_eq!(run_edge(&disk, identity(1, 1), &handle).await, named(1));
     let kept = disk.read(ID_FILE).await.expect("reads").expect("the id was kept");
     assert_eq!(kept, format!("{}\n", EdgeId([1; 16])));
     for boot in 2..5 {
@@ -54,7 +63,7 @@ async fn the_edges_id_is_drawn_once() {
         let disk = disk.reopen();
         // The boot id is new, the edge id that was drawn with it is not used, and the last start's producer is
         // closed.
-        assert_eq!(live(&disk, fresh(9, boot), &handle).await, named(boot));
+        assert_eq!(run_edge(&disk, identity(9, boot), &handle).await, named(boot));
         assert_eq!(disk.read(ID_FILE).await.expect("reads"), Some(kept.clone()));
         disk.crash(0);
     }
@@ -67,7 +76,8 @@ async fn an_id_that_cannot_be_read_is_not_drawn_anew() {
     disk.replace(ID_FILE, "7\n".into()).await.expect("written");
     let (_store, shards) = Store::open(&disk, Default::default()).await.expect("opens");
     let (files, clock) = (Arc::new(disk.clone()), Arc::new(ManualClock::at_ms(NOW_MS)));
-    let opened = Edge::open(Options::default(), fresh(1, 1), files, clock, Arc::new(shards)).await;
+    let opened =
+        Edge::open(Options::default(), identity(1, 1), files, clock, Arc::new(shards)).await;
     let Err(refused @ EdgeError::Disk(_)) = opened.map(drop) else { panic!("it is refused") };
     let refused = refused.to_string();
     assert!(refused.contains("put the edge's own id back"), "{refused}");

@@ -1,24 +1,23 @@
-//! What an edge tells of itself while its disk is slow and its core silent.
+//! The metrics of an edge, also while requests wait and its core does not answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, TraceRequest};
+use tributary_edge::{Edge, EdgeHandle, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
-    Ack, BootId, Clock, EdgeId, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
+    Ack, Clock, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
-use tributary_spanmetrics::{Encoding, Tenant};
 
-/// A core that takes nothing until it is told to.
+use crate::world::{BASE_NS, IDENTITY, World, numbered_request, request_of, span};
+
+/// A core that does not answer until the channel holds `true`.
 struct Silent(watch::Receiver<bool>);
 
 #[async_trait]
@@ -28,28 +27,10 @@ impl Shards for Silent {
     }
 
     async fn propose(&self, _: ShardId, _: ProducerMessage) -> Result<Ack, ProposeError> {
-        let mut told = self.0.clone();
-        let _ = told.wait_for(|told| *told).await;
+        let mut is_answering = self.0.clone();
+        let _ = is_answering.wait_for(|is_answering| *is_answering).await;
         Ok(Ack::Applied)
     }
-}
-
-fn request(now_ns: u64) -> TraceRequest {
-    request_of(&[(now_ns - 3_000_000, now_ns)])
-}
-
-/// Spans with these starts and ends.
-fn request_of(times: &[(u64, u64)]) -> TraceRequest {
-    let span = |&(start_ns, end_ns): &(u64, u64)| Span {
-        start_time_unix_nano: start_ns,
-        end_time_unix_nano: end_ns,
-        ..Default::default()
-    };
-    let spans = times.iter().map(span).collect();
-    let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
-    let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
-    let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-    TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body }
 }
 
 fn values(edge: &EdgeHandle) -> BTreeMap<String, f64> {
@@ -59,40 +40,48 @@ fn values(edge: &EdgeHandle) -> BTreeMap<String, f64> {
     plain.map(|sample| (sample.name.replace("tributary_edge_", ""), sample.value)).collect()
 }
 
-/// Its core takes nothing until it is `told` to.
-async fn opened(told: watch::Receiver<bool>) -> (Arc<TokioClock>, Edge, EdgeHandle) {
-    let clock = Arc::new(TokioClock::starting_at_ns(1_700_000_000_000_000_000));
-    let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
-    let (files, shards) = (Arc::new(MemoryDisk::new()), Arc::new(Silent(told)));
-    let opened = Edge::open(Options::default(), fresh, files, clock.clone(), shards).await;
-    let (edge, handle) = opened.expect("opens");
-    (clock, edge, handle)
+#[tokio::test(start_paused = true)]
+async fn open_windows_are_measured_once_a_second_at_most() {
+    let world = World::start(Options::default()).await;
+    let open = || world.metrics().open_deltas.get();
+    world.send("first").await.expect("there is room");
+    assert_eq!(open(), 1);
+    for number in 0..20 {
+        world.send(&format!("in the same second {number}")).await.expect("there is room");
+    }
+    assert_eq!(open(), 1);
+    sleep(Duration::from_secs(1)).await;
+    world.send("in the next").await.expect("there is room");
+    assert_eq!(open(), 22);
+    world.end().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn spans_that_end_before_they_begin_are_counted() {
-    let (clock, edge, handle) = opened(watch::channel(true).1).await;
-    let (stop, stopped) = Shutdown::channel();
-    let edge = tokio::spawn(edge.run(stopped));
-    let now = clock.now_ns();
-    let request = request_of(&[(now, now - 1), (now, now), (now - 1, now)]);
-    handle.ingest(request.clone()).await.expect("is acked");
+    let world = World::start(Options::default()).await;
+    let now = world.clock.now_ns();
+    let starting_at =
+        |start_time_unix_nano| Span { start_time_unix_nano, ..span(String::new(), now) };
+    let request = request_of([now + 1, now, now - 1].map(starting_at).into(), &[]);
+    world.edge.ingest(request.clone()).await.expect("is acked");
     // A repeat counts nothing.
-    handle.ingest(request).await.expect("is acked");
-    let counted = values(&handle);
+    world.edge.ingest(request).await.expect("is acked");
+    let counted = values(&world.edge);
     assert_eq!((counted["spans_accepted_total"], counted["spans_clamped_total"]), (3.0, 1.0));
-    stop.send_replace(true);
-    edge.await.expect("ends in peace");
+    world.end().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_and_what_is_held_shows() {
-    let (speak, told) = watch::channel(false);
-    let (clock, edge, handle) = opened(told).await;
+async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
+    let (answering, is_answering) = watch::channel(false);
+    let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
+    let (files, shards) = (Arc::new(MemoryDisk::new()), Arc::new(Silent(is_answering)));
+    let opened = Edge::open(Options::default(), IDENTITY, files, clock.clone(), shards).await;
+    let (edge, handle) = opened.expect("opens");
 
-    // Nothing takes it from the queue yet.
+    // The edge does not run yet, so the request stays in the queue.
     let ingest = tokio::spawn({
-        let (handle, request) = (handle.clone(), request(clock.now_ns()));
+        let (handle, request) = (handle.clone(), numbered_request(clock.now_ns(), "", 0));
         async move { handle.ingest(request).await }
     });
     while handle.metrics().requests_received.get() == 0 {
@@ -126,10 +115,10 @@ async fn what_waits_and_what_is_held_shows() {
     sleep(Duration::from_secs(5)).await;
     assert_eq!(values(&handle)["unacked_age_seconds"], age + 5.0);
 
-    speak.send_replace(true);
+    answering.send_replace(true);
     sleep(Duration::from_secs(20)).await;
     let acked = values(&handle);
     assert_eq!((acked["outbox_messages"], acked["unacked_age_seconds"]), (0.0, 0.0));
     stop.send_replace(true);
-    edge.await.expect("ends in peace");
+    edge.await.expect("does not panic");
 }

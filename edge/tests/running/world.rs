@@ -1,4 +1,4 @@
-//! An edge and a store on paused time, with a clock that steps and a core that falls silent.
+//! An edge and a store in memory. Tests can step the clock and make the store unavailable.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use tributary_edge::{
     BootIdentity, Edge, EdgeHandle, EdgeMetrics, IngestError, Options, TraceAnswer, TraceRequest,
 };
+use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
@@ -26,20 +27,22 @@ use tributary_proto::{
 use tributary_spanmetrics::{Encoding, SPAN_WEIGHT, Tenant};
 use tributary_store::{Store, StoreHandle};
 
-const BASE_NS: u64 = 1_700_000_000_000_000_000;
+pub(crate) const IDENTITY: BootIdentity =
+    BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
+pub(crate) const BASE_NS: u64 = 1_700_000_000_000_000_000;
 /// Time after which a span's window is flushed: a window's width, the grace period, and a turn of the edge.
 pub(crate) const FLUSHED: Duration = Duration::from_secs(18);
 
-/// The store, behind a switch.
+/// A store that a test can make unavailable.
 pub(crate) struct Core {
     store: StoreHandle,
     is_silent: AtomicBool,
-    /// Of any batch that it took.
+    /// The size of the largest batch that it accepted.
     pub(crate) largest_bytes: AtomicUsize,
 }
 
 impl Core {
-    pub(crate) fn fall_silent(&self, is_silent: bool) {
+    pub(crate) fn set_silent(&self, is_silent: bool) {
         self.is_silent.store(is_silent, Relaxed);
     }
 }
@@ -70,17 +73,24 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// `ahead`: by so much the clock is, at the start.
-    pub(crate) async fn start(options: Options, ahead: Duration) -> Self {
+    pub(crate) async fn start(options: Options) -> Self {
+        Self::start_ahead(options, Duration::ZERO).await
+    }
+
+    /// Starts with a clock that is ahead by this much.
+    pub(crate) async fn start_ahead(options: Options, ahead: Duration) -> Self {
+        Self::start_on(Arc::new(MemoryDisk::new()), options, ahead).await
+    }
+
+    /// Starts with `files` as the disk of the edge.
+    pub(crate) async fn start_on(files: Arc<dyn Files>, options: Options, ahead: Duration) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
         clock.set_ahead(ahead);
         let (store, handle) =
             Store::open(&MemoryDisk::new(), Default::default()).await.expect("opens");
         let core = Core { store: handle, is_silent: false.into(), largest_bytes: 0.into() };
         let core = Arc::new(core);
-        let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
-        let files = Arc::new(MemoryDisk::new());
-        let opened = Edge::open(options, fresh, files, clock.clone(), core.clone()).await;
+        let opened = Edge::open(options, IDENTITY, files, clock.clone(), core.clone()).await;
         let (edge, handle) = opened.expect("an edge opens");
         let (stop, stopped) = Shutdown::channel();
         let tasks = [tokio::spawn(edge.run(stopped.clone())), tokio::spawn(store.run(stopped))];
@@ -91,16 +101,16 @@ impl World {
         self.edge.metrics()
     }
 
-    /// One span of a name, which ends now.
+    /// Sends one span with this name, which ends now.
     pub(crate) async fn send(&self, name: &str) -> Result<TraceAnswer, IngestError> {
         self.edge.ingest(request(self.clock.now_ns(), [name.to_owned()], &[])).await
     }
 
-    /// Spans in the store.
+    /// The number of spans in the store.
     pub(crate) async fn counted(&self) -> u64 {
         let mut spans = 0;
         for view in self.core.store.views() {
-            let content = view.content().await.expect("a sound disk");
+            let content = view.content().await.expect("the disk works");
             let layouts = content.tenants.values().flat_map(|tenant| tenant.layouts.values());
             let groups = layouts.flat_map(|layout| layout.groups.values());
             let deltas = groups.flat_map(|group| group.windows.values());
@@ -109,21 +119,21 @@ impl World {
         spans
     }
 
-    /// Of the shard that is furthest behind.
+    /// The completeness time of the shard that is furthest behind.
     pub(crate) fn complete_to_ms(&self) -> i64 {
         let views = self.core.store.views();
         let to_ms = views.iter().map(|view| view.completeness().complete_to_ms.unwrap_or(i64::MIN));
         to_ms.min().expect("there are shards")
     }
 
-    /// Waits for what has to come about; `None` where it does not in time.
+    /// Waits until the condition holds. Returns `None` if it does not within `time`.
     pub(crate) async fn within(
         &self,
         time: Duration,
-        is_so: impl Fn(&World) -> bool,
+        condition: impl Fn(&World) -> bool,
     ) -> Option<()> {
         let began = Instant::now();
-        while !is_so(self) {
+        while !condition(self) {
             if began.elapsed() > time {
                 return None;
             }
@@ -135,7 +145,7 @@ impl World {
     pub(crate) async fn end(self) {
         self.stop.send_replace(true);
         for task in self.tasks {
-            task.await.expect("it ends in peace");
+            task.await.expect("it does not panic");
         }
     }
 }
@@ -146,19 +156,29 @@ pub(crate) fn request(
     names: impl IntoIterator<Item = String>,
     attributes: &[(String, String)],
 ) -> TraceRequest {
-    let spans = names.into_iter().map(|name| Span {
-        name,
-        start_time_unix_nano: now_ns - 3_000_000,
-        end_time_unix_nano: now_ns,
-        ..Span::default()
-    });
+    request_of(names.into_iter().map(|name| span(name, now_ns)).collect(), attributes)
+}
+
+/// One span, in a request that differs from those with other numbers.
+pub(crate) fn numbered_request(now_ns: u64, name: &str, number: u64) -> TraceRequest {
+    let span_id = number.to_be_bytes().to_vec();
+    request_of(vec![Span { span_id, ..span(name.into(), now_ns) }], &[])
+}
+
+/// A span of 3 ms.
+pub(crate) fn span(name: String, end_ns: u64) -> Span {
+    let start_time_unix_nano = end_ns - 3_000_000;
+    Span { name, start_time_unix_nano, end_time_unix_nano: end_ns, ..Span::default() }
+}
+
+pub(crate) fn request_of(spans: Vec<Span>, attributes: &[(String, String)]) -> TraceRequest {
     let attributes = attributes.iter().map(|(key, value)| KeyValue {
         key: key.clone(),
         value: Some(AnyValue { value: Some(Value::StringValue(value.clone())) }),
         ..KeyValue::default()
     });
     let resource = Resource { attributes: attributes.collect(), ..Resource::default() };
-    let scope_spans = vec![ScopeSpans { spans: spans.collect(), ..ScopeSpans::default() }];
+    let scope_spans = vec![ScopeSpans { spans, ..ScopeSpans::default() }];
     let resource_spans =
         vec![ResourceSpans { resource: Some(resource), scope_spans, ..Default::default() }];
     let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();

@@ -19,9 +19,9 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
         segment_bytes: 8 << 10,
         ..Options::default()
     };
-    let world = World::start(options, Duration::ZERO).await;
+    let world = World::start(options).await;
     sleep(FLUSHED).await;
-    world.core.fall_silent(true);
+    world.core.set_silent(true);
     let mut acked = 0;
     let refusal = loop {
         match world.send(&format!("span {acked}")).await {
@@ -42,7 +42,7 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
     let bytes = world.metrics().journal_bytes.get();
     assert!(bytes < LIMIT_BYTES + (16 << 10), "{bytes} bytes");
 
-    world.core.fall_silent(false);
+    world.core.set_silent(false);
     let is_trimmed = |world: &World| world.metrics().journal_bytes.get() < LIMIT_BYTES / 2;
     world.within(FLUSHED, is_trimmed).await.expect("the journal is trimmed");
     world.send("one more").await.expect("there is room again");

@@ -15,9 +15,9 @@ const BATCH_BYTES: usize = 8 << 10;
 #[tokio::test(start_paused = true)]
 async fn what_waited_for_hours_goes_in_parts() {
     let options = Options { batch_bytes: BATCH_BYTES, ..Options::default() };
-    let world = World::start(options, Duration::ZERO).await;
+    let world = World::start(options).await;
     sleep(FLUSHED).await;
-    world.core.fall_silent(true);
+    world.core.set_silent(true);
     let mut sent = 0;
     for _ in 0..HOURS * 360 {
         let names = (0..20).map(|name| format!("span {name}"));
@@ -25,7 +25,7 @@ async fn what_waited_for_hours_goes_in_parts() {
         sent += world.edge.ingest(request).await.expect("there is room").accepted;
         sleep(Duration::from_secs(10)).await;
     }
-    world.core.fall_silent(false);
+    world.core.set_silent(false);
     // Some forty parts: more than windows end in that time.
     sleep(2 * FLUSHED).await;
     assert_eq!(world.counted().await, sent);

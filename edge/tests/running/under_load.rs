@@ -6,19 +6,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message;
 use tokio::time::{Instant, sleep};
-use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, TraceRequest};
+use tributary_edge::{EdgeHandle, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{self, File, Files, Lock};
+use tributary_proto::Clock;
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
-use tributary_spanmetrics::{Encoding, Tenant};
-use tributary_store::{Store, StoreHandle};
 
-const BASE_NS: u64 = 1_700_000_000_000_000_000;
+use crate::world::{World, numbered_request};
+
 const SYNC: Duration = Duration::from_millis(50);
 const WINDOW_MS: i64 = 10_000;
 /// Time for the current turn, the flush, and the records about earlier flushes.
@@ -109,20 +105,6 @@ impl File for SlowFile {
     }
 }
 
-/// One span that ends now, by its number another than all before.
-fn request(now_ns: u64, number: u64) -> TraceRequest {
-    let span = Span {
-        span_id: number.to_be_bytes().to_vec(),
-        start_time_unix_nano: now_ns - 3_000_000,
-        end_time_unix_nano: now_ns,
-        ..Default::default()
-    };
-    let scope_spans = vec![ScopeSpans { spans: vec![span], ..Default::default() }];
-    let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
-    let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-    TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body }
-}
-
 /// Sends the next request as soon as the last is answered.
 async fn keep_sending(
     edge: EdgeHandle,
@@ -132,44 +114,27 @@ async fn keep_sending(
 ) {
     loop {
         let number = sent.fetch_add(1, Ordering::Relaxed);
-        let answer =
-            edge.ingest(request(clock.now_ns(), number)).await.expect("the request is acked");
+        let answer = edge
+            .ingest(numbered_request(clock.now_ns(), "", number))
+            .await
+            .expect("the request is acked");
         acked.fetch_add(answer.accepted, Ordering::Relaxed);
     }
 }
 
-/// Of the shard that is furthest behind.
-fn complete_to_ms(store: &StoreHandle) -> i64 {
-    let to_ms = |view: &tributary_store::View| view.completeness().complete_to_ms;
-    store
-        .views()
-        .iter()
-        .map(|view| to_ms(view).unwrap_or(i64::MIN))
-        .min()
-        .expect("there are shards")
-}
-
 #[tokio::test(start_paused = true)]
 async fn windows_are_flushed_on_time_while_a_request_always_waits() {
-    let store_disk = MemoryDisk::new();
-    let (store, shards) = Store::open(&store_disk, Default::default()).await.expect("opens");
-    let (stop, stopped) = Shutdown::channel();
-    let store = tokio::spawn(store.run(stopped.clone()));
     let began = Instant::now();
-    let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
-    let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
     let options = Options { segment_bytes: 64 << 10, ..Options::default() };
     let grace_ms = options.grace.as_millis() as i64;
     let files = Arc::new(SlowDisk(MemoryDisk::new()));
-    let opened = Edge::open(options, fresh, files, clock.clone(), Arc::new(shards.clone())).await;
-    let (edge, handle) = opened.expect("an edge opens");
-    let edge = tokio::spawn(edge.run(stopped));
+    let world = World::start_on(files, options, Duration::ZERO).await;
     let acked = Arc::new(AtomicU64::new(0));
     let sent = Arc::new(AtomicU64::new(0));
     let clients: Vec<_> = (0..8)
         .map(|_| {
             let (sent, acked) = (sent.clone(), acked.clone());
-            tokio::spawn(keep_sending(handle.clone(), clock.clone(), sent, acked))
+            tokio::spawn(keep_sending(world.edge.clone(), world.clock.clone(), sent, acked))
         })
         .collect();
 
@@ -177,8 +142,8 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     while began.elapsed() < Duration::from_secs(60) {
         // Not a multiple of anything else, so that all phases are looked at.
         sleep(Duration::from_millis(237)).await;
-        let due_ms = clock.now_ms() - WINDOW_MS - grace_ms - BOUND_MS;
-        let complete_to_ms = complete_to_ms(&shards);
+        let due_ms = world.clock.now_ms() - WINDOW_MS - grace_ms - BOUND_MS;
+        let complete_to_ms = world.complete_to_ms();
         assert!(
             complete_to_ms >= due_ms,
             "{} ms behind at {:?}",
@@ -187,7 +152,7 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
         );
     }
     assert!(!clients.iter().any(tokio::task::JoinHandle::is_finished), "every client still sends");
-    let syncs = handle.metrics().journal_syncs.get();
+    let syncs = world.metrics().journal_syncs.get();
     let busy = SYNC * syncs as u32;
     assert!(busy > Duration::from_secs(57), "the journal was never idle: {busy:?} in syncs");
     assert!(acked.load(Ordering::Relaxed) > 8 * 1_000, "{acked:?} spans were acked");
@@ -195,7 +160,5 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     for client in clients {
         client.abort();
     }
-    stop.send_replace(true);
-    edge.await.expect("the edge ends in peace");
-    store.await.expect("the store ends in peace");
+    world.end().await;
 }

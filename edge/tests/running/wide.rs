@@ -1,6 +1,4 @@
-//! Groups with many labels: what requests name is defined in records and batches that stay within bounds.
-
-use std::time::Duration;
+//! Groups with many labels: their definitions are split, so that records and syncs stay within their limits.
 
 use tributary_edge::{Options, TraceRequest};
 use tributary_proto::Clock;
@@ -13,7 +11,7 @@ const LABELS: usize = 60;
 fn options() -> Options {
     let dimensions = (0..LABELS).map(|number| format!("d{number}")).collect();
     let config = Config { dimensions, ..Config::default() };
-    // Each segment defines anew.
+    // One large segment, since each segment defines its groups again.
     Options { config, segment_bytes: 64 << 20, ..Options::default() }
 }
 
@@ -34,7 +32,7 @@ async fn send_at_once<const N: usize>(world: &World, requests: [TraceRequest; N]
 
 #[tokio::test(start_paused = true)]
 async fn requests_whose_groups_come_to_more_than_a_record_may_hold_are_acked() {
-    let world = World::start(options(), Duration::ZERO).await;
+    let world = World::start(options()).await;
     let requests = [0, 400, 800].map(|from| wide(&world, from..from + 400));
     send_at_once(&world, requests, 400).await;
     assert!(world.metrics().journal_bytes.get() > 64 << 20);
@@ -42,15 +40,15 @@ async fn requests_whose_groups_come_to_more_than_a_record_may_hold_are_acked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_ends_by_what_is_defined_for_it() {
-    let world = World::start(options(), Duration::ZERO).await;
+async fn size_of_definitions_limits_the_requests_of_a_sync() {
+    let world = World::start(options()).await;
     world.send("first").await.expect("there is room");
     let syncs = world.metrics().journal_syncs.get();
-    // 6 MiB of definitions each: two make a batch.
+    // 6 MiB of definitions each: two requests share a sync.
     let requests = [0, 100, 200, 300].map(|from| wide(&world, from..from + 100));
     send_at_once(&world, requests, 100).await;
     assert_eq!(world.metrics().journal_syncs.get() - syncs, 2);
-    // All is defined by now: what names it again is one batch.
+    // All groups are defined by now, so these requests share one sync.
     let requests = [0, 100, 200, 300].map(|from| wide(&world, from..from + 99));
     send_at_once(&world, requests, 99).await;
     assert_eq!(world.metrics().journal_syncs.get() - syncs, 3);

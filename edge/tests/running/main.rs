@@ -1,0 +1,12 @@
+//! Tests of a running edge with a store: flushes, limits, metrics, totals and restarts.
+
+mod behind;
+mod clock;
+mod full;
+mod memory;
+mod metrics;
+mod restart;
+mod totals;
+mod under_load;
+mod wide;
+mod world;
