@@ -60,8 +60,8 @@ test: ## unit, property and conformance tests
 	@$(WITH_ENV); cargo test $(CARGO_FLAGS) -p tributary-bench
 	@$(WITH_ENV); cargo test $(CARGO_FLAGS) -p tributary-fuzz --lib
 
-conformance: ## the PromQL golden queries: PROMQL_GOLDEN_DIR names their folder
-	@.ci/setup debug; $(WITH_ENV); cargo test $(CARGO_FLAGS) -p tributary-query --test golden -- --nocapture
+conformance: ## PromQL against Prometheus's results: PROMQL_GOLDEN_DIR and PROMQLTEST_DIR name the data
+	@.ci/setup debug; $(WITH_ENV); cargo test $(CARGO_FLAGS) -p tributary-query --test golden --test promqltest -- --nocapture
 
 e2e: build ## the real binary, end to end: ARGS="answers demo" picks themes, ARGS=--list names them
 	@.ci/setup e2e; $(WITH_ENV); testing/e2e/run $(ARGS)

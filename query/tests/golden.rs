@@ -3,11 +3,13 @@
 //! `PROMQL_GOLDEN_DIR` names the set's folder; by default it lies beside the project. With `--nocapture`, each query with
 //! another answer is printed.
 
+#[path = "support/conformance.rs"]
+mod conformance;
 mod support;
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
 
 use flate2::read::GzDecoder;
 use serde_json::Value as Json;
@@ -22,7 +24,7 @@ const PASSED: usize = 262;
 
 #[tokio::test]
 async fn answers_are_those_of_prometheus() {
-    let Some(folder) = golden_folder() else {
+    let Some(folder) = conformance::folder("PROMQL_GOLDEN_DIR", "promql-golden") else {
         return;
     };
     let producer = MemorySource::default();
@@ -43,7 +45,7 @@ async fn answers_are_those_of_prometheus() {
             Err(reason) => println!("{query}: {reason}"),
         }
     }
-    tell(&format!("golden: {passed} of {total}"));
+    conformance::report(&format!("golden: {passed} of {total}"));
     assert!(passed >= PASSED, "{PASSED} passed before");
 }
 
@@ -106,27 +108,6 @@ fn close(got: f64, expected: f64) -> bool {
     got == expected
         || got.is_nan() && expected.is_nan()
         || (got - expected).abs() <= TOLERANCE * got.abs().max(expected.abs())
-}
-
-/// `None`: the data is not there, which only continuous integration takes for a failure.
-fn golden_folder() -> Option<PathBuf> {
-    let project =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in a project");
-    let folder = std::env::var_os("PROMQL_GOLDEN_DIR")
-        .map_or_else(|| project.join("../shared/conformance/promql-golden"), PathBuf::from);
-    if folder.join("golden.jsonl.gz").is_file() {
-        return Some(folder);
-    }
-    let in_ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    let missing = format!("no golden set in {}: set PROMQL_GOLDEN_DIR", folder.display());
-    assert!(!in_ci, "{missing}");
-    tell(&format!("golden: SKIPPED, {missing}"));
-    None
-}
-
-/// Past the capture of a passing test's output, which holds for the print macros only.
-fn tell(line: &str) {
-    writeln!(std::io::stderr(), "{line}").expect("standard error is open");
 }
 
 fn lines(path: &Path) -> impl Iterator<Item = Json> {

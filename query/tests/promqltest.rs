@@ -4,12 +4,12 @@
 //! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`, each evaluation that does
 //! not give the stated result is printed. Native histograms and experimental functions are not supported, so many are not.
 
+#[path = "support/conformance.rs"]
+mod conformance;
 mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use promql_parser::parser::value::ValueType;
@@ -52,7 +52,7 @@ struct Script {
 
 #[tokio::test]
 async fn results_are_those_that_prometheus_states() {
-    let Some(folder) = folder() else { return };
+    let Some(folder) = conformance::folder("PROMQLTEST_DIR", "promqltest") else { return };
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("a folder")
         .map(|entry| entry.expect("an entry").path())
@@ -72,10 +72,10 @@ async fn results_are_those_that_prometheus_states() {
         }
     }
     let [right, all] = plain;
-    tell(&format!(
+    conformance::report(&format!(
         "promqltest: {right} of {all} without native histograms and experimental features"
     ));
-    tell(&format!("promqltest: {passed} of {total}"));
+    conformance::report(&format!("promqltest: {passed} of {total}"));
     assert!(passed >= PASSED, "{PASSED} passed before");
 }
 
@@ -564,25 +564,4 @@ fn duration(text: &str) -> i64 {
         (sum, digits, rest) = (sum + digits * ms, 0, &rest[unit.len()..]);
     }
     sign * sum
-}
-
-/// `None`: the scripts are not there, which only continuous integration takes for a failure.
-fn folder() -> Option<PathBuf> {
-    let project =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in a project");
-    let folder = std::env::var_os("PROMQLTEST_DIR")
-        .map_or_else(|| project.join("../shared/conformance/promqltest"), PathBuf::from);
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    let missing = format!("no scripts in {}: set PROMQLTEST_DIR", folder.display());
-    let in_ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    assert!(!in_ci, "{missing}");
-    tell(&format!("promqltest: SKIPPED, {missing}"));
-    None
-}
-
-/// Past the capture of a passing test's output.
-fn tell(line: &str) {
-    writeln!(std::io::stderr(), "{line}").expect("standard error is open");
 }
