@@ -1,5 +1,7 @@
 //! The supported functions.
 
+use time::{Date, Duration, OffsetDateTime};
+
 /// A function of the samples in a time range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RangeFunction {
@@ -132,19 +134,18 @@ const FUNCTIONS: [(&str, Compute); 32] = [
     ("rad", f64::to_radians),
     ("minute", |seconds| of_day(seconds, 60, 60)),
     ("hour", |seconds| of_day(seconds, 3600, 24)),
-    ("day_of_week", |seconds| (days(seconds) + 4).rem_euclid(7) as f64),
-    ("day_of_month", |seconds| Date::of(seconds).day as f64),
-    ("day_of_year", |seconds| {
-        let date = Date::of(seconds);
-        (days(seconds) - Date { month: 1, day: 1, ..date }.days() + 1) as f64
-    }),
+    ("day_of_week", |seconds| date(seconds).weekday().number_days_from_sunday().into()),
+    ("day_of_month", |seconds| date(seconds).day().into()),
+    ("day_of_year", |seconds| date(seconds).ordinal().into()),
     ("days_in_month", |seconds| {
-        let Date { year, month, .. } = Date::of(seconds);
-        let next = Date { year: year + month / 12, month: month % 12 + 1, day: 1 };
-        (next.days() - Date { year, month, day: 1 }.days()) as f64
+        let date = date(seconds);
+        date.month().length(date.year()).into()
     }),
-    ("month", |seconds| Date::of(seconds).month as f64),
-    ("year", |seconds| Date::of(seconds).year as f64),
+    ("month", |seconds| u8::from(date(seconds).month()).into()),
+    ("year", |seconds| {
+        let cycles = (seconds as i64).div_euclid(CYCLE_SECONDS);
+        (i64::from(date(seconds).year()) + 400 * cycles) as f64
+    }),
     // The value of `group`.
     ("one", |_| 1.0),
 ];
@@ -153,38 +154,14 @@ fn of_day(seconds: f64, unit: i64, units: i64) -> f64 {
     (seconds as i64).div_euclid(unit).rem_euclid(units) as f64
 }
 
-/// The number of days since the epoch.
-fn days(seconds: f64) -> i64 {
-    (seconds as i64).div_euclid(86_400)
-}
+/// The calendar repeats every 400 years, with its weekdays.
+const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
-#[derive(Clone, Copy)]
-struct Date {
-    year: i64,
-    month: i64,
-    day: i64,
-}
-
-impl Date {
-    /// The date in UTC. The year begins in March here, so that the leap day is its last one.
-    fn of(seconds: f64) -> Self {
-        let since = days(seconds) + 719_468;
-        let (era, day) = (since.div_euclid(146_097), since.rem_euclid(146_097));
-        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let day = day - (153 * month + 2) / 5 + 1;
-        let month = if month < 10 { month + 3 } else { month - 9 };
-        Date { year: era * 400 + year + i64::from(month <= 2), month, day }
-    }
-
-    /// The number of days since the epoch.
-    fn days(self) -> i64 {
-        let year = self.year - i64::from(self.month <= 2);
-        let (era, year) = (year.div_euclid(400), year.rem_euclid(400));
-        let day = (153 * ((self.month + 9) % 12) + 2) / 5 + self.day - 1;
-        era * 146_097 + year * 365 + year / 4 - year / 100 + day - 719_468
-    }
+/// The date in UTC, moved by whole cycles into the 400 years from 1970 on: a sample can have any value, but [`Date`] ends
+/// with the year 9999.
+fn date(seconds: f64) -> Date {
+    let in_cycle = Duration::seconds((seconds as i64).rem_euclid(CYCLE_SECONDS));
+    (OffsetDateTime::UNIX_EPOCH + in_cycle).date()
 }
 
 #[cfg(test)]
@@ -200,5 +177,10 @@ mod tests {
         assert_eq!(parts.map(|part| of(part, leap_day)), [2024.0, 2.0, 29.0, 23.0, 59.0, 4.0]);
         assert_eq!((of("days_in_month", leap_day), of("day_of_year", leap_day)), (29.0, 60.0));
         assert_eq!((of("year", -1.0), of("day_of_year", -1.0)), (1969.0, 365.0));
+        let all = |seconds| parts.map(|part| of(part, seconds));
+        assert_eq!(all(f64::NAN), [1_970.0, 1.0, 1.0, 0.0, 0.0, 4.0]);
+        assert_eq!(all(1e15), [31_690_708.0, 7.0, 5.0, 1.0, 46.0, 0.0]);
+        assert_eq!(all(f64::INFINITY), [292_277_026_596.0, 12.0, 4.0, 15.0, 30.0, 0.0]);
+        assert_eq!(all(f64::MIN), [-292_277_022_657.0, 1.0, 27.0, 8.0, 29.0, 0.0]);
     }
 }
