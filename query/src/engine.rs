@@ -21,9 +21,10 @@ use crate::eval::{
 };
 use crate::options::Options;
 use crate::parse::parse;
-use crate::plan::{Grouping, KeptFirst, Plan, Selector, compile};
+use crate::plan::{KeptFirst, Plan, Selector, compile};
 use crate::source::{
-    AggregatedSeries, MAX_HOLD_MS, Selection, Series, SeriesSet, SeriesSource, SourceError, TimeMs,
+    AggregatedSeries, Grouping, MAX_HOLD_MS, Selection, Series, SeriesSet, SeriesSource,
+    SourceError, TimeMs,
 };
 use crate::steps::Steps;
 

@@ -8,8 +8,6 @@ use std::fmt;
 use thiserror::Error;
 use tributary_store::InvalidRegex;
 
-use crate::source::SourceError;
-
 #[derive(Debug, Error)]
 pub enum Error {
     #[error("parse error: {0}")]
@@ -60,6 +58,18 @@ pub enum Error {
     Source(#[from] SourceError),
     #[error("internal error: {0}")]
     Internal(String),
+}
+
+/// Why a source could not return series.
+#[derive(Debug, Error)]
+pub enum SourceError {
+    #[error("store: {0}")]
+    Store(String),
+    /// A node that read a part of the answer does not answer any more. The query may succeed if it is repeated.
+    #[error("a core was lost during the query: {0}")]
+    Lost(String),
+    #[error("the query reads too much: {0}; narrow its time range or its matchers")]
+    TooMuch(String),
 }
 
 /// Prometheus's `errorType`.

@@ -16,15 +16,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use thiserror::Error;
 use tributary_spanmetrics::{Exemplar, Labels, Tenant};
 use tributary_store::Matcher;
 
-pub use crate::plan::{AggregateOp, Aggregation, Grouping};
+pub use crate::error::SourceError;
 use crate::steps::Steps;
-
-/// Milliseconds since the epoch.
-pub type TimeMs = i64;
+pub use crate::steps::TimeMs;
 
 /// The data that one vector or matrix selector of a query needs.
 #[derive(Clone, Debug)]
@@ -94,6 +91,30 @@ impl SampleFunction {
     }
 }
 
+/// Combines the series that have the same values of some labels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Aggregation {
+    pub op: AggregateOp,
+    pub grouping: Grouping,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AggregateOp {
+    Sum,
+    Avg,
+    Min,
+    Max,
+    Count,
+}
+
+/// The labels by which an aggregation groups. The names are sorted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    By(Vec<String>),
+    /// All labels but these and the metric name.
+    Without(Vec<String>),
+}
+
 /// The answer to an [`AggregateRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AggregatedSeries {
@@ -151,17 +172,6 @@ pub struct ExemplarSet {
     pub series: Vec<SeriesExemplars>,
     pub warnings: Vec<String>,
     pub infos: Vec<String>,
-}
-
-#[derive(Debug, Error)]
-pub enum SourceError {
-    #[error("store: {0}")]
-    Store(String),
-    /// A node that read a part of the answer does not answer any more. The query may succeed if it is repeated.
-    #[error("a core was lost during the query: {0}")]
-    Lost(String),
-    #[error("the query reads too much: {0}; narrow its time range or its matchers")]
-    TooMuch(String),
 }
 
 /// A callback that receives the labels of one series. Labels are passed one by one, since those of all series

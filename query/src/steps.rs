@@ -1,7 +1,9 @@
 //! The evaluation times of a query: `start`, `start + step`, … up to `end`.
 
 use crate::error::Error;
-use crate::source::TimeMs;
+
+/// Milliseconds since the epoch.
+pub type TimeMs = i64;
 
 /// The latest evaluation time, in milliseconds. Beyond it, subtracting ranges could overflow.
 pub(crate) const MAX_TIME_MS: TimeMs = i64::MAX / 1_000;

@@ -5,7 +5,6 @@
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::layout::Layout;
-use crate::section::DeltaSink;
 use crate::window::WindowEnd;
 
 /// What one span adds to `count` and `buckets`. A sampled span adds a multiple of it.
@@ -19,6 +18,15 @@ pub struct Delta {
     pub sum_us: u128,
     /// The number of spans in each bucket of the layout, in units of 1/1024 span.
     pub buckets: Vec<u64>,
+}
+
+/// Receives the parts of deltas.
+pub trait DeltaSink {
+    /// A window begins. Its buckets follow.
+    fn window(&mut self, end: WindowEnd, count: u64, sum_us: u128);
+
+    /// A bucket of the latest window that has spans.
+    fn bucket(&mut self, bucket: usize, units: u64);
 }
 
 impl Delta {

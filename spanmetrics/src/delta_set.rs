@@ -17,7 +17,7 @@ use crate::group::{Group, GroupId};
 use crate::labels::Labels;
 use crate::layout::{Layout, LayoutId};
 use crate::sample::{SampleValue, SeriesId};
-use crate::section::{Section, sections};
+use crate::section::{DELTA_SET_V2, Section, sections};
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
 
@@ -50,8 +50,6 @@ pub struct SeriesContent {
     /// Values by timestamp in milliseconds.
     pub points: BTreeMap<i64, SampleValue>,
 }
-
-pub(crate) const DELTA_SET_V2: u8 = 2;
 
 impl DeltaSet {
     pub fn is_empty(&self) -> bool {

@@ -40,7 +40,7 @@ mod window_deltas;
 mod wire;
 
 pub use config::{Config, ConfigVersion};
-pub use delta::{Delta, SPAN_WEIGHT};
+pub use delta::{Delta, DeltaSink, SPAN_WEIGHT};
 pub use delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
 pub use exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
@@ -57,7 +57,7 @@ pub use metadata::Metadata;
 pub use naming::Naming;
 pub use request_deltas::{Cell, RequestDeltas};
 pub use sample::{SampleValue, SeriesId};
-pub use section::{DeltaSink, Deltas, Section, sections};
+pub use section::{Deltas, Section, sections};
 pub use tenant::{InvalidTenant, Tenant};
 pub use walker::{Encoding, MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window::WindowEnd;

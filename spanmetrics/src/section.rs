@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 
 use crate::codec::{DecodeError, Reader};
-use crate::delta::Delta;
-use crate::delta_set::DELTA_SET_V2;
+use crate::delta::{Delta, DeltaSink};
 use crate::group::{Group, GroupId, GroupIds};
 use crate::labels::Labels;
 use crate::layout::{Layout, LayoutId};
 use crate::sample::{SampleValue, SeriesId};
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
+
+/// The first byte of an encoded set: the version of its format.
+pub(crate) const DELTA_SET_V2: u8 = 2;
 
 /// A section of the canonical encoding. Each section belongs to the tenant and the layout that were read
 /// last.
@@ -74,15 +76,6 @@ impl<'a> Deltas<'a> {
         }
         Ok(())
     }
-}
-
-/// Receives the parts of deltas.
-pub trait DeltaSink {
-    /// A window begins. Its buckets follow.
-    fn window(&mut self, end: WindowEnd, count: u64, sum_us: u128);
-
-    /// A bucket of the latest window that has spans.
-    fn bucket(&mut self, bucket: usize, units: u64);
 }
 
 /// Reads all of `bytes` and passes each section to `take`. After an error, the sections that `take` received

@@ -8,10 +8,10 @@ use super::frame::{Columns, Frame};
 use super::key::KeyOf;
 use super::meter::Meter;
 use super::operator::{Operand, Operator};
-use super::over_time::quantile;
+use super::statistics::quantile;
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::plan::Grouping;
+use crate::source::Grouping;
 
 pub(crate) enum ByStepKind {
     /// With the quantile at each evaluation time.

@@ -14,13 +14,13 @@ use super::many_to_one::ManyToOne;
 use super::map::{self, Map, Mapping};
 use super::meter::Meter;
 use super::negate::Negate;
-use super::operator::{Operand, Operator};
+use super::operator::{Operand, Operator, PORTION};
 use super::over_time::OverTime;
+use super::rate::Rate;
 use super::samples::{Samples, is_stale};
 use super::set::Set;
 use super::top::Top;
 use super::vector_match::VectorMatch;
-use super::windowed::Windowed;
 use super::windows::SelectorRanges;
 use super::with_scalar::WithScalar;
 use crate::annotations::Annotations;
@@ -31,9 +31,6 @@ use crate::plan::{
     SelectorId,
 };
 use crate::steps::Steps;
-
-/// The number of cells to compute before yielding. This takes some milliseconds.
-pub(super) const PORTION: usize = 1 << 19;
 
 pub(crate) struct Evaluation {
     steps: Steps,
@@ -366,8 +363,8 @@ impl Evaluation {
                 self.run(over_time)
             }
             Some(function) => {
-                let windowed = Windowed::new(series, ranges, function, &self.meter)?;
-                self.run(windowed)
+                let rate = Rate::new(series, ranges, function, &self.meter)?;
+                self.run(rate)
             }
         }
     }

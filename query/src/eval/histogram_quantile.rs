@@ -6,14 +6,12 @@ use std::collections::{BTreeSet, HashMap};
 use tributary_spanmetrics::Labels;
 
 use super::bucket_quantile::{Bucket, bucket_fraction, bucket_quantile};
-use super::computed::Histograms;
 use super::frame::{Columns, Frame};
+use super::histograms::{BOUND, Histograms};
 use super::meter::Meter;
 use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
-
-pub(crate) const BOUND: &str = "le";
 
 pub(crate) struct HistogramQuantile {
     function: HistogramFunction,

@@ -2,7 +2,8 @@
 
 use tributary_spanmetrics::{Labels, METRIC_NAME};
 
-use crate::plan::{Grouping, Matching};
+use crate::plan::Matching;
+use crate::source::Grouping;
 
 /// Names and values, sorted by name.
 pub(crate) type Key<'a> = Vec<(&'a str, &'a str)>;

@@ -7,7 +7,7 @@
 //!
 //! | operator | unit of work |
 //! |---|---|
-//! | `lookup`, `windowed`, `over_time` | a series |
+//! | `lookup`, `rate`, `over_time` | a series |
 //! | `negate`, `map`, `with_scalar` | a row |
 //! | `aggregate` | a row, into its group |
 //! | `top`, `by_step` | a group |
@@ -26,6 +26,7 @@ mod evaluation;
 mod extrapolation;
 mod frame;
 mod histogram_quantile;
+mod histograms;
 mod key;
 mod lookup;
 mod many_to_one;
@@ -35,13 +36,13 @@ mod meter;
 mod negate;
 mod operator;
 mod over_time;
-mod relabel;
+mod rate;
 mod resets;
 mod samples;
 mod set;
+mod statistics;
 mod top;
 mod vector_match;
-mod windowed;
 mod windows;
 mod with_scalar;
 
@@ -51,7 +52,6 @@ pub(crate) use extrapolation::{Coverage, Extrapolation, RangeCoverage};
 pub(crate) use frame::Frame;
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
-pub(crate) use relabel::Relabel;
 pub(crate) use samples::{Samples, is_stale, prepare};
 pub(crate) use top::order;
 pub(crate) use windows::SelectorRanges;

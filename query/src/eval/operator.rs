@@ -1,10 +1,13 @@
 //! Running operations and their operands.
 
-use super::computed::Histograms;
 use super::frame::Frame;
+use super::histograms::Histograms;
 use super::meter::Meter;
 use crate::annotations::Annotations;
 use crate::error::Error;
+
+/// The number of cells to compute before yielding. This takes some milliseconds.
+pub(super) const PORTION: usize = 1 << 19;
 
 /// An operand or a result of an operation.
 #[derive(Debug)]

@@ -3,12 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::aggregate::{RunningMean, compensated_add};
-use super::evaluation::PORTION;
 use super::frame::{Columns, Frame};
 use super::meter::Meter;
-use super::operator::{Operand, Operator};
+use super::operator::{Operand, Operator, PORTION};
 use super::samples::Samples;
+use super::statistics::{RunningMean, compensated_add, quantile, regression, variance};
 use super::windows::SelectorRanges;
 use crate::annotations::Annotations;
 use crate::error::Error;
@@ -166,66 +165,4 @@ fn compute(
         }
         _ => return None,
     })
-}
-
-/// The quantile of values, between the two that are nearest. It sorts them.
-pub(crate) fn quantile(q: f64, values: &mut [f64]) -> f64 {
-    if q.is_nan() || values.is_empty() {
-        return f64::NAN;
-    }
-    if !(0.0..=1.0).contains(&q) {
-        return if q < 0.0 { f64::NEG_INFINITY } else { f64::INFINITY };
-    }
-    // NaN counts as the lowest value.
-    values.sort_by(|a, b| a.partial_cmp(b).unwrap_or_else(|| b.is_nan().cmp(&a.is_nan())));
-    let rank = q * (values.len() - 1) as f64;
-    let (lower, weight) = (rank.floor() as usize, rank - rank.floor());
-    let upper = (lower + 1).min(values.len() - 1);
-    values[lower] * (1.0 - weight) + values[upper] * weight
-}
-
-pub(crate) fn variance(values: &[f64]) -> f64 {
-    let mut spread = Spread::default();
-    values.iter().for_each(|value| spread.add(*value));
-    spread.variance()
-}
-
-/// The variance of the values so far, by Welford's algorithm with compensated sums.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Spread {
-    count: f64,
-    mean: (f64, f64),
-    squares: (f64, f64),
-}
-
-impl Spread {
-    pub(crate) fn add(&mut self, value: f64) {
-        self.count += 1.0;
-        let delta = value - (self.mean.0 + self.mean.1);
-        self.mean = compensated_add(delta / self.count, self.mean.0, self.mean.1);
-        let rest = value - (self.mean.0 + self.mean.1);
-        self.squares = compensated_add(delta * rest, self.squares.0, self.squares.1);
-    }
-
-    pub(crate) fn variance(&self) -> f64 {
-        (self.squares.0 + self.squares.1) / self.count
-    }
-}
-
-/// The slope per second of the line with the least squared distance, and its value at a time.
-fn regression(values: &[f64], times: &[TimeMs], at: TimeMs) -> (f64, f64) {
-    let first = values[0];
-    if values.iter().all(|value| *value == first) {
-        return if first.is_infinite() { (f64::NAN, f64::NAN) } else { (0.0, first) };
-    }
-    let mut sums = [(0.0, 0.0); 4];
-    for (value, time) in values.iter().zip(times) {
-        let x = (time - at) as f64 / 1000.0;
-        for (sum, added) in sums.iter_mut().zip([x, *value, x * value, x * x]) {
-            *sum = compensated_add(added, sum.0, sum.1);
-        }
-    }
-    let ([x, y, xy, xx], count) = (sums.map(|(sum, rest)| sum + rest), values.len() as f64);
-    let slope = (xy - x * y / count) / (xx - x * x / count);
-    (slope, y / count - slope * x / count)
 }

@@ -8,7 +8,8 @@ use super::key::KeyOf;
 use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::plan::{Grouping, KeptFirst};
+use crate::plan::KeptFirst;
+use crate::source::Grouping;
 
 pub(crate) struct Top {
     input: Frame,

@@ -5,26 +5,19 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use promql_parser::label::Labels as NameList;
-use promql_parser::parser::token::{self, TokenId, TokenType};
-use promql_parser::parser::{
-    AggregateExpr, AtModifier, BinaryExpr, Call, Expr, LabelModifier, Offset,
-    VectorMatchCardinality, VectorSelector,
-};
+use promql_parser::parser::{AtModifier, Call, Expr, Offset, VectorSelector, token};
 use tributary_spanmetrics::{Labels, METRIC_NAME};
 use tributary_store::MatchOp;
 
-use super::op::{
-    AggregateOp, Aggregation, Arithmetic, BinaryOp, Comparison, GroupSide, Grouping, KeptFirst,
-    Matching, Op, ScalarFunction, SetOp,
-};
+use super::op::{Op, ScalarFunction};
+use super::operators::{aggregation, binary_op, grouping, top, unsupported, without_parens};
 use super::order::sorted_by;
+use super::relabel::Relabel;
 use super::selector::Subquery;
 use super::{Plan, RangeFunction, RangeLength, Root, Selector, SelectorId, ValueFunction};
 use crate::error::Error;
-use crate::eval::Relabel;
 use crate::parse::matchers;
-use crate::source::TimeMs;
+use crate::source::{Aggregation, TimeMs};
 use crate::steps::Steps;
 
 /// The maximum duration in milliseconds, about 3000 years. Adding it to or subtracting it from an
@@ -333,105 +326,6 @@ fn labels_of_absent(expr: &Expr) -> Result<Labels, Error> {
     Ok(labels)
 }
 
-pub(super) fn without_parens(mut expr: &Expr) -> &Expr {
-    while let Expr::Paren(paren) = expr {
-        expr = &paren.expr;
-    }
-    expr
-}
-
-fn aggregation(parsed: &AggregateExpr) -> Result<Aggregation, Error> {
-    let op = match parsed.op.id() {
-        token::T_SUM => AggregateOp::Sum,
-        token::T_AVG => AggregateOp::Avg,
-        token::T_MIN => AggregateOp::Min,
-        token::T_MAX => AggregateOp::Max,
-        // `group` counts ones, and `visit` replaces each count by 1.
-        token::T_COUNT | token::T_GROUP => AggregateOp::Count,
-        _ => return Err(unsupported(&format!("aggregation {}", parsed.op))),
-    };
-    Ok(Aggregation { op, grouping: grouping(parsed.modifier.as_ref()) })
-}
-
-pub(super) fn grouping(modifier: Option<&LabelModifier>) -> Grouping {
-    match modifier {
-        None => Grouping::By(Vec::new()),
-        Some(LabelModifier::Include(names)) => Grouping::By(sorted(names)),
-        Some(LabelModifier::Exclude(names)) => Grouping::Without(sorted(names)),
-    }
-}
-
-/// Whether an aggregation is `topk` or `bottomk`.
-pub(super) fn top(op: TokenType) -> Option<KeptFirst> {
-    match op.id() {
-        token::T_TOPK => Some(KeptFirst::Highest),
-        token::T_BOTTOMK => Some(KeptFirst::Lowest),
-        _ => None,
-    }
-}
-
-fn binary_op(parsed: &BinaryExpr) -> Result<Op, Error> {
-    let modifier = parsed.modifier.as_ref();
-    let group = match modifier.map(|m| &m.card) {
-        Some(VectorMatchCardinality::ManyToOne(included)) => {
-            Some(GroupSide::Left(sorted(included)))
-        }
-        Some(VectorMatchCardinality::OneToMany(included)) => {
-            Some(GroupSide::Right(sorted(included)))
-        }
-        _ => None,
-    };
-    if modifier.is_some_and(|m| m.fill_values.lhs.is_some() || m.fill_values.rhs.is_some()) {
-        return Err(unsupported("fill"));
-    }
-    let matching = match modifier.and_then(|m| m.matching.as_ref()) {
-        None => Matching::Ignoring(Vec::new()),
-        Some(LabelModifier::Include(names)) => Matching::On(sorted(names)),
-        Some(LabelModifier::Exclude(names)) => Matching::Ignoring(sorted(names)),
-    };
-    if let Some(op) = set_op(parsed.op.id()) {
-        return Ok(Op::Set { op, matching });
-    }
-    let op = arithmetic_or_comparison(parsed.op.id())
-        .ok_or_else(|| unsupported(&format!("operator {}", parsed.op)))?;
-    Ok(Op::Binary { op, to_bool: parsed.return_bool(), matching, group })
-}
-
-fn set_op(id: TokenId) -> Option<SetOp> {
-    match id {
-        token::T_LAND => Some(SetOp::And),
-        token::T_LOR => Some(SetOp::Or),
-        token::T_LUNLESS => Some(SetOp::Unless),
-        _ => None,
-    }
-}
-
-pub(super) fn arithmetic_or_comparison(id: TokenId) -> Option<BinaryOp> {
-    Some(match id {
-        token::T_ADD => BinaryOp::Arithmetic(Arithmetic::Add),
-        token::T_SUB => BinaryOp::Arithmetic(Arithmetic::Sub),
-        token::T_MUL => BinaryOp::Arithmetic(Arithmetic::Mul),
-        token::T_DIV => BinaryOp::Arithmetic(Arithmetic::Div),
-        token::T_MOD => BinaryOp::Arithmetic(Arithmetic::Mod),
-        token::T_POW => BinaryOp::Arithmetic(Arithmetic::Pow),
-        token::T_ATAN2 => BinaryOp::Arithmetic(Arithmetic::Atan2),
-        token::T_EQLC => BinaryOp::Comparison(Comparison::Equal),
-        token::T_NEQ => BinaryOp::Comparison(Comparison::NotEqual),
-        token::T_GTR => BinaryOp::Comparison(Comparison::Greater),
-        token::T_LSS => BinaryOp::Comparison(Comparison::Less),
-        token::T_GTE => BinaryOp::Comparison(Comparison::GreaterOrEqual),
-        token::T_LTE => BinaryOp::Comparison(Comparison::LessOrEqual),
-        _ => return None,
-    })
-}
-
-fn sorted(names: &NameList) -> Vec<String> {
-    let mut names = names.labels.clone();
-    names.sort();
-    names.dedup();
-    names
-}
-
 fn positive_millis(duration: Duration) -> Result<TimeMs, Error> {
     match millis(duration)? {
         0 => Err(Error::Parse("duration must be greater than 0".into())),
@@ -446,14 +340,12 @@ fn millis(duration: Duration) -> Result<TimeMs, Error> {
     }
 }
 
-fn unsupported(construct: &str) -> Error {
-    Error::Unsupported(construct.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::parse::{Limits, parse};
+    use crate::plan::{Arithmetic, BinaryOp, Matching};
+    use crate::source::{AggregateOp, Grouping};
 
     fn plan(query: &str) -> Result<Plan, Error> {
         compile(&parse(query, &Limits::default())?, Steps::instant(0))

@@ -10,17 +10,19 @@ use tributary_store::Matcher;
 
 use crate::error::Error;
 use crate::parse::{Limits, parse};
+use crate::source::Grouping;
 use crate::steps::Steps;
 
 mod compile;
 mod function;
 mod op;
+mod operators;
 mod order;
+mod relabel;
 mod selector;
 
 pub(crate) use compile::compile;
 pub(crate) use function::{RangeFunction, ValueFunction};
-pub use op::{AggregateOp, Aggregation, Grouping};
 pub(crate) use op::{
     Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, ScalarFunction, SetOp,
 };

@@ -2,8 +2,9 @@
 
 use tributary_spanmetrics::Labels;
 
+use super::relabel::Relabel;
 use super::{SelectorId, ValueFunction};
-use crate::eval::Relabel;
+use crate::source::{Aggregation, Grouping};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Op {
@@ -116,34 +117,10 @@ pub(crate) enum SetOp {
     Unless,
 }
 
-/// Combines the series that have the same values of some labels.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Aggregation {
-    pub op: AggregateOp,
-    pub grouping: Grouping,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AggregateOp {
-    Sum,
-    Avg,
-    Min,
-    Max,
-    Count,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeptFirst {
     Highest,
     Lowest,
-}
-
-/// The labels by which an aggregation groups. The names are sorted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Grouping {
-    By(Vec<String>),
-    /// All labels but these and the metric name.
-    Without(Vec<String>),
 }
 
 /// The labels that must be equal for two series to match.

@@ -2,8 +2,9 @@
 
 use promql_parser::parser::Expr;
 
-use super::compile::{arithmetic_or_comparison, grouping, top, without_parens};
-use super::op::{Arithmetic, BinaryOp, Grouping, KeptFirst};
+use super::op::{Arithmetic, BinaryOp, KeptFirst};
+use super::operators::{arithmetic_or_comparison, grouping, top, without_parens};
+use crate::source::Grouping;
 
 /// The order of a result that was sorted, also if each value was then changed in a way that keeps the order or reverses it.
 pub(super) fn sorted_by(mut expr: &Expr) -> Option<(KeptFirst, Grouping)> {

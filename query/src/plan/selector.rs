@@ -3,8 +3,8 @@
 use tributary_spanmetrics::Tenant;
 use tributary_store::Matcher;
 
-use super::{Aggregation, Plan, RangeFunction};
-use crate::source::{AggregateRequest, SampleFunction, Selection, TimeMs};
+use super::{Plan, RangeFunction};
+use crate::source::{AggregateRequest, Aggregation, SampleFunction, Selection, TimeMs};
 use crate::steps::Steps;
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The keys of the attributes that are read, and a fast lookup for them.
 
-use super::span::{PaddedBytes, WINDOW_BYTES};
+use super::padded::{PaddedBytes, WINDOW_BYTES};
 
 #[derive(Debug)]
 pub(super) struct AttributeKeys {

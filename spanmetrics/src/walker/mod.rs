@@ -25,6 +25,7 @@ mod admission;
 mod attribute_keys;
 mod json;
 mod known;
+mod padded;
 mod pending;
 mod resources;
 mod signature;

@@ -11,7 +11,7 @@ use prost::Message;
 use super::Broken;
 use super::attribute_keys::AttributeKeys;
 use super::span;
-use super::walk::SpanView;
+use crate::exemplar::SpanIds;
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 
 /// The maximum size of an attribute that is read and is not a plain text, in bytes. Decoded, it takes many
@@ -23,6 +23,17 @@ const ANY_VALUE_STRING: u32 = 1;
 
 pub(super) const SPAN_ATTRIBUTES: u32 = 9;
 pub(super) const RESOURCE_ATTRIBUTES: u32 = 1;
+
+/// The decoded fields of a span that are needed.
+#[derive(Default)]
+pub(super) struct SpanView<'a> {
+    pub(super) name: &'a [u8],
+    pub(super) kind: i32,
+    pub(super) start_ns: u64,
+    pub(super) end_ns: u64,
+    pub(super) status: i32,
+    pub(super) ids: Option<SpanIds>,
+}
 
 /// Reads the fields of a span that are needed, except its attributes. The name is not checked for UTF-8 yet.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {

@@ -10,25 +10,9 @@
 //! it is checked that no field went beyond the span.
 
 use super::attribute_keys::AttributeKeys;
+use super::padded::{PaddedBytes, WINDOW_BYTES};
 use crate::exemplar::SpanIds;
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
-
-/// The number of bytes that must be readable after the span.
-pub(super) const WINDOW_BYTES: usize = 160;
-
-/// A field's value in a slice that continues after it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct PaddedBytes<'a> {
-    pub(super) from: &'a [u8],
-    pub(super) len: usize,
-}
-
-impl<'a> PaddedBytes<'a> {
-    /// The value alone.
-    pub(super) fn bytes(self) -> &'a [u8] {
-        &self.from[..self.len]
-    }
-}
 
 /// The fields of a span that are needed, still encoded.
 #[derive(Clone, Copy, Debug, Default)]

@@ -9,11 +9,13 @@ use prost::Message;
 use super::admission::{AcceptedTimes, Admission};
 use super::attribute_keys::AttributeKeys;
 use super::known::SignatureEntry;
+use super::padded::{PaddedBytes, WINDOW_BYTES};
 use super::pending::{MAX_PENDING, PendingSpan};
 use super::resources::Resource;
 use super::signature::{READ_BEHIND, Signature};
+use super::slow_path::SpanView;
 use super::slowest::Slowest;
-use super::span::{self, PaddedBytes, RawSpan, WINDOW_BYTES};
+use super::span::{self, RawSpan};
 use super::text_limit::TextLimit;
 use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, WalkerCache, slow_path};
 use crate::codec::Writer;
@@ -81,17 +83,6 @@ struct CurrentWindow {
     /// The window's width, or zero before the first span.
     width_ns: u64,
     at: u32,
-}
-
-/// The decoded fields of a span that are needed.
-#[derive(Default)]
-pub(super) struct SpanView<'a> {
-    pub(super) name: &'a [u8],
-    pub(super) kind: i32,
-    pub(super) start_ns: u64,
-    pub(super) end_ns: u64,
-    pub(super) status: i32,
-    pub(super) ids: Option<SpanIds>,
 }
 
 impl<'a> Walk<'a> {

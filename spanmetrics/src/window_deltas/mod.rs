@@ -11,11 +11,12 @@ mod cells;
 
 use crate::codec::Writer;
 use crate::delta::Delta;
-use crate::delta_set::{DELTA_SET_V2, DeltaSet, TenantContent};
+use crate::delta_set::{DeltaSet, TenantContent};
 use crate::group::GroupId;
 use crate::group_table::{Definition, GroupIndex, GroupTable};
 use crate::layout::{Layout, LayoutId};
 use crate::request_deltas::RequestDeltas;
+use crate::section::DELTA_SET_V2;
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
 use cells::Cells;

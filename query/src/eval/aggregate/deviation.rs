@@ -4,7 +4,7 @@ use super::Accumulator;
 use crate::error::Error;
 use crate::eval::frame::Columns;
 use crate::eval::meter::Meter;
-use crate::eval::over_time::Spread;
+use crate::eval::statistics::Spread;
 
 pub(super) struct Deviation {
     out: Columns,

@@ -11,19 +11,17 @@ use std::collections::HashMap;
 use tributary_spanmetrics::Labels;
 
 use self::average::Average;
-pub(crate) use self::average::RunningMean;
 use self::count::Count;
 use self::deviation::Deviation;
 use self::extremum::Extremum;
 use self::sum::Sum;
-pub(crate) use self::sum::compensated_add;
 use super::frame::{Columns, Frame};
 use super::key::KeyOf;
 use super::meter::Meter;
 use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::plan::{AggregateOp, Aggregation, Grouping};
+use crate::source::{AggregateOp, Aggregation, Grouping};
 
 /// The aggregated values of all groups, one row for each. Input rows are added in the order of
 /// their labels, so that rounding is reproducible.

@@ -4,6 +4,7 @@ use super::Accumulator;
 use crate::error::Error;
 use crate::eval::frame::Columns;
 use crate::eval::meter::Meter;
+use crate::eval::statistics::compensated_add;
 
 pub(super) struct Sum {
     sums: Columns,
@@ -46,13 +47,6 @@ impl Accumulator for Sum {
         }
         self.sums
     }
-}
-
-/// Adds a value to a sum. Returns the new sum and its rounding error so far, which must be added at the end.
-pub(crate) fn compensated_add(value: f64, sum: f64, compensation: f64) -> (f64, f64) {
-    let total = sum + value;
-    let rest = if sum.abs() >= value.abs() { (sum - total) + value } else { (value - total) + sum };
-    (total, if total.is_infinite() { 0.0 } else { compensation + rest })
 }
 
 #[cfg(test)]

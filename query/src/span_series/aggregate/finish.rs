@@ -8,8 +8,7 @@ use super::outputs::{OfLayout, Outputs};
 use super::rows::{Extreme, Rows};
 use super::step_ranges::StepRanges;
 use crate::eval::KeyOf;
-use crate::plan::{AggregateOp, Aggregation};
-use crate::source::{AggregateRequest, AggregatedSeries, TimeMs};
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, TimeMs};
 use crate::span_series::requested_series::{Metric, RequestedSeries};
 
 pub(super) struct Finish<'a> {

@@ -5,8 +5,7 @@
 //! added as floats.
 
 use super::step_ranges::StepRanges;
-use crate::plan::AggregateOp;
-use crate::source::{AggregateRequest, SampleFunction};
+use crate::source::{AggregateOp, AggregateRequest, SampleFunction};
 
 /// Rows of one value for each step, one after the other: a row for each bucket, or a single one.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,4 +1,4 @@
-//! Functions of range vectors.
+//! `rate`, `increase` and `delta` of series. `extrapolation` has their arithmetic.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::plan::RangeFunction;
 /// The endings of counter names.
 pub(crate) const COUNTER_ENDINGS: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
 
-pub(crate) struct Windowed {
+pub(crate) struct Rate {
     series: Arc<[Samples]>,
     ranges: SelectorRanges,
     function: RangeFunction,
@@ -30,7 +30,7 @@ pub(crate) struct Windowed {
     out: Columns,
 }
 
-impl Windowed {
+impl Rate {
     pub(crate) fn new(
         series: Arc<[Samples]>,
         ranges: SelectorRanges,
@@ -41,7 +41,7 @@ impl Windowed {
         let order = by_shared_times(&series);
         let kernel = Extrapolation::new(function, ranges.length);
         let windows = Vec::new();
-        Ok(Windowed { series, ranges, function, order, windows, reusable: false, kernel, out })
+        Ok(Rate { series, ranges, function, order, windows, reusable: false, kernel, out })
     }
 
     fn look(&mut self, series: &Samples) {
@@ -51,7 +51,7 @@ impl Windowed {
     }
 }
 
-impl Operator for Windowed {
+impl Operator for Rate {
     fn units(&self) -> usize {
         self.order.len()
     }
