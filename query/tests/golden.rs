@@ -27,20 +27,20 @@ async fn answers_are_those_of_prometheus() {
     let Some(folder) = conformance::folder("PROMQL_GOLDEN_DIR", "promql-golden") else {
         return;
     };
-    let producer = MemorySource::default();
+    let source = MemorySource::default();
     for line in lines(&folder.join("data.jsonl.gz")) {
         let samples = line["samples"].as_array().expect("samples");
         let samples = samples
             .iter()
             .map(|s| (s[0].as_i64().expect("milliseconds"), s[1].as_f64().expect("a number")));
-        producer.add(labels(&line["metric"]), samples.collect(), None);
+        source.add(labels(&line["metric"]), samples.collect(), None);
     }
 
     let (mut total, mut passed) = (0, 0);
     for line in lines(&folder.join("golden.jsonl.gz")) {
         let query = line["query"].as_str().expect("a query");
         total += 1;
-        match check(&producer, query, &line).await {
+        match check(&source, query, &line).await {
             Ok(()) => passed += 1,
             Err(reason) => println!("{query}: {reason}"),
         }
@@ -49,12 +49,11 @@ async fn answers_are_those_of_prometheus() {
     assert!(passed >= PASSED, "{PASSED} passed before");
 }
 
-async fn check(producer: &MemorySource, query: &str, expected: &Json) -> Result<(), String> {
+async fn check(source: &MemorySource, query: &str, expected: &Json) -> Result<(), String> {
     let millis = |key: &str| expected[key].as_i64().expect("seconds") * 1_000;
     let steps = Steps { start: millis("start"), end: millis("end"), step: millis("step") };
-    let answer = Engine::default()
-        .range(producer, &Tenant::default(), query, steps, &Params::default())
-        .await;
+    let answer =
+        Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await;
     let answer = match (answer, expected.get("error")) {
         (Err(_), Some(_)) => return Ok(()),
         (Ok(_), Some(error)) => return Err(format!("passed, but expected {error}")),

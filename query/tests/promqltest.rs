@@ -59,7 +59,9 @@ async fn results_are_those_that_prometheus_states() {
         .filter(|path| path.extension().is_some_and(|extension| extension == "test"))
         .collect();
     files.sort();
-    let (mut passed, mut total, mut plain) = (0, 0, [0; 2]);
+    let mut passed = 0;
+    let mut total = 0;
+    let mut plain = [0; 2];
     for file in files {
         let name = file.file_name().expect("a file").to_string_lossy().into_owned();
         let text = std::fs::read_to_string(&file).expect("reads");
@@ -544,7 +546,9 @@ fn duration(text: &str) -> i64 {
         return (seconds * 1000.0) as i64;
     }
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
-    let (mut sum, mut digits, mut rest) = (0, 0, text);
+    let mut sum = 0;
+    let mut digits = 0;
+    let mut rest = text;
     while let Some(first) = rest.chars().next() {
         if let Some(digit) = first.to_digit(10) {
             (digits, rest) = (digits * 10 + i64::from(digit), &rest[1..]);

@@ -13,17 +13,17 @@ const MINUTE: i64 = 60 * SECOND;
 const STALE: f64 = f64::from_bits(SampleValue::STALE.0);
 
 /// Series written as `name{label="value"}`, with samples at `(seconds, value)`.
-fn producer(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
+fn source_of(series: &[(&str, &[(i64, f64)])]) -> MemorySource {
     complete(series, None)
 }
 
 fn complete(series: &[(&str, &[(i64, f64)])], complete_to: Option<i64>) -> MemorySource {
-    let producer = MemorySource::default();
+    let source = MemorySource::default();
     for (text, samples) in series {
         let samples = samples.iter().map(|&(seconds, value)| (seconds * SECOND, value));
-        producer.add(labels(text), samples.collect(), complete_to.map(|seconds| seconds * SECOND));
+        source.add(labels(text), samples.collect(), complete_to.map(|seconds| seconds * SECOND));
     }
-    producer
+    source
 }
 
 fn labels(text: &str) -> Labels {
@@ -31,24 +31,24 @@ fn labels(text: &str) -> Labels {
     Labels::from_pairs(selector.iter().map(|matcher| (matcher.name(), matcher.value())))
 }
 
-async fn instant(producer: &MemorySource, query: &str, seconds: i64) -> Result<QueryAnswer, Error> {
+async fn instant(source: &MemorySource, query: &str, seconds: i64) -> Result<QueryAnswer, Error> {
     let (tenant, params) = (Tenant::default(), Params::default());
-    Engine::default().instant(producer, &tenant, query, seconds * SECOND, &params).await
+    Engine::default().instant(source, &tenant, query, seconds * SECOND, &params).await
 }
 
 async fn range(
-    producer: &MemorySource,
+    source: &MemorySource,
     query: &str,
     seconds: (i64, i64, i64),
 ) -> Result<QueryAnswer, Error> {
     let (start, end, step) = seconds;
     let steps = Steps { start: start * SECOND, end: end * SECOND, step: step * SECOND };
-    Engine::default().range(producer, &Tenant::default(), query, steps, &Params::default()).await
+    Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await
 }
 
 /// The value of the only series, if there is one.
-async fn value(producer: &MemorySource, query: &str, seconds: i64) -> Option<f64> {
-    match instant(producer, query, seconds).await.expect(query).value {
+async fn value(source: &MemorySource, query: &str, seconds: i64) -> Option<f64> {
+    match instant(source, query, seconds).await.expect(query).value {
         Value::Scalar(_, value) => Some(value),
         Value::Vector(samples) => {
             assert!(samples.len() <= 1, "{query}: {samples:?}");
@@ -59,8 +59,8 @@ async fn value(producer: &MemorySource, query: &str, seconds: i64) -> Option<f64
 }
 
 /// Each series as `labels value value …`, with `-` where it has none.
-async fn rows(producer: &MemorySource, query: &str, seconds: (i64, i64, i64)) -> Vec<String> {
-    let Value::Matrix(matrix) = range(producer, query, seconds).await.expect(query).value else {
+async fn rows(source: &MemorySource, query: &str, seconds: (i64, i64, i64)) -> Vec<String> {
+    let Value::Matrix(matrix) = range(source, query, seconds).await.expect(query).value else {
         panic!("not a matrix");
     };
     let (start, end, step) = seconds;
@@ -75,40 +75,40 @@ async fn rows(producer: &MemorySource, query: &str, seconds: (i64, i64, i64)) ->
     matrix.iter().map(row).collect()
 }
 
-async fn error(producer: &MemorySource, query: &str) -> String {
-    instant(producer, query, 60).await.expect_err(query).to_string()
+async fn error(source: &MemorySource, query: &str) -> String {
+    instant(source, query, 60).await.expect_err(query).to_string()
 }
 
 #[tokio::test]
 async fn lookback_excludes_its_left_end() {
-    let producer = producer(&[("a", &[(100, 7.0)])]);
-    assert_eq!(value(&producer, "a", 99).await, None);
-    assert_eq!(value(&producer, "a", 100).await, Some(7.0));
-    assert_eq!(value(&producer, "a", 399).await, Some(7.0));
-    assert_eq!(value(&producer, "a", 400).await, None);
+    let source = source_of(&[("a", &[(100, 7.0)])]);
+    assert_eq!(value(&source, "a", 99).await, None);
+    assert_eq!(value(&source, "a", 100).await, Some(7.0));
+    assert_eq!(value(&source, "a", 399).await, Some(7.0));
+    assert_eq!(value(&source, "a", 400).await, None);
 }
 
 #[tokio::test]
 async fn ranges_exclude_their_left_end() {
-    let producer = producer(&[("a", &[(0, 1.0), (60, 2.0), (120, 4.0)])]);
-    assert_eq!(value(&producer, "delta(a[1m])", 120).await, None);
-    assert_eq!(value(&producer, "delta(a[61s])", 120).await, Some(2.0 * 61.0 / 60.0));
+    let source = source_of(&[("a", &[(0, 1.0), (60, 2.0), (120, 4.0)])]);
+    assert_eq!(value(&source, "delta(a[1m])", 120).await, None);
+    assert_eq!(value(&source, "delta(a[61s])", 120).await, Some(2.0 * 61.0 / 60.0));
 }
 
 #[tokio::test]
 async fn offsets_move_the_evaluation_time_back_and_ahead() {
-    let producer = producer(&[("a", &[(0, 1.0), (60, 2.0), (120, 3.0)])]);
-    assert_eq!(value(&producer, "a offset 1m", 120).await, Some(2.0));
-    assert_eq!(value(&producer, "a offset -1m", 60).await, Some(3.0));
-    assert_eq!(value(&producer, "increase(a[90s] offset 1m)", 120).await, Some(1.5));
+    let source = source_of(&[("a", &[(0, 1.0), (60, 2.0), (120, 3.0)])]);
+    assert_eq!(value(&source, "a offset 1m", 120).await, Some(2.0));
+    assert_eq!(value(&source, "a offset -1m", 60).await, Some(3.0));
+    assert_eq!(value(&source, "increase(a[90s] offset 1m)", 120).await, Some(1.5));
 }
 
 #[tokio::test]
 async fn a_stale_marker_ends_a_series_until_its_next_sample() {
-    let producer = producer(&[("a", &[(0, 1.0), (10, STALE), (20, 3.0)])]);
-    assert_eq!(rows(&producer, "a", (0, 30, 10)).await, [r#"{__name__="a"} 1 - 3 3"#]);
+    let source = source_of(&[("a", &[(0, 1.0), (10, STALE), (20, 3.0)])]);
+    assert_eq!(rows(&source, "a", (0, 30, 10)).await, [r#"{__name__="a"} 1 - 3 3"#]);
     // Within a range it is no sample at all.
-    assert_eq!(value(&producer, "delta(a[25s])", 20).await, Some(2.0 * 25.0 / 20.0));
+    assert_eq!(value(&source, "delta(a[25s])", 20).await, Some(2.0 * 25.0 / 20.0));
 }
 
 #[tokio::test]
@@ -155,40 +155,40 @@ async fn the_raw_edge_can_be_asked_for() {
 
 #[tokio::test]
 async fn complete_and_plain_series_stand_side_by_side() {
-    let producer = complete(&[("a", &[(100, 1.0), (110, 2.0)])], Some(100));
-    producer.add(labels("b"), vec![(100 * SECOND, 10.0), (110 * SECOND, 20.0)], None);
-    assert_eq!(value(&producer, "a + ignoring() b", 110).await, Some(21.0));
+    let source = complete(&[("a", &[(100, 1.0), (110, 2.0)])], Some(100));
+    source.add(labels("b"), vec![(100 * SECOND, 10.0), (110 * SECOND, 20.0)], None);
+    assert_eq!(value(&source, "a + ignoring() b", 110).await, Some(21.0));
 }
 
 #[tokio::test]
 async fn a_burst_at_the_birth_of_a_series_counts_exactly() {
-    let producer = producer(&[("calls_total", &[(590, 0.0), (600, 10.0)])]);
-    assert_eq!(value(&producer, "increase(calls_total[5m])", 600).await, Some(10.0));
-    assert_eq!(value(&producer, "rate(calls_total[5m])", 600).await, Some(10.0 / 300.0));
+    let source = source_of(&[("calls_total", &[(590, 0.0), (600, 10.0)])]);
+    assert_eq!(value(&source, "increase(calls_total[5m])", 600).await, Some(10.0));
+    assert_eq!(value(&source, "rate(calls_total[5m])", 600).await, Some(10.0 / 300.0));
 }
 
 #[tokio::test]
 async fn counters_that_begin_anew_lose_nothing() {
     let samples = [(0, 10.0), (60, 20.0), (120, 5.0), (180, 15.0), (240, 3.0)];
-    let producer = producer(&[("a_total", &samples)]);
+    let source = source_of(&[("a_total", &samples)]);
     // 10 up, 5 after the first fall, 10 up, 3 after the second: 28 in 240 s; the window reaches 1 s
     // further back.
     let expected = 28.0 * (241.0 / 240.0);
-    assert_eq!(value(&producer, "increase(a_total[241s])", 240).await, Some(expected));
-    assert_eq!(value(&producer, "delta(a_total[241s])", 240).await, Some(-7.0 * (241.0 / 240.0)));
+    assert_eq!(value(&source, "increase(a_total[241s])", 240).await, Some(expected));
+    assert_eq!(value(&source, "delta(a_total[241s])", 240).await, Some(-7.0 * (241.0 / 240.0)));
 }
 
 #[tokio::test]
 async fn a_counter_is_not_stretched_to_before_zero() {
     // It would have been zero 5 s before its first sample, which lies 10 s into the window.
-    let producer = producer(&[("a_total", &[(10, 5.0), (20, 15.0), (30, 25.0)])]);
-    assert_eq!(value(&producer, "increase(a_total[30s])", 30).await, Some(25.0));
+    let source = source_of(&[("a_total", &[(10, 5.0), (20, 15.0), (30, 25.0)])]);
+    assert_eq!(value(&source, "increase(a_total[30s])", 30).await, Some(25.0));
 }
 
 #[tokio::test]
 async fn names_go_where_the_value_is_no_longer_the_metric() {
-    let producer = producer(&[(r#"a{x="1"}"#, &[(0, 2.0)])]);
-    let first = async |query: &str| rows(&producer, query, (0, 0, 1)).await.join(";");
+    let source = source_of(&[(r#"a{x="1"}"#, &[(0, 2.0)])]);
+    let first = async |query: &str| rows(&source, query, (0, 0, 1)).await.join(";");
     assert_eq!(first("a > 1").await, r#"{__name__="a",x="1"} 2"#);
     assert_eq!(first("1 < a").await, r#"{__name__="a",x="1"} 2"#);
     assert_eq!(first("a >bool 1").await, r#"{x="1"} 1"#);
@@ -204,59 +204,59 @@ async fn names_go_where_the_value_is_no_longer_the_metric() {
 
 #[tokio::test]
 async fn rows_that_lose_what_tells_them_apart_are_an_error() {
-    let both = producer(&[("a", &[(0, 1.0), (60, 1.0)]), ("b", &[(60, 1.0)])]);
+    let both = source_of(&[("a", &[(0, 1.0), (60, 1.0)]), ("b", &[(60, 1.0)])]);
     let query = r#"{__name__=~"a|b"} + 1"#;
     assert_eq!(error(&both, query).await, "vector cannot contain metrics with the same labelset");
     // Where they never meet, they are one.
-    let taking_turns = producer(&[("a", &[(0, 1.0), (10, STALE)]), ("b", &[(20, 5.0)])]);
+    let taking_turns = source_of(&[("a", &[(0, 1.0), (10, STALE)]), ("b", &[(20, 5.0)])]);
     assert_eq!(rows(&taking_turns, query, (0, 20, 10)).await, ["{} 2 - 6"]);
 }
 
 #[tokio::test]
 async fn matching_is_one_to_one_or_an_error() {
-    let producer = producer(&[
+    let source = source_of(&[
         (r#"a{x="1"}"#, &[(60, 6.0)]),
         (r#"b{x="1",y="1"}"#, &[(60, 2.0)]),
         (r#"b{x="1",y="2"}"#, &[(60, 3.0)]),
     ]);
     assert_eq!(
-        error(&producer, "a / on(x) b").await,
+        error(&source, "a / on(x) b").await,
         "found duplicate series for the match group {x=\"1\"} on the right hand-side of the \
          operation: [{__name__=\"b\", x=\"1\", y=\"2\"}, {__name__=\"b\", x=\"1\", y=\"1\"}];\
          many-to-many matching not allowed: matching labels must be unique on one side"
     );
     assert_eq!(
-        error(&producer, "b / on(x) a").await,
+        error(&source, "b / on(x) a").await,
         "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
     );
-    assert_eq!(value(&producer, r#"a / ignoring(y) b{y="1"}"#, 60).await, Some(3.0));
-    assert_eq!(value(&producer, "a / b", 60).await, None);
+    assert_eq!(value(&source, r#"a / ignoring(y) b{y="1"}"#, 60).await, Some(3.0));
+    assert_eq!(value(&source, "a / b", 60).await, None);
     // Nothing on the left: nothing to be ambiguous about.
-    assert_eq!(value(&producer, "missing / on(x) b", 60).await, None);
+    assert_eq!(value(&source, "missing / on(x) b", 60).await, None);
     // Only one of the two passes the filter.
-    assert_eq!(value(&producer, "b > on(x) (a - 4)", 60).await, Some(3.0));
+    assert_eq!(value(&source, "b > on(x) (a - 4)", 60).await, Some(3.0));
 }
 
 #[tokio::test]
 async fn series_that_take_turns_match_one_to_one() {
-    let producer = producer(&[
+    let source = source_of(&[
         ("total", &[(0, 10.0), (60, 20.0)]),
         (r#"part{pod="old"}"#, &[(0, 1.0), (30, STALE)]),
         (r#"part{pod="new"}"#, &[(60, 4.0)]),
     ]);
-    assert_eq!(rows(&producer, "part / ignoring(pod) total", (0, 60, 60)).await, ["{} 0.1 0.2"]);
-    assert_eq!(rows(&producer, "total / ignoring(pod) part", (0, 60, 60)).await, ["{} 10 5"]);
+    assert_eq!(rows(&source, "part / ignoring(pod) total", (0, 60, 60)).await, ["{} 0.1 0.2"]);
+    assert_eq!(rows(&source, "total / ignoring(pod) part", (0, 60, 60)).await, ["{} 10 5"]);
 }
 
 #[tokio::test]
 async fn vectors_are_sets_of_what_they_match_on() {
-    let producer = producer(&[
+    let source = source_of(&[
         (r#"a{x="1"}"#, &[(0, 1.0)]),
         (r#"a{x="2"}"#, &[(0, 2.0)]),
         (r#"b{x="2"}"#, &[(0, 3.0), (60, 3.0)]),
         (r#"b{x="3"}"#, &[(0, 4.0)]),
     ]);
-    let first = async |query: &str| rows(&producer, query, (0, 0, 1)).await.join(";");
+    let first = async |query: &str| rows(&source, query, (0, 0, 1)).await.join(";");
     assert_eq!(first("a and b").await, r#"{__name__="a",x="2"} 2"#);
     assert_eq!(first("a unless b").await, r#"{__name__="a",x="1"} 1"#);
     let union = r#"{__name__="a",x="1"} 1;{__name__="a",x="2"} 2;{__name__="b",x="3"} 4"#;
@@ -268,15 +268,17 @@ async fn vectors_are_sets_of_what_they_match_on() {
 #[tokio::test]
 async fn quantiles_come_of_grouped_rates() {
     let bucket = |le: &str| format!(r#"x_bucket{{le="{le}",pod="p"}}"#);
-    let (low, high, all) = (bucket("1"), bucket("2.0"), bucket("+Inf"));
-    let producer = producer(&[
+    let low = bucket("1");
+    let high = bucket("2.0");
+    let all = bucket("+Inf");
+    let source = source_of(&[
         (&low, &[(0, 0.0), (60, 10.0)]),
         (&high, &[(0, 0.0), (60, 20.0)]),
         (&all, &[(0, 0.0), (60, 20.0)]),
     ]);
     let query = "histogram_quantile(0.75, sum by (le) (rate(x_bucket[2m])))";
-    assert_eq!(value(&producer, query, 60).await, Some(1.5));
-    let answer = instant(&producer, "histogram_quantile(2, x_bucket)", 60).await.expect("answers");
+    assert_eq!(value(&source, query, 60).await, Some(1.5));
+    let answer = instant(&source, "histogram_quantile(2, x_bucket)", 60).await.expect("answers");
     assert_eq!(
         answer.warnings,
         ["PromQL warning: quantile value should be between 0 and 1, got 2"]
@@ -285,8 +287,8 @@ async fn quantiles_come_of_grouped_rates() {
 
 #[tokio::test]
 async fn rates_of_what_may_be_no_counter_are_told() {
-    let producer = producer(&[("temperature", &[(0, 1.0), (60, 2.0)])]);
-    let answer = instant(&producer, "rate(temperature[2m])", 60).await.expect("answers");
+    let source = source_of(&[("temperature", &[(0, 1.0), (60, 2.0)])]);
+    let answer = instant(&source, "rate(temperature[2m])", 60).await.expect("answers");
     assert_eq!(
         answer.infos,
         ["PromQL info: metric might not be a counter, name does not end in \
@@ -296,8 +298,8 @@ async fn rates_of_what_may_be_no_counter_are_told() {
 
 #[tokio::test]
 async fn instant_queries_answer_every_type() {
-    let producer = producer(&[("a", &[(0, 1.0), (30, STALE), (60, 2.0)])]);
-    let answer = async |query: &str| instant(&producer, query, 60).await.expect(query).value;
+    let source = source_of(&[("a", &[(0, 1.0), (30, STALE), (60, 2.0)])]);
+    let answer = async |query: &str| instant(&source, query, 60).await.expect(query).value;
     assert_eq!(answer("1 + time()").await, Value::Scalar(MINUTE, 61.0));
     assert_eq!(answer("2 >bool 1").await, Value::Scalar(MINUTE, 1.0));
     assert_eq!(answer("('text')").await, Value::String(MINUTE, "text".into()));
@@ -307,25 +309,25 @@ async fn instant_queries_answer_every_type() {
 
 #[tokio::test]
 async fn range_queries_answer_numbers_only() {
-    let producer = producer(&[]);
+    let source = source_of(&[]);
     for (query, name) in [("a[5m]", "range vector"), ("'text'", "string")] {
-        let e = range(&producer, query, (0, 60, 10)).await.expect_err(query);
+        let e = range(&source, query, (0, 60, 10)).await.expect_err(query);
         let text = format!(
             "invalid expression type \"{name}\" for range query, must be Scalar or instant Vector"
         );
         assert_eq!((e.to_string(), e.error_type().as_str()), (text, "bad_data"));
     }
-    let e = range(&producer, "1", (0, 11_001, 1)).await.expect_err("too many points");
+    let e = range(&source, "1", (0, 11_001, 1)).await.expect_err("too many points");
     assert!(e.to_string().starts_with("exceeded maximum resolution of 11,000 points"));
 }
 
 #[tokio::test]
 async fn large_queries_are_cut_short() {
-    let producer = producer(&[("a", &[(0, 1.0)])]);
+    let source = source_of(&[("a", &[(0, 1.0)])]);
     let options = Options { max_samples: 100, ..Options::default() };
     let steps = Steps { start: 0, end: 200 * SECOND, step: SECOND };
     let (tenant, params) = (Tenant::default(), Params::default());
-    let answer = Engine::new(options).range(&producer, &tenant, "a", steps, &params).await;
+    let answer = Engine::new(options).range(&source, &tenant, "a", steps, &params).await;
     let e = answer.expect_err("too many samples");
     assert_eq!(e.error_type().as_str(), "execution");
     assert!(e.to_string().contains("exceed the limit of 100"), "{e}");
@@ -338,7 +340,7 @@ async fn sorted_results_stay_sorted_when_their_values_are_scaled() {
         (r#"x{i="b"}"#, &[(60, 3.0)]),
         (r#"x{i="c"}"#, &[(60, 1.0)]),
     ];
-    let source = producer(&series);
+    let source = source_of(&series);
     for (query, order) in [
         ("sort_desc(x) * 10 > 0", "bac"),
         ("round(topk(2, x))", "ba"),
@@ -357,7 +359,7 @@ async fn sorted_results_stay_sorted_when_their_values_are_scaled() {
 
 #[tokio::test]
 async fn subqueries_with_very_many_steps_are_refused_before_they_take_memory() {
-    let source = producer(&[("a", &[(0, 1.0)])]);
+    let source = source_of(&[("a", &[(0, 1.0)])]);
     for query in ["count_over_time(vector(1)[100y:1ms])", "max_over_time(a[30d:1ms])"] {
         assert!(error(&source, query).await.contains("exceed the limit"), "{query}");
     }
@@ -365,7 +367,7 @@ async fn subqueries_with_very_many_steps_are_refused_before_they_take_memory() {
 
 #[tokio::test]
 async fn the_side_with_one_series_is_only_checked_where_the_other_has_values() {
-    let source = producer(&[("a", &[(0, 1.0)])]);
+    let source = source_of(&[("a", &[(0, 1.0)])]);
     let twice = r#"(label_replace(a, "b", "1", "", "") or label_replace(a, "b", "2", "", ""))"#;
     let rows = rows(&source, &format!("nope * on() group_left(b) {twice}"), (0, 10, 10)).await;
     assert!(rows.is_empty(), "{rows:?}");
@@ -376,7 +378,7 @@ async fn the_side_with_one_series_is_only_checked_where_the_other_has_values() {
 #[tokio::test]
 async fn the_limit_covers_all_subqueries_of_a_query() {
     let options = Options { max_samples: 3_000, ..Options::default() };
-    let (engine, source) = (Engine::new(options), producer(&[]));
+    let (engine, source) = (Engine::new(options), source_of(&[]));
     let (tenant, params) = (Tenant::default(), Params::default());
     let one = "sum_over_time(vector(1)[200s:1s])";
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
@@ -388,7 +390,7 @@ async fn the_limit_covers_all_subqueries_of_a_query() {
 #[tokio::test]
 async fn large_queries_fail_while_memory_is_short() {
     let options = Options { memory: MemoryCheck::new(|| true), ..Options::default() };
-    let (engine, source) = (Engine::new(options), producer(&[]));
+    let (engine, source) = (Engine::new(options), source_of(&[]));
     let (tenant, params) = (Tenant::default(), Params::default());
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
     assert!(ask("sum_over_time(vector(1)[200s:1s])").await.is_ok());
@@ -402,7 +404,7 @@ async fn a_query_that_takes_too_long_is_cut_short_at_a_yield() {
     let steps = Steps { start: 0, end: 10_000 * SECOND, step: SECOND };
     let (tenant, params) = (Tenant::default(), Params::default());
     let query = "1 + 1".to_owned() + &" + vector(1)".repeat(400);
-    let answer = Engine::new(options).range(&producer(&[]), &tenant, &query, steps, &params).await;
+    let answer = Engine::new(options).range(&source_of(&[]), &tenant, &query, steps, &params).await;
     assert_eq!(answer.expect_err("too long").error_type().as_str(), "timeout");
 }
 
@@ -414,7 +416,7 @@ async fn topk_and_bottomk_keep_some_series_of_each_group() {
         (r#"x{g="2",i="c"}"#, &[(50, 5.0), (60, 9.0)]),
         (r#"x{g="2",i="d"}"#, &[(50, 6.0), (60, f64::NAN)]),
     ];
-    let source = producer(&series);
+    let source = source_of(&series);
     let found = async |query: &str| match instant(&source, query, 60).await.expect(query).value {
         Value::Vector(samples) => {
             let of = |sample: &tributary_query::Sample| sample.labels.get("i").map(str::to_owned);

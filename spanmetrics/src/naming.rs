@@ -136,10 +136,10 @@ impl Naming {
 
     /// Whether the label may hold the field's value, under the field's own name or renamed because of a
     /// conflict. If exactly one field of a group may be held by a label that [was not
-    /// renamed](Naming::is_aside), it is that field.
+    /// renamed](Naming::is_exported_label), it is that field.
     pub fn carries(&self, label: &str, field: Field<'_>) -> bool {
-        let aside = label.strip_suffix(&self.label(field));
-        aside.is_some_and(|aside| aside.split(EXPORTED_PREFIX).all(str::is_empty))
+        let prefix = label.strip_suffix(&self.label(field));
+        prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
     }
 
     pub fn calls_labels(&self, base: &Labels) -> Labels {

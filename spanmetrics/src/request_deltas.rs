@@ -68,8 +68,13 @@ impl Iterator for Buckets<'_> {
 
 impl RequestDeltas {
     pub fn new(layout: LayoutId) -> Self {
-        let (windows, cells, bucket_counts) = (Vec::new(), Vec::new(), Vec::new());
-        RequestDeltas { layout, windows, cells, bucket_counts, generation: None }
+        RequestDeltas {
+            layout,
+            windows: Vec::new(),
+            cells: Vec::new(),
+            bucket_counts: Vec::new(),
+            generation: None,
+        }
     }
 
     pub fn is_empty(&self) -> bool {

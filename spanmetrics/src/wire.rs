@@ -191,7 +191,7 @@ pub(crate) fn each_message<'a, E: From<BrokenWire>>(
 }
 
 /// Calls `visit` with the position in `bytes` of each sub-message in the field `field`. The message itself
-/// is at `place`.
+/// is at `range`.
 #[inline(always)]
 pub(crate) fn each_message_range<E: From<BrokenWire>>(
     bytes: &[u8],

@@ -309,13 +309,10 @@ impl Evaluation {
                 self.run(WithScalar { frame, scalar, scalar_is_left: true, op })
             }
             (Operand::Vector(left), Operand::Vector(right)) => {
-                let (sides, many_is_left, included) = match group {
-                    None => return self.run(VectorMatch::new(left, right, op, matching)),
-                    Some(GroupSide::Left(included)) => ((left, right), true, included),
-                    Some(GroupSide::Right(included)) => ((right, left), false, included),
+                let Some(side) = group else {
+                    return self.run(VectorMatch::new(left, right, op, matching));
                 };
-                let rule = (matching, included);
-                let operator = ManyToOne::new(sides, many_is_left, op, rule, &self.meter)?;
+                let operator = ManyToOne::new(left, right, op, matching, side, &self.meter)?;
                 self.run(operator)
             }
             (Operand::Histograms(_), _) | (_, Operand::Histograms(_)) => Err(wrong_operands()),
@@ -348,9 +345,10 @@ impl Evaluation {
         if let (Some(aggregation), RootState::Program { ops, .. }) = (aggregation, &mut self.root) {
             ops.push_front(Op::Aggregate(aggregation));
         }
-        let scalars = match function.is_some_and(RangeFunction::takes_scalar) {
-            true => Some(self.pop_scalar()?),
-            false => None,
+        let scalars = if function.is_some_and(RangeFunction::takes_scalar) {
+            Some(self.pop_scalar()?)
+        } else {
+            None
         };
         match function {
             None | Some(RangeFunction::Timestamp) => {

@@ -121,9 +121,10 @@ impl Extrapolation {
                 until = self.resets.count_to(window.last, until.max(from));
                 change = self.resets.add_lost(change, from, until);
             }
-            let mut factor = match counter {
-                true => window.coverage.counter_factor(change, first),
-                false => window.coverage.gauge_factor(),
+            let mut factor = if counter {
+                window.coverage.counter_factor(change, first)
+            } else {
+                window.coverage.gauge_factor()
             };
             if self.function.per_second() {
                 factor /= self.range_seconds;

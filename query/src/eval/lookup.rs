@@ -54,9 +54,10 @@ impl Operator for Lookup {
         let (values, present) = self.out.row_mut(row);
         for (step, &at) in self.latest.iter().enumerate() {
             if at != NONE && !is_stale(series.values[at]) {
-                values[step] = match self.of_times {
-                    true => series.times[at] as f64 / 1_000.0,
-                    false => series.values[at],
+                values[step] = if self.of_times {
+                    series.times[at] as f64 / 1_000.0
+                } else {
+                    series.values[at]
                 };
                 present[step] = true;
             }

@@ -9,7 +9,7 @@ use super::operator::{Operand, Operator};
 use super::vector_match::duplicates;
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::plan::Matching;
+use crate::plan::{GroupSide, Matching};
 
 pub(crate) struct ManyToOne {
     many: Frame,
@@ -30,12 +30,16 @@ pub(crate) struct ManyToOne {
 
 impl ManyToOne {
     pub(crate) fn new(
-        (many, one): (Frame, Frame),
-        many_is_left: bool,
+        left: Frame,
+        right: Frame,
         op: Elementwise,
-        (matching, included): (Matching, Vec<String>),
+        matching: Matching,
+        side: GroupSide,
         meter: &Meter,
     ) -> Result<Self, Error> {
+        let many_is_left = matches!(side, GroupSide::Left(_));
+        let (many, one) = if many_is_left { (left, right) } else { (right, left) };
+        let (GroupSide::Left(included) | GroupSide::Right(included)) = side;
         let groups = match_groups(&many.labels, &one.labels, &matching);
         let mut many_has_value = Vec::new();
         if groups.iter().any(|group| group.right.len() > 1) {
@@ -97,8 +101,8 @@ impl ManyToOne {
                 group.right.iter().filter(|row| self.one.columns.cell(**row, step).is_some());
             if let (Some(first), Some(second)) = (found.next(), found.next()) {
                 let side = if self.many_is_left { "right" } else { "left" };
-                let pair = (&self.one.labels[*first], &self.one.labels[*second]);
-                return Err(duplicates(&self.matching, side, pair));
+                let labels = &self.one.labels;
+                return Err(duplicates(&self.matching, side, &labels[*first], &labels[*second]));
             }
         }
         Ok(())

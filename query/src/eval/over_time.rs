@@ -51,8 +51,17 @@ impl OverTime {
             (0..steps).step_by(at_once).map(unit).collect::<Vec<_>>()
         };
         let units = series.iter().enumerate().flat_map(units_of).collect();
-        let (sorted, cleaned, last) = (Vec::new(), None, None);
-        Ok(OverTime { series, ranges, function, scalars, sorted, units, cleaned, last, out })
+        Ok(OverTime {
+            series,
+            ranges,
+            function,
+            scalars,
+            sorted: Vec::new(),
+            units,
+            cleaned: None,
+            last: None,
+            out,
+        })
     }
 }
 
@@ -90,7 +99,7 @@ impl Operator for OverTime {
                     let samples = &series.values[window.from..window.until];
                     let times = &series.times[window.from..window.until];
                     let time = self.ranges.steps.at(step);
-                    compute(self.function, (samples, times), time, scalar, &mut self.sorted)
+                    compute(self.function, samples, times, time, scalar, &mut self.sorted)
                 }
             };
             self.last = Some((window.from, window.until, result));
@@ -106,9 +115,10 @@ impl Operator for OverTime {
         }
         let labels = self.series.iter().map(|series| series.labels.clone()).collect();
         let frame = Frame { labels, columns: self.out };
-        Ok(Operand::Vector(match self.function.keeps_name() {
-            true => frame,
-            false => frame.without_names_strict()?,
+        Ok(Operand::Vector(if self.function.keeps_name() {
+            frame
+        } else {
+            frame.without_names_strict()?
         }))
     }
 }
@@ -116,7 +126,8 @@ impl Operator for OverTime {
 /// Computes a function of at least one sample. `time` is the evaluation time.
 fn compute(
     function: RangeFunction,
-    (values, times): (&[f64], &[TimeMs]),
+    values: &[f64],
+    times: &[TimeMs],
     time: TimeMs,
     scalar: Option<f64>,
     sorted: &mut Vec<f64>,

@@ -117,7 +117,8 @@ pub(crate) fn regression(values: &[f64], times: &[TimeMs], at: TimeMs) -> (f64, 
             *sum = compensated_add(added, sum.0, sum.1);
         }
     }
-    let ([x, y, xy, xx], count) = (sums.map(|(sum, rest)| sum + rest), values.len() as f64);
+    let [x, y, xy, xx] = sums.map(|(sum, rest)| sum + rest);
+    let count = values.len() as f64;
     let slope = (xy - x * y / count) / (xx - x * x / count);
     (slope, y / count - slope * x / count)
 }

@@ -91,7 +91,7 @@ impl VectorMatch {
 
     fn many_to_many(&self, one: usize, other: usize) -> Error {
         let labels = &self.right.labels;
-        duplicates(&self.matching, "right", (&labels[one], &labels[other]))
+        duplicates(&self.matching, "right", &labels[one], &labels[other])
     }
 
     fn fail(&mut self, failure: Failure) {
@@ -106,7 +106,8 @@ impl VectorMatch {
 pub(crate) fn duplicates(
     matching: &Matching,
     side: &'static str,
-    (first, second): (&Labels, &Labels),
+    first: &Labels,
+    second: &Labels,
 ) -> Error {
     Error::ManyToMany {
         group: written(KeyOf::from(matching).key(second)),

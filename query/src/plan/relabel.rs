@@ -42,9 +42,10 @@ impl Relabel {
     }
 
     pub(crate) fn join(to: String, separator: String, from: Vec<String>) -> Result<Self, Error> {
-        match to.is_empty() {
-            true => Err(Error::Function("invalid destination label name in label_join(): ".into())),
-            false => Ok(Relabel::Join { to, separator, from }),
+        if to.is_empty() {
+            Err(Error::Function("invalid destination label name in label_join(): ".into()))
+        } else {
+            Ok(Relabel::Join { to, separator, from })
         }
     }
 

@@ -80,7 +80,7 @@ impl SpanSeries {
                 view.layouts(&selection.tenant).map(|(_, layout)| &**layout).collect();
             for ((_, base), exemplars) in groups.iter().zip(histories.map_err(store_error)?) {
                 let exemplars = slowest_by_interval(&exemplars, selection, interval_ms);
-                self.series(base, &exemplars, (&requested, &layouts), &mut answer.series);
+                self.series(base, &exemplars, &requested, &layouts, &mut answer.series);
             }
         }
         Ok(answer)
@@ -104,7 +104,8 @@ impl SpanSeries {
         &self,
         base: &Labels,
         exemplars: &[Exemplar],
-        (requested, layouts): (&RequestedSeries<'_>, &[&Layout]),
+        requested: &RequestedSeries<'_>,
+        layouts: &[&Layout],
         series: &mut Vec<SeriesExemplars>,
     ) {
         if exemplars.is_empty() {

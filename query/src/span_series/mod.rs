@@ -234,13 +234,13 @@ pub fn whole_groups(
     naming: &Naming,
 ) -> Result<Option<Vec<Matcher>>, PartialGroupMatch> {
     let requested = RequestedSeries::of(matchers, naming);
-    match requested.any_span_metric() {
-        false => Ok(None),
-        true if requested.is_all_series() => {
-            Ok(Some(requested.group_matchers().iter().copied().cloned().collect()))
-        }
-        true => Err(PartialGroupMatch),
+    if !requested.any_span_metric() {
+        return Ok(None);
     }
+    if !requested.is_all_series() {
+        return Err(PartialGroupMatch);
+    }
+    Ok(Some(requested.group_matchers().iter().copied().cloned().collect()))
 }
 
 /// Reads one shard's part of an answer.
@@ -305,7 +305,7 @@ impl ShardReader<'_> {
             let widths = self.view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
             widths.max().unwrap_or_default()
         };
-        let idle = self.options.idle.as_millis() as TimeMs;
+        let idle = self.idle_ms();
         let hour = widest(Tier::Hours);
         let is_full_resolution =
             start.saturating_sub(idle).saturating_sub(hour) > self.cutoffs.raw_ms;
@@ -385,13 +385,13 @@ impl ShardReader<'_> {
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
         let (start, end) = (self.selection.start, self.selection.end);
-        let idle = self.options.idle.as_millis() as TimeMs;
+        let idle = self.idle_ms();
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
-        let depth =
+        let projection =
             if self.visit.is_some() { Projection::Counts } else { self.requested.projection() };
         let histories = self
             .view
-            .group_histories(&self.selection.tenant, &ids, (from, to), depth)
+            .group_histories(&self.selection.tenant, &ids, (from, to), projection)
             .await
             .map_err(store_error)?;
         for ((_, base), history) in groups.iter().zip(histories) {

@@ -1,4 +1,4 @@
-//! A producer that holds its series in memory.
+//! A source that holds its series in memory.
 
 use std::sync::{Arc, Mutex};
 

@@ -70,9 +70,8 @@ fn junk(dice: &mut Dice, depth: u32) -> String {
 }
 
 fn snake(name: &str) -> String {
-    let parts = name.chars().map(|c| match c.is_ascii_uppercase() {
-        true => format!("_{}", c.to_ascii_lowercase()),
-        false => c.to_string(),
+    let parts = name.chars().map(|c| {
+        if c.is_ascii_uppercase() { format!("_{}", c.to_ascii_lowercase()) } else { c.to_string() }
     });
     parts.collect()
 }

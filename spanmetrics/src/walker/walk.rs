@@ -258,9 +258,10 @@ impl Walk<'_> {
         let signature = self.cache.pending.signatures[at].blocks();
         let ids = || span::ids(&bytes[range.clone()], ends_with_ids);
         if let Some(known) = self.cache.known.find(hash, signature) {
-            return match self.admit(end_ns) {
-                true => self.count(known, start_ns, end_ns, ids),
-                false => Ok(()),
+            return if self.admit(end_ns) {
+                self.count(known, start_ns, end_ns, ids)
+            } else {
+                Ok(())
             };
         }
         let mut values = vec![None; self.span_keys.len()];
@@ -310,14 +311,16 @@ impl Walk<'_> {
         }
         let values = slow_path::attributes(bytes, slow_path::SPAN_ATTRIBUTES, self.span_keys)?;
         let resource = self.cache.resources.get(resource);
-        let group = group(self.config, resource, span.name, span.kind, span.status, &values)?;
-        self.decoded(group, &span)
+        let (group, shortened) =
+            group(self.config, resource, span.name, span.kind, span.status, &values)?;
+        self.decoded(group, shortened, &span)
     }
 
     /// Counts a span whose group was decoded.
     pub(super) fn decoded(
         &mut self,
-        (group, shortened): (Group, bool),
+        group: Group,
+        shortened: bool,
         span: &SpanView<'_>,
     ) -> Result<(), Broken> {
         let mut w = Writer::new();

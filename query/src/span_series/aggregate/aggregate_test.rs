@@ -195,7 +195,9 @@ fn source(world: &World) -> SpanSeries {
 }
 
 async fn ask(source: &dyn SeriesSource, question: &Question) -> QueryAnswer {
-    let (engine, tenant, params) = (Engine::default(), Tenant::default(), Params::default());
+    let engine = Engine::default();
+    let tenant = Tenant::default();
+    let params = Params::default();
     let answer = engine.range(source, &tenant, &question.query, question.steps, &params).await;
     answer.expect("answers")
 }

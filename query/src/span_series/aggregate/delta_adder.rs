@@ -116,16 +116,15 @@ impl DeltaAdder {
         let ranges = &self.ranges;
         whole.clear();
         partial.clear();
-        let width = (ranges.width_ms, self.idle_ms);
         let newest = match history.layouts.values().next() {
             Some(of_layout) if history.layouts.len() == 1 => {
-                stretches.read(ends(of_layout), width);
+                stretches.read(ends(of_layout), ranges.width_ms, self.idle_ms);
                 ends(of_layout).next_back()
             }
             _ => {
                 let mut all: Vec<_> = history.layouts.values().flat_map(ends).collect();
                 all.sort_unstable();
-                stretches.read(all.iter().copied(), width);
+                stretches.read(all.iter().copied(), ranges.width_ms, self.idle_ms);
                 all.last().copied()
             }
         };
@@ -256,7 +255,9 @@ impl DeltaAdder {
         let Scratch { whole, positions, columns, sums, .. } = &self.scratch;
         let (Some(first), Some(last)) = (whole.first(), whole.last()) else { return false };
         let (first, last) = (first.start, last.end - 1);
-        let (mut value, mut gain, mut columns) = (0.0, 0.0, columns.iter().peekable());
+        let mut value = 0.0;
+        let mut gain = 0.0;
+        let mut columns = columns.iter().peekable();
         (0..buckets).any(|bucket| {
             while let Some(column) = columns.next_if(|column| column.bucket == bucket) {
                 let positions = &positions[column.layout];

@@ -37,7 +37,8 @@ impl SampledStretches {
     pub(super) fn read(
         &mut self,
         ends: impl Iterator<Item = TimeMs>,
-        (width_ms, idle_ms): (TimeMs, TimeMs),
+        width_ms: TimeMs,
+        idle_ms: TimeMs,
     ) {
         self.stretches.clear();
         self.width_ms = width_ms;
@@ -111,7 +112,7 @@ mod tests {
     fn sampled(first: TimeMs, last: TimeMs) -> Sampled {
         let mut stretches = SampledStretches::default();
         // Samples at 4 to 8 and at 11 to 14, cut off after 13.
-        stretches.read([50, 60, 120].into_iter(), (10, 20));
+        stretches.read([50, 60, 120].into_iter(), 10, 20);
         stretches.truncate(135);
         stretches.sampled(StepRange { end: last, first, last }, &mut 0)
     }

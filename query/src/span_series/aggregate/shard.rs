@@ -124,10 +124,8 @@ impl GroupReader<'_> {
         let at = self.adder(width_ms);
         let is_simple =
             self.is_full_resolution && history.deleted.is_empty() && has_aligned_windows(history);
-        let times: Arc<[TimeMs]> = match is_simple {
-            true => Arc::from([]),
-            false => self.by_series.grid.times(history).into(),
-        };
+        let times: Arc<[TimeMs]> =
+            if is_simple { Arc::from([]) } else { self.by_series.grid.times(history).into() };
         let found = match times.first() {
             None if is_simple => self.adders[at].find(history),
             None => Found::NoSample,
@@ -153,9 +151,10 @@ impl GroupReader<'_> {
                 &mut self.one_group
             }
         };
-        match is_simple {
-            true => self.adders[at].add(history, &buckets, rows),
-            false => self.by_series.add(history, &times, rows),
+        if is_simple {
+            self.adders[at].add(history, &buckets, rows);
+        } else {
+            self.by_series.add(history, &times, rows);
         }
         if let Some(extreme) = self.extreme {
             let (function, ranges) = (self.request.function, &self.adders[at].ranges);

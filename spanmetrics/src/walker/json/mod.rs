@@ -61,7 +61,7 @@ impl Walk<'_> {
         };
         let values = decoded(text, values, |at| &self.config.dimensions[at])?;
         group(self.config, resource, view.name, view.kind, view.status, &values)
-            .and_then(|group| self.decoded(group, &view))
+            .and_then(|(group, shortened)| self.decoded(group, shortened, &view))
     }
 }
 
