@@ -55,6 +55,14 @@ impl ReplicatedStore {
         Ok((ReplicatedStore { store, groups, replicas, log }, handle))
     }
 
+    /// Opens a store whose Raft groups have one member with a fixed id, for tests and benchmarks.
+    pub async fn open_alone(
+        disk: &(impl Disk + Clone),
+        options: Options,
+    ) -> disk::Result<(Self, StoreHandle)> {
+        Self::open(disk, options, GroupNode::alone(1)).await
+    }
+
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
     }

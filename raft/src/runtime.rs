@@ -13,9 +13,9 @@ use openraft::async_runtime::{AsyncOneshotSendExt, AsyncRuntime};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
-/// The clock of the standard library, which the simulator replaces as well.
+/// tokio's clock, which tests can pause and the simulator replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Instant(std::time::Instant);
+pub(crate) struct Instant(tokio::time::Instant);
 
 impl Add<Duration> for Instant {
     type Output = Self;
@@ -55,7 +55,7 @@ impl SubAssign<Duration> for Instant {
 
 impl openraft::Instant for Instant {
     fn now() -> Self {
-        Instant(std::time::Instant::now())
+        Instant(tokio::time::Instant::now())
     }
 }
 
@@ -131,10 +131,8 @@ impl AsyncRuntime for Runtime {
         tokio::time::sleep(time)
     }
 
-    // In the simulator, both are the standard library's.
-    #[cfg_attr(madsim, expect(clippy::useless_conversion))]
     fn sleep_until(deadline: Instant) -> Self::Sleep {
-        tokio::time::sleep_until(deadline.0.into())
+        tokio::time::sleep_until(deadline.0)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(time: Duration, future: F) -> Timeout<F> {
