@@ -2,7 +2,8 @@ use std::sync::{Mutex, OnceLock};
 
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, EdgeId};
-use tributary_store::{Options as StoreOptions, Store};
+use tributary_raft::ReplicatedStore;
+use tributary_store::Options as StoreOptions;
 
 use super::*;
 use crate::edge::{BootIdentity, Edge};
@@ -34,7 +35,7 @@ fn empty() -> TraceRequest {
 async fn two_empty_requests_at_once_both_succeed() {
     let disk = MemoryDisk::new();
     let one_shard = StoreOptions { shards: 1, ..StoreOptions::default() };
-    let (_store, shards) = Store::open(&disk, one_shard).await.unwrap();
+    let (_store, shards) = ReplicatedStore::open_alone(&disk, one_shard).await.unwrap();
     let identity = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([2; 8]), seed: 7 };
     let clock = Arc::new(ResendingClock::default());
     let files = Arc::new(disk.clone());

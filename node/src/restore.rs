@@ -12,9 +12,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::{Ack, Shutdown};
-use tributary_store::export::{Manifest, Part, read_manifest};
-use tributary_store::{Options, Store, StoreHandle};
+use tributary_store::Store;
+use tributary_store::export::{Part, read_manifest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
@@ -61,48 +60,21 @@ async fn fill(export: &Path, data: &Path) -> Result<Restored> {
         manifest.shards
     );
     let disk = RealDisk::open(data.to_owned(), Default::default())?;
-    let data_dir = DataDir::take(&disk).await?;
-    let options = Options { shards: manifest.shards, ..Options::default() };
-    let (store, handle) = Store::open(&disk, options).await?;
-    let (stop, stopped) = Shutdown::channel();
-    let running = tokio::spawn(store.run(stopped));
-    let imported = import(&handle, &manifest, exported).await;
-    // Wait for the store to end, even after an error: the caller may then remove the folder.
-    drop(handle);
-    stop.send_replace(true);
-    running.await?;
-    drop(data_dir);
-    imported?;
+    let _lock = DataDir::take(&disk).await?;
+    Store::restore(Arc::new(disk), &manifest, exported).await?;
     Ok(Restored { shards: parts, bytes: manifest.parts.iter().map(Part::bytes).sum() })
-}
-
-async fn import(store: &StoreHandle, manifest: &Manifest, exported: Arc<RealDisk>) -> Result<()> {
-    for part in &manifest.parts {
-        store.import(part.shard, exported.clone(), "").await?;
-    }
-    close_producers(store).await?;
-    Ok(store.checkpoint().await?)
-}
-
-/// Closes all producers, since their edges are not restored.
-async fn close_producers(store: &StoreHandle) -> Result<()> {
-    for view in store.views() {
-        let shard = view.shard();
-        for farewell in view.close_messages() {
-            let ack = store.propose(shard, farewell).await?;
-            ensure!(ack == Ack::Applied, "shard {shard} did not close a producer: {ack:?}");
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use tributary_proto::{
-        BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+        Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+        Shutdown,
     };
+    use tributary_raft::ReplicatedStore;
     use tributary_spanmetrics::{DeltaSet, Labels, SeriesId, Tenant};
+    use tributary_store::Options;
 
     use super::*;
 
@@ -112,7 +84,7 @@ mod tests {
     async fn exported(data: &Path) -> PathBuf {
         let disk = RealDisk::open(data.to_owned(), Default::default()).unwrap();
         let options = Options { shards: SHARDS, ..Options::default() };
-        let (store, handle) = Store::open(&disk, options).await.unwrap();
+        let (store, handle) = ReplicatedStore::open_alone(&disk, options).await.unwrap();
         let (_stop, stopped) = Shutdown::channel();
         tokio::spawn(store.run(stopped));
         let (tenant, producer) =
@@ -149,12 +121,18 @@ mod tests {
         let disk = RealDisk::open(data.clone(), Default::default()).unwrap();
         let _data_dir = DataDir::take(&disk).await.unwrap();
         let options = Options { shards: SHARDS, ..Options::default() };
-        let (_store, handle) = Store::open(&disk, options).await.unwrap();
+        let (store, handle) = ReplicatedStore::open_alone(&disk, options).await.unwrap();
+        let groups = store.groups().clone();
+        let (stop, stopped) = Shutdown::channel();
+        let running = tokio::spawn(store.run(stopped));
+        groups.ready().await;
         for view in handle.views() {
             assert_eq!(view.series(&Tenant::default()).await.unwrap().len(), 1);
             let completeness = view.completeness();
             assert_eq!((completeness.complete_to_ms, completeness.live.len()), (Some(5_000), 0));
         }
+        stop.send_replace(true);
+        running.await.unwrap();
         let error = restore(&export, &data).await.unwrap_err().to_string();
         assert!(error.contains("into a new folder"), "{error}");
     }

@@ -9,8 +9,9 @@ use tributary_proto::{
 };
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
+use tributary_raft::ReplicatedStore;
 use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, WindowEnd};
-use tributary_store::{MatchOp, Matcher, Store};
+use tributary_store::{MatchOp, Matcher};
 
 use super::*;
 
@@ -27,7 +28,8 @@ struct World {
 impl World {
     /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of the tenth day.
     async fn new(tenants: &[&str]) -> Self {
-        let (store, handle) = Store::open(&MemoryDisk::new(), Default::default()).await.unwrap();
+        let (store, handle) =
+            ReplicatedStore::open_alone(&MemoryDisk::new(), Default::default()).await.unwrap();
         let (stop, stopped) = Shutdown::channel();
         tokio::spawn(store.run(stopped));
         let mut content = DeltaSet::default();

@@ -28,7 +28,7 @@ use crate::metrics::{self, StoreMetrics};
 use crate::number::{self, Found};
 use crate::shard::{
     Consensus, Cursor, ImportSource, Page, Place, Proposer, ReplaceMode, Replica, Shard, ShardEnds,
-    ShardFailure, ShardHandle, ShardOptions, SoleReplica, View, WriterPermits,
+    ShardFailure, ShardHandle, ShardOptions, ShardStorage, View, WriterPermits,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -78,32 +78,15 @@ pub struct StoreHandle {
 }
 
 impl Store {
-    /// Opens all shards. One that cannot be opened is listed by [`refused`](StoreHandle::refused); if none can, this
-    /// returns an error. Each shard keeps a handle of the disk, to reopen its folder after the disk has failed.
-    pub async fn open(
-        disk: &(impl Disk + Clone),
-        options: Options,
-    ) -> disk::Result<(Store, StoreHandle)> {
-        let (store, handle, ..) = Self::open_with(disk, options, None, &|_| true).await?;
-        Ok((store, handle))
-    }
-
-    /// Opens a store whose shards have replicas, of which this node holds some. `consensus` writes the logs of all shards,
-    /// and drives the returned replicas of this node. Each is as of its last checkpoint until later entries are applied.
-    /// Also returns the log that they share.
+    /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all shards, and drives the
+    /// returned replicas. Each is as of its last checkpoint until later entries are applied. Also returns the log that they
+    /// share.
+    ///
+    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, this returns an error.
     pub async fn open_replicated(
         disk: &(impl Disk + Clone),
         options: Options,
         consensus: Arc<dyn Consensus>,
-        is_held: IsHeld<'_>,
-    ) -> disk::Result<(Store, StoreHandle, StreamsHandle, Vec<Replica>)> {
-        Self::open_with(disk, options, Some(consensus), is_held).await
-    }
-
-    async fn open_with(
-        disk: &(impl Disk + Clone),
-        options: Options,
-        consensus: Option<Arc<dyn Consensus>>,
         is_held: IsHeld<'_>,
     ) -> disk::Result<(Store, StoreHandle, StreamsHandle, Vec<Replica>)> {
         check_shard_count(disk, options.shards, is_held).await?;
@@ -120,7 +103,6 @@ impl Store {
                 shard,
                 shards: options.shards,
                 head_bytes: options.head_bytes / usize::from(options.shards),
-                is_replicated: consensus.is_some(),
                 log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
             };
             Shard::open(disk, streams.clone(), options, permits, metrics)
@@ -135,10 +117,6 @@ impl Store {
         {
             return Err(first.error);
         }
-        let consensus = consensus.unwrap_or_else(|| {
-            let shards = ends.iter().map(|ends| ends.handle.requests().clone()).collect();
-            Arc::new(SoleReplica { shards })
-        });
         let (mut handles, mut proposers, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
         let mut ends: BTreeMap<_, _> = held().zip(ends).collect();
         for shard in (0..options.shards).map(ShardId) {
@@ -176,9 +154,37 @@ impl Store {
         Ok((Store { log, shards, proposers }, handle, streams, replicas))
     }
 
+    /// Fills an empty data folder with the shards of an export, whose files are in the root of `exported`.
+    ///
+    /// The shards belong to no Raft group yet. The log of each has one entry, which closes the producers of the export.
+    pub async fn restore(
+        disk: Arc<dyn Disk>,
+        manifest: &Manifest,
+        exported: Arc<dyn Files>,
+    ) -> Result<(), ExportError> {
+        check_shard_count(&*disk, manifest.shards, &|_| true).await?;
+        let (log, streams) = open_log(disk.clone(), Options::default().log).await?;
+        let (stop_log, log_stops) = Shutdown::channel();
+        let log = tokio::spawn(log.run(log_stops));
+        let imported = async {
+            for part in &manifest.parts {
+                let read = export::read_from(exported.clone(), "", part.shard);
+                let source = ImportSource { read, part: part.clone(), metadata: Vec::new() };
+                let mut storage = ShardStorage::new(disk.clone(), streams.clone(), part.shard);
+                storage.replace(Some(source), ReplaceMode::CloseProducers, Arc::default()).await?;
+            }
+            Ok(())
+        };
+        let imported = imported.await;
+        // The log ends after an error too, so that the caller can remove the folder.
+        stop_log.send_replace(true);
+        log.await.expect("the log's task does not panic");
+        imported
+    }
+
     /// Runs every shard until `shutdown` is requested. Returns when all have written their data.
     pub async fn run(self, shutdown: Shutdown) {
-        // The log stops after the shards, as their last checkpoints write to it.
+        // The log stops after the shards, since a shard whose data is being replaced writes to it.
         let (stop_log, log_stops) = Shutdown::channel();
         let log = tokio::spawn(self.log.run(log_stops));
         for proposer in self.proposers {
@@ -538,27 +544,4 @@ async fn check_shard_count(disk: &dyn Disk, shards: u16, is_held: IsHeld<'_>) ->
         ));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use tributary_journal::disk::memory::MemoryDisk;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_store_cannot_be_opened_with_another_number_of_shards() {
-        let disk = MemoryDisk::new();
-        Store::open(&disk, Options { shards: 4, ..Options::default() }).await.map(drop).unwrap();
-        Store::open(&disk, Options { shards: 4, ..Options::default() }).await.map(drop).unwrap();
-        let refused = Store::open(&disk, Options { shards: 5, ..Options::default() })
-            .await
-            .map(drop)
-            .unwrap_err();
-        assert!(refused.to_string().contains("open it with 4"), "{refused}");
-        disk.replace("shards/COUNT", Bytes::from_static(b"5 ?\n")).await.unwrap();
-        let refused = Store::open(&disk, Options { shards: 5, ..Options::default() }).await;
-        assert!(refused.map(drop).unwrap_err().to_string().contains("it is damaged"));
-        Store::open(&disk, Options { shards: 4, ..Options::default() }).await.map(drop).unwrap();
-    }
 }

@@ -1,6 +1,8 @@
 //! Compaction is nobody's business: what a shard answers is the plain merge of what it was given,
 //! before a compaction, after it, and to a reader that began before it.
 
+mod support;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -8,13 +10,15 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesId, Tenant,
     WindowEnd,
 };
-use tributary_store::{Options, Projection, Store, StoreHandle, View};
+use tributary_store::{Options, Projection, StoreHandle, View};
+
+use crate::support::RunningStore;
 
 const SHARD: ShardId = ShardId(0);
 /// Enough for compactions of compactions.
@@ -144,12 +148,10 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
 
 async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> {
     let disk = MemoryDisk::new();
-    let (store, handle) =
-        Store::open(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
+    let handle =
+        RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
             .await
             .expect("opens");
-    let (stop, stopped) = Shutdown::channel();
-    let running = tokio::spawn(store.run(stopped));
     let groups: Vec<_> = [0, 1, 2, 9].map(|number| group(number).id(&Tenant::default())).to_vec();
     let ids = [0, 1].map(|number| SeriesId::of(&Tenant::default(), &series(number)));
     let mut merged = DeltaSet::default();
@@ -159,7 +161,6 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
         prop_assert_eq!(handle.propose(SHARD, batch(number, content)).await, Ok(Ack::Applied));
         merged.merge(content.clone());
         let number = number as usize;
-        prop_assert_eq!(handle.metrics().commits.get(), number as u64, "a commit each");
         if !number.is_multiple_of(READ_EVERY) && number != commits.len() {
             continue;
         }
@@ -176,12 +177,11 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
         prop_assert_eq!(&answers(view, &groups, from_ms).await, told);
         prop_assert_eq!(&points(view, &ids, from_ms).await, samples);
     }
-    stop.send_replace(true);
-    running.await.expect("the store ends in peace");
+    handle.stop().await;
     disk.crash(from_ms as u64);
     let disk = disk.reopen();
-    let (_store, handle) =
-        Store::open(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
+    let handle =
+        RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
             .await
             .expect("opens");
     prop_assert_eq!(digest(&view(&handle)).await, Digest(merged.digest()), "after a crash");

@@ -1,32 +1,26 @@
 //! A shard that cannot write its checkpoints takes entries all the same, since the log holds them, and writes them when
 //! its disk is well again, without a restart. One whose log cannot be written takes nothing.
 
+mod support;
+
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::disk::{Disk, ErrorKind, Files};
 use tributary_journal::log::streams;
-use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
-    ShardId, Shutdown,
-};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, Labels, Layout, SPAN_WEIGHT, SeriesId, Tenant, WindowEnd,
 };
-use tributary_store::{Options, Projection, Store, StoreHandle, View};
+use tributary_store::{Options, Projection, View};
+
+use crate::support::{RunningStore, batch_of};
 
 const SHARD: ShardId = ShardId(0);
 const DIR: &str = "shards/00000";
 
 fn series() -> Labels {
     Labels::from_pairs([("__name__", "m")])
-}
-
-fn producer() -> ProducerId {
-    ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) }
 }
 
 fn group() -> Group {
@@ -45,20 +39,11 @@ fn batch(seq: u64) -> ProducerMessage {
     let of_group = GroupContent { group: group(), windows };
     let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
     of_layout.groups.insert(group().id(&tenant), of_group);
-    ProducerMessage::Batch(DeltaBatch {
-        producer: producer(),
-        shard: SHARD,
-        seq: Seq(seq),
-        digest: Digest(content.digest()),
-        watermark_ms: time_ms,
-        payload: Bytes::from(content.encode()),
-    })
+    batch_of(SHARD, seq, time_ms, &content)
 }
 
 struct Shard {
-    handle: StoreHandle,
-    stop: watch::Sender<bool>,
-    running: JoinHandle<()>,
+    handle: RunningStore,
 }
 
 impl Shard {
@@ -68,9 +53,7 @@ impl Shard {
     }
 
     async fn open_with(disk: &(impl Disk + Clone), options: Options) -> Self {
-        let (store, handle) = Store::open(disk, options).await.expect("opens");
-        let (stop, stopped) = Shutdown::channel();
-        Shard { handle, stop, running: tokio::spawn(store.run(stopped)) }
+        Shard { handle: RunningStore::start(disk, options).await.expect("opens") }
     }
 
     async fn propose(&self, seq: u64) -> Result<Ack, ProposeError> {
@@ -108,8 +91,7 @@ impl Shard {
     }
 
     async fn end(self) {
-        self.stop.send_replace(true);
-        self.running.await.expect("the store ends in peace");
+        self.handle.stop().await;
     }
 }
 
@@ -125,7 +107,7 @@ fn flushes_fail(disk: &MemoryDisk) {
     disk.fail(Fault::always(Operation::Flush).under(DIR));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_checkpoint_that_failed_costs_nothing() {
     for seed in 0..20 {
         let disk = MemoryDisk::new();
@@ -150,7 +132,7 @@ async fn a_checkpoint_that_failed_costs_nothing() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_old_reader_keeps_what_it_has_and_the_checkpoint_waits_for_it() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
@@ -171,7 +153,7 @@ async fn an_old_reader_keeps_what_it_has_and_the_checkpoint_waits_for_it() {
     assert_eq!((shard.seconds().await, shard.reopened()), (vec![1, 2, 3], 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn readers_go_on_while_the_disk_stays_bad() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
@@ -188,30 +170,28 @@ async fn readers_go_on_while_the_disk_stays_bad() {
     assert!(disk.list("shards").await.expect("lists").iter().all(|name| !name.contains("probe")));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_head_that_no_checkpoint_empties_takes_no_more_until_one_does() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
     flushes_fail(&disk);
-    let (mut seq, mut refused) = (0, None);
-    while refused.is_none() {
+    let mut seq = 1;
+    while shard.propose(seq).await.is_ok() {
         seq += 1;
-        assert!(seq < 1000, "it goes on for ever");
-        refused = shard.propose(seq).await.err();
+        assert!(seq < 1000, "the head has no limit");
     }
-    let reason = refused.expect("the loop's end").to_string();
-    assert!(reason.contains("wait for a checkpoint"), "{reason}");
+    assert_eq!(shard.seconds().await.len() as u64, seq - 1);
     disk.clear_faults();
-    // The shard tries again by itself, once a second.
-    while shard.reopened() == 0 {
+    // The shard tries again by itself, and then applies the entry that waits in its log.
+    while shard.handle.metrics().checkpoints.get() == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert_eq!(shard.propose(seq).await, Ok(Ack::Applied));
+    assert_eq!(shard.propose(seq).await, Ok(Ack::Duplicate));
     assert_eq!(shard.seconds().await, (1..=seq as i64).collect::<Vec<_>>());
 }
 
-#[tokio::test]
-async fn what_the_log_did_not_take_is_not_applied_and_is_taken_once() {
+#[tokio::test(start_paused = true)]
+async fn an_entry_is_applied_only_after_the_log_has_synced_it_and_only_once() {
     for seed in 0..20 {
         let disk = MemoryDisk::new();
         let shard = Shard::open(&disk).await;
@@ -220,8 +200,8 @@ async fn what_the_log_did_not_take_is_not_applied_and_is_taken_once() {
         shard.refused(2).await;
         assert_eq!(shard.seconds().await, [1]);
         disk.clear_faults();
-        assert_eq!(shard.propose(3).await, Ok(Ack::OutOfSequence(Seq(2))));
-        for seq in 2..=4 {
+        assert_eq!(shard.propose(2).await, Ok(Ack::Duplicate), "the entry has waited for the disk");
+        for seq in 3..=4 {
             assert_eq!(shard.propose(seq).await, Ok(Ack::Applied));
         }
         disk.crash(seed);
@@ -230,7 +210,7 @@ async fn what_the_log_did_not_take_is_not_applied_and_is_taken_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lack_of_room_closes_nothing() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
@@ -240,13 +220,13 @@ async fn a_lack_of_room_closes_nothing() {
     shard.checkpoint().await.expect_err("there is no room");
     assert_eq!(shard.seconds().await, [1]);
     disk.set_capacity(None);
-    assert_eq!(shard.propose(2).await, Ok(Ack::Applied));
+    assert_eq!(shard.propose(2).await, Ok(Ack::Duplicate));
     shard.checkpoint().await.expect("there is room again");
     assert_eq!((shard.seconds().await, shard.reopened()), (vec![1, 2], 0));
     shard.end().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lack_of_room_that_does_not_end_though_there_is_room_is_not_believed() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
@@ -262,7 +242,7 @@ async fn a_lack_of_room_that_does_not_end_though_there_is_room_is_not_believed()
     assert_eq!((shard.seconds().await, shard.reopened()), (vec![1], 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_log_takes_entries_again_after_a_checkpoint() {
     let disk = MemoryDisk::new();
     let log =
@@ -278,12 +258,8 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
     shard.checkpoint().await.expect_err("no flush goes well");
     disk.clear_faults();
     shard.checkpoint().await.expect("the disk is well again");
-    // The log lets go of segments as it is written.
-    let mut tries = 0;
-    while shard.propose(seq + 1).await != Ok(Ack::Applied) {
-        tries += 1;
-        assert!(tries < 10, "its log stays full");
-    }
+    // The entry that found the log full has waited for room.
+    assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Duplicate));
     let all = u128::from(seq + 1);
     assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (all, all));
     disk.crash(1);
@@ -291,7 +267,7 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
     assert_eq!((shard.seconds().await.len() as u128, shard.spans().await), (all, all));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rows_without_the_log_behind_them_are_refused() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
@@ -300,7 +276,7 @@ async fn rows_without_the_log_behind_them_are_refused() {
     let disk = disk.reopen();
     disk.remove_dir("log").await.expect("removes");
     let options = Options { shards: 1, ..Options::default() };
-    let refused = Store::open(&disk, options).await.map(drop).expect_err("the log is gone");
+    let refused = RunningStore::start(&disk, options).await.map(drop).expect_err("the log is gone");
     assert!(refused.to_string().contains("come from the same data folder"), "{refused}");
 }
 

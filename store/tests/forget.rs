@@ -1,23 +1,21 @@
 //! Of groups whose months are gone nothing is left: no name, no sum. Those who have anything go on as they were.
 
+mod support;
+
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::{
-    Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown,
-};
+use tributary_proto::{Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesContent,
     SeriesId, Tenant, WindowEnd,
 };
 use tributary_store::{
     DeleteId, DeleteRequest, Options, Projection, RetentionCutoffs, SetRetention, ShardCommand,
-    Store, StoreHandle, TimeRange,
+    TimeRange,
 };
+
+use crate::support::{RunningStore, batch_of, producer};
 
 /// In days since 1970: the fifteenth of months.
 const JANUARY: i64 = 14;
@@ -25,22 +23,17 @@ const MARCH: i64 = 31 + 28 + 14;
 const MAY: i64 = 31 + 28 + 31 + 30 + 14;
 
 struct Running {
-    store: StoreHandle,
-    stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
+    store: RunningStore,
 }
 
 impl Running {
     async fn open(disk: &MemoryDisk) -> Self {
         let options = Options { shards: 1, ..Options::default() };
-        let (store, handle) = Store::open(disk, options).await.expect("opens");
-        let (stop, stopped) = Shutdown::channel();
-        Running { store: handle, stop, task: tokio::spawn(store.run(stopped)) }
+        Running { store: RunningStore::start(disk, options).await.expect("opens") }
     }
 
     async fn end(self) {
-        self.stop.send_replace(true);
-        self.task.await.expect("it ends in peace");
+        self.store.stop().await;
     }
 
     async fn say(&self, said: impl Into<ShardCommand>) {
@@ -95,14 +88,7 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
         let id = SeriesId::of(&tenant, &labels);
         content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     }
-    ProducerMessage::Batch(DeltaBatch {
-        producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
-        shard: ShardId(0),
-        seq: Seq(seq),
-        digest: Digest(content.digest()),
-        watermark_ms: noon,
-        payload: Bytes::from(content.encode()),
-    })
+    batch_of(ShardId(0), seq, noon, &content)
 }
 
 #[tokio::test]

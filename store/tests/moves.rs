@@ -1,6 +1,8 @@
 //! What is refused when shards are exported, imported and dropped, and that nothing is changed by it. What goes well is
 //! judged by `histories`.
 
+mod support;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,26 +10,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::join;
-use tokio::sync::watch;
 use tokio::task::yield_now;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
-use tributary_proto::{
-    Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shutdown,
-};
+use tributary_proto::{Ack, DAY_MS, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_spanmetrics::{Naming, Tenant};
 use tributary_store::export::ExportError;
 use tributary_store::{
-    DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, Store, StoreHandle, TimeRange,
+    DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, StoreHandle, TimeRange,
 };
+
+use crate::support::{RunningStore, producer};
 
 const SHARD: ShardId = ShardId(0);
 
-fn producer(boot: u8) -> ProducerId {
-    ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) }
-}
-
-/// The first word of a producer is durable once it is answered.
+/// Registers a producer by its first watermark.
 async fn speak(store: &StoreHandle, boot: u8) -> Result<Ack, ProposeError> {
     let word = ProducerMessage::Watermark {
         producer: producer(boot),
@@ -43,32 +40,41 @@ fn heard(store: &StoreHandle) -> Vec<u8> {
     live.iter().map(|(producer, _)| producer.boot.0[0]).collect()
 }
 
-async fn open(disk: &(impl Disk + Clone), shards: u16) -> (StoreHandle, watch::Sender<bool>) {
-    let (store, handle) =
-        Store::open(disk, Options { shards, ..Options::default() }).await.expect("opens");
-    let (stop, stopped) = Shutdown::channel();
-    tokio::spawn(store.run(stopped));
-    (handle, stop)
+async fn open(disk: &(impl Disk + Clone), shards: u16) -> RunningStore {
+    RunningStore::start(disk, Options { shards, ..Options::default() }).await.expect("opens")
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn the_first_watermark_of_a_producer_holds_completeness_back_after_a_crash() {
+    for seed in 0..20 {
+        let disk = MemoryDisk::new();
+        let store = open(&disk, 1).await;
+        assert_eq!(speak(&store, 1).await, Ok(Ack::Applied));
+        disk.crash(seed);
+        let store = open(&disk.reopen(), 1).await;
+        assert_eq!(speak(&store, 9).await, Ok(Ack::Applied));
+        assert_eq!(store.views()[0].completeness().complete_to_ms, Some(1), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_imported_changes_nothing() {
     let disk = MemoryDisk::new();
-    let (store, _stop) = open(&disk, 1).await;
+    let store = open(&disk, 1).await;
     speak(&store, 1).await.expect("it is well");
     store.export("one", &[SHARD]).await.expect("it is well");
     let import = async |store: &StoreHandle, dir: &str| {
         store.import(SHARD, Arc::new(disk.clone()), dir).await
     };
     let refused = import(&store, "exports/one").await;
-    assert!(matches!(refused, Err(ExportError::NotEmpty { entries: 1, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(ExportError::NotEmpty { .. })), "{refused:?}");
     let refused = import(&store, "exports/two").await;
     assert!(matches!(refused, Err(ExportError::Damaged { .. })), "{refused:?}");
-    let (other, _stop) = open(&MemoryDisk::new(), 2).await;
+    let other = open(&MemoryDisk::new(), 2).await;
     let refused = import(&other, "exports/one").await;
     assert!(matches!(refused, Err(ExportError::OtherCount { found: 1, shards: 2 })), "{refused:?}");
 
-    let (empty, _stop) = open(&MemoryDisk::new(), 1).await;
+    let empty = open(&MemoryDisk::new(), 1).await;
     let path = "exports/one/00000/commit.rows";
     let sound = disk.read(path).await.expect("reads").expect("is there");
     let mut bytes = sound.to_vec();
@@ -82,9 +88,9 @@ async fn what_cannot_be_imported_changes_nothing() {
     assert_eq!((speak(&empty, 2).await, heard(&empty)), (Ok(Ack::Applied), vec![1, 2]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_export_holds_an_entry_that_changed_nothing() {
-    let (store, _stop) = open(&MemoryDisk::new(), 1).await;
+    let store = open(&MemoryDisk::new(), 1).await;
     let gone_ms = 90 * DAY_MS;
     let kept = RetentionCutoffs {
         raw_ms: gone_ms,
@@ -105,15 +111,16 @@ async fn an_export_holds_an_entry_that_changed_nothing() {
         series: Vec::new(),
         range: TimeRange { from_ms: 0, to_ms: DAY_MS },
     };
+    let before = store.views()[0].entries();
     store.delete(deletion).await.expect("it is well");
     let exported = store.export("all", &[SHARD]).await.expect("it is well");
-    assert_eq!(exported.parts[0].entries, 2);
+    assert_eq!(exported.parts[0].entries, before + 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reader_keeps_what_was_dropped_and_its_folder_goes_with_him() {
     let disk = MemoryDisk::new();
-    let (store, _stop) = open(&disk, 1).await;
+    let store = open(&disk, 1).await;
     speak(&store, 1).await.expect("it is well");
     store.checkpoint().await.expect("it is well");
     let reader = store.views().remove(0);
@@ -212,18 +219,18 @@ impl Files for Liar {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_acked_while_a_start_may_find_the_shard_dropped() {
     let (lies, fails) = (Arc::new(AtomicBool::new(true)), Arc::default());
     let disk = Liar { disk: MemoryDisk::new(), lies, fails };
-    let (store, _stop) = open(&disk, 1).await;
+    let store = open(&disk, 1).await;
     assert_eq!(speak(&store, 1).await, Ok(Ack::Applied));
     store.drop_shard(SHARD).await.expect_err("it may have been dropped, or not");
     speak(&store, 2).await.expect_err("a start would not find it");
     disk.fails.store(false, Ordering::Relaxed);
     assert_eq!(speak(&store, 2).await, Ok(Ack::Applied));
     disk.disk.crash(1);
-    let (store, _stop) = open(&disk.disk.reopen(), 1).await;
+    let store = open(&disk.disk.reopen(), 1).await;
     assert_eq!(heard(&store), [1, 2]);
 }
 
@@ -238,17 +245,17 @@ async fn crash(disk: &MemoryDisk, turns: u64) {
 /// Of those that come to their end before the crash.
 const ENOUGH: usize = 10;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
     let backup = MemoryDisk::new();
-    let (store, _stop) = open(&backup, 1).await;
+    let store = open(&backup, 1).await;
     speak(&store, 1).await.expect("it is well");
     speak(&store, 2).await.expect("it is well");
     store.export("one", &[SHARD]).await.expect("it is well");
     let (mut turns, mut whole, mut seen) = (0, 0, BTreeSet::new());
     while whole < ENOUGH {
         let disk = MemoryDisk::new();
-        let (store, _stop) = open(&disk, 1).await;
+        let store = open(&disk, 1).await;
         speak(&store, 3).await.expect("it is well");
         let moving = async {
             let dropped = store.drop_shard(SHARD).await.is_ok();
@@ -257,7 +264,7 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
         };
         let (moved, ()) = join!(moving, crash(&disk, turns));
         let disk = disk.reopen();
-        let (store, _stop) = open(&disk, 1).await;
+        let store = open(&disk, 1).await;
         let heard_of = heard(&store);
         let possible: &[&[u8]] = match moved {
             (false, _) => &[&[3], &[]],
@@ -277,22 +284,22 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
     assert!(seen.len() >= 3, "too little happened: {seen:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_at_any_turn_leaves_a_whole_export_or_none() {
     let (mut turns, mut whole, mut torn) = (0, 0, 0);
     while whole < ENOUGH {
         let disk = MemoryDisk::new();
-        let (store, _stop) = open(&disk, 1).await;
+        let store = open(&disk, 1).await;
         speak(&store, 1).await.expect("it is well");
         let (exported, ()) = join!(store.export("one", &[SHARD]), crash(&disk, turns));
         let disk = disk.reopen();
-        let (store, _stop) = open(&disk, 1).await;
+        let store = open(&disk, 1).await;
         if store.exports().await.expect("lists").is_empty() {
             assert!(exported.is_err(), "{turns} turns");
             assert!(disk.list("exports").await.expect("lists").is_empty(), "{turns} turns");
             torn += 1;
         } else {
-            let (other, _stop) = open(&MemoryDisk::new(), 1).await;
+            let other = open(&MemoryDisk::new(), 1).await;
             let import = other.import(SHARD, Arc::new(disk.clone()), "exports/one");
             import.await.expect("it is whole");
             assert_eq!(heard(&other), [1]);

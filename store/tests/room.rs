@@ -2,18 +2,18 @@
 
 #![cfg(feature = "rocksdb")]
 
+mod support;
+
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 use tributary_journal::disk::real::{self, RealDisk};
-use tributary_proto::{
-    Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown,
-};
+use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
 use tributary_spanmetrics::{DeltaSet, Labels, Tenant};
-use tributary_store::{Options, RetentionCutoffs, SetRetention, Store};
+use tributary_store::{Options, RetentionCutoffs, SetRetention};
+
+use crate::support::{RunningStore, batch_of};
 
 const SHARD: ShardId = ShardId(0);
 const SERIES: u32 = 100;
@@ -38,14 +38,7 @@ fn day(day: u32) -> DeltaSet {
 
 fn batch(number: u32) -> ProducerMessage {
     let content = day(number);
-    ProducerMessage::Batch(DeltaBatch {
-        producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
-        shard: SHARD,
-        seq: Seq(u64::from(number) + 1),
-        digest: Digest(content.digest()),
-        watermark_ms: i64::from(number) * DAY_MS,
-        payload: Bytes::from(content.encode()),
-    })
+    batch_of(SHARD, u64::from(number) + 1, i64::from(number) * DAY_MS, &content)
 }
 
 /// Of its tables, at all depths.
@@ -69,9 +62,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");
     let options = Options { shards: 1, ..Options::default() };
-    let (store, handle) = Store::open(&disk, options).await.expect("opens");
-    let (stop, stopped) = Shutdown::channel();
-    let running = tokio::spawn(store.run(stopped));
+    let handle = RunningStore::start(&disk, options).await.expect("opens");
     for number in 0..DAYS {
         assert_eq!(handle.propose(SHARD, batch(number)).await, Ok(Ack::Applied));
     }
@@ -99,6 +90,5 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let done = timeout(Duration::from_secs(60), smaller).await;
     let now = table_bytes(folder.path());
     assert!(done.is_ok(), "{now} bytes of {before} are still there");
-    stop.send_replace(true);
-    running.await.expect("the store ends in peace");
+    handle.stop().await;
 }

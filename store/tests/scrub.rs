@@ -1,22 +1,23 @@
 //! The scrubber finds damaged rows. Their shard fails, until its data is replaced.
 
+mod support;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{ErrorKind, Files};
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
-};
+use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
 use tributary_spanmetrics::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd,
 };
-use tributary_store::{Options, Projection, ScrubHandle, Scrubber, Store, StoreHandle};
+use tributary_store::{Options, Projection, ScrubHandle, Scrubber};
+
+use crate::support::{RunningStore, batch_of, producer};
 
 const STRETCH_MS: i64 = 8 * 3600 * 1000;
 const GROUPS: u8 = 6;
@@ -24,10 +25,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SHARD_DIR: &str = "shards/00000";
 
 struct Running {
-    store: StoreHandle,
+    store: RunningStore,
     scrub: ScrubHandle,
     stop: watch::Sender<bool>,
-    tasks: [JoinHandle<()>; 2],
+    scrubber: JoinHandle<()>,
 }
 
 impl Running {
@@ -36,20 +37,18 @@ impl Running {
     }
 
     async fn open_with(disk: &MemoryDisk, options: Options) -> Self {
-        let (store, handle) = Store::open(disk, options).await.expect("opens");
+        let store = RunningStore::start(disk, options).await.expect("opens");
         let clock = Arc::new(ManualClock::at_ms(1_000_000));
         let (scrubber, scrub) =
-            Scrubber::new(handle.clone(), Arc::new(disk.clone()), Duration::ZERO, clock);
+            Scrubber::new(store.clone(), Arc::new(disk.clone()), Duration::ZERO, clock);
         let (stop, stopped) = Shutdown::channel();
-        let tasks = [tokio::spawn(store.run(stopped.clone())), tokio::spawn(scrubber.run(stopped))];
-        Running { store: handle, scrub, stop, tasks }
+        Running { store, scrub, stop, scrubber: tokio::spawn(scrubber.run(stopped)) }
     }
 
     async fn end(self) {
         self.stop.send_replace(true);
-        for task in self.tasks {
-            task.await.expect("it ends in peace");
-        }
+        self.scrubber.await.expect("the scrubber does not panic");
+        self.store.stop().await;
     }
 
     async fn say(&self, seq: u64, partition: i64) {
@@ -95,14 +94,7 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
         let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
         of_layout.groups.insert(id(number), of_group);
     }
-    ProducerMessage::Batch(DeltaBatch {
-        producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
-        shard: ShardId(0),
-        seq: Seq(seq),
-        digest: Digest(content.digest()),
-        watermark_ms: seq as i64,
-        payload: Bytes::from(content.encode()),
-    })
+    batch_of(ShardId(0), seq, seq as i64, &content)
 }
 
 /// The rows of a group in blocks of January 1970.
@@ -169,8 +161,8 @@ async fn what_is_damaged_in_the_log_becomes_rows_while_memory_has_it() {
     for name in disk.list("log").await.expect("it is there") {
         let file = disk.open(&format!("log/{name}")).await.expect("opens");
         let mut bytes = file.read_at(0, file.len() as usize).await.expect("reads").to_vec();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
+        let in_batch = bytes.windows(16).rposition(|part| part == producer(1).edge.0);
+        bytes[in_batch.expect("the log has the batch")] ^= 1;
         file.truncate(0).await.expect("empties");
         file.append_sync(bytes.into()).await.expect("writes");
     }

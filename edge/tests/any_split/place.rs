@@ -6,7 +6,8 @@ use tempfile::TempDir;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::real::{self, RealDisk};
-use tributary_store::{Store, StoreHandle};
+use tributary_raft::ReplicatedStore;
+use tributary_store::StoreHandle;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
@@ -32,10 +33,10 @@ impl NodeDisk {
         }
     }
 
-    pub(crate) async fn store(&self) -> (Store, StoreHandle) {
+    pub(crate) async fn store(&self) -> (ReplicatedStore, StoreHandle) {
         let opened = match self {
-            NodeDisk::Memory(disk) => Store::open(disk, Default::default()).await,
-            NodeDisk::Real(disk) => Store::open(disk, Default::default()).await,
+            NodeDisk::Memory(disk) => ReplicatedStore::open_alone(disk, Default::default()).await,
+            NodeDisk::Real(disk) => ReplicatedStore::open_alone(disk, Default::default()).await,
         };
         opened.expect("opens")
     }

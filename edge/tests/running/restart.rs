@@ -9,7 +9,8 @@ use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, ProducerId, Shutdown};
-use tributary_store::{Store, StoreHandle};
+use tributary_raft::ReplicatedStore;
+use tributary_store::StoreHandle;
 
 const ID_FILE: &str = "edge/edge-id";
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -48,7 +49,8 @@ async fn run_edge(
 #[tokio::test(start_paused = true)]
 async fn the_edges_id_is_drawn_once() {
     let store_disk = MemoryDisk::new();
-    let (store, handle) = Store::open(&store_disk, Default::default()).await.expect("opens");
+    let (store, handle) =
+        ReplicatedStore::open_alone(&store_disk, Default::default()).await.expect("opens");
     let (_stop, stopped) = Shutdown::channel();
     tokio::spawn(store.run(stopped));
 
@@ -74,7 +76,8 @@ async fn an_id_that_cannot_be_read_is_not_drawn_anew() {
     let disk = MemoryDisk::new();
     disk.create_dir("edge").await.expect("made");
     disk.replace(ID_FILE, "7\n".into()).await.expect("written");
-    let (_store, shards) = Store::open(&disk, Default::default()).await.expect("opens");
+    let (_store, shards) =
+        ReplicatedStore::open_alone(&disk, Default::default()).await.expect("opens");
     let (files, clock) = (Arc::new(disk.clone()), Arc::new(ManualClock::at_ms(NOW_MS)));
     let opened =
         Edge::open(Options::default(), identity(1, 1), files, clock, Arc::new(shards)).await;

@@ -24,8 +24,9 @@ use tributary_proto::testing::TokioClock;
 use tributary_proto::{
     Ack, BootId, Clock, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
+use tributary_raft::ReplicatedStore;
 use tributary_spanmetrics::{Encoding, SPAN_WEIGHT, Tenant};
-use tributary_store::{Store, StoreHandle};
+use tributary_store::StoreHandle;
 
 pub(crate) const IDENTITY: BootIdentity =
     BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
@@ -86,8 +87,9 @@ impl World {
     pub(crate) async fn start_on(files: Arc<dyn Files>, options: Options, ahead: Duration) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
         clock.set_ahead(ahead);
-        let (store, handle) =
-            Store::open(&MemoryDisk::new(), Default::default()).await.expect("opens");
+        let (store, handle) = ReplicatedStore::open_alone(&MemoryDisk::new(), Default::default())
+            .await
+            .expect("opens");
         let core = Core { store: handle, is_silent: false.into(), largest_bytes: 0.into() };
         let core = Arc::new(core);
         let opened = Edge::open(options, IDENTITY, files, clock.clone(), core.clone()).await;

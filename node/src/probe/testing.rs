@@ -13,8 +13,9 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
+use tributary_raft::ReplicatedStore;
 use tributary_spanmetrics::{Config, Layout, Tenant};
-use tributary_store::{Store, StoreHandle};
+use tributary_store::StoreHandle;
 
 use super::{Handle, Options, Prober, Target};
 use crate::self_metrics::Registry;
@@ -31,7 +32,7 @@ pub(crate) struct Rig {
 impl Rig {
     pub(crate) async fn start() -> Self {
         let disk = MemoryDisk::new();
-        let (store, shards) = Store::open(&disk, Default::default()).await.unwrap();
+        let (store, shards) = ReplicatedStore::open_alone(&disk, Default::default()).await.unwrap();
         let layout = Layout::explicit(100, vec![1_000_000]).unwrap();
         let config = Config { layout, ..Config::default() };
         let grace = Duration::from_millis(50);

@@ -18,8 +18,8 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions, Tra
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
+use tributary_raft::ReplicatedStore;
 use tributary_spanmetrics::{Config, Encoding, Labels, Tenant};
-use tributary_store::Store;
 
 use super::{Edges, Options, Scrape, router};
 use crate::{SystemClock, http};
@@ -50,7 +50,8 @@ impl World {
         regions: &[&str],
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let (store, shards) = Store::open(&MemoryDisk::new(), Default::default()).await.unwrap();
+        let (store, shards) =
+            ReplicatedStore::open_alone(&MemoryDisk::new(), Default::default()).await.unwrap();
         let (stop, stopped) = Shutdown::channel();
         let mut running = vec![tokio::spawn(store.run(stopped.clone()))];
         let (mut edges, mut scraped) = (Vec::new(), Edges::default());

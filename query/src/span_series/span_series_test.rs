@@ -11,11 +11,12 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeAnswer, ProducerId, ProducerMessage,
     Seq, ShardId, Shutdown,
 };
+use tributary_raft::ReplicatedStore;
 use tributary_spanmetrics::{
     Delta, DeltaSet, Exemplar, Exemplars, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
     encode_exemplars,
 };
-use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, SetRetention, Store, TimeRange};
+use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, SetRetention, TimeRange};
 
 use super::*;
 use crate::source::SeriesExemplars;
@@ -35,7 +36,8 @@ fn producer(number: u8) -> ProducerId {
 impl World {
     async fn new() -> Self {
         let disk = MemoryDisk::new();
-        let (store, handle) = Store::open(&disk, Default::default()).await.expect("opens");
+        let (store, handle) =
+            ReplicatedStore::open_alone(&disk, Default::default()).await.expect("opens");
         let (keep, shutdown) = Shutdown::channel();
         tokio::spawn(async move {
             store.run(shutdown).await;

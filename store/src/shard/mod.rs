@@ -2,19 +2,18 @@
 //! result.
 //!
 //! ```text
-//! commands ─▶ plan_apply (pure: state, commands → acks, state change)
-//!              │
-//!              ▼                     apply                       from time to time
-//!          log: append, sync ─▶ head, producers, ─┬─▶ writer: checkpoint: one write batch, flush ─▶ purge the log
-//!                               cutoffs, deletes  │     recent rows, definitions, index, state, checkpoint row
-//!                                       │         │
-//!                                       ▼         └─▶ writer: recent rows ─▶ blocks, totals ─▶ rollups
-//!                               publish a View
+//! commands ─▶ proposer ─▶ Consensus: append to the log, sync, commit
+//!                             │
+//!                             ▼                   from time to time
+//!                  apply: head, producers, ─┬─▶ writer: checkpoint: one write batch, flush
+//!                         cutoffs, deletes  │     recent rows, definitions, index, state, checkpoint row
+//!                             │             │
+//!                             ▼             └─▶ writer: recent rows ─▶ blocks, totals ─▶ rollups
+//!                      publish a View
 //! ```
 //!
 //! Apply depends on the state and the command only: it reads no clock, no random numbers and no configuration. A
-//! command is acknowledged as `Applied` once the log has synced it. Watermarks and exemplars of a known producer are
-//! acknowledged before, since the producer sends them again after a crash. An edge keeps what is not acknowledged,
+//! command is acknowledged once its entry is committed and applied. An edge keeps what is not acknowledged,
 //! and proposes it again. A checkpoint is one write batch that contains the checkpoint row, so a crash keeps all of
 //! it or nothing. The log entries behind it are applied again at the next start (`docs/decisions/0012` and `0014`).
 //!
@@ -43,12 +42,13 @@ pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::history::{GroupHistory, LayoutHistory};
 pub use read::view::View;
 pub(crate) use storage::place::Place;
+pub(crate) use storage::shard_storage::ShardStorage;
 pub use task::failed::ShardFailure;
 pub use task::handle::ShardHandle;
 pub(crate) use task::handle::{ImportSource, ReplaceMode};
 pub(crate) use task::open::{Shard, ShardEnds};
 pub use task::proposer::Consensus;
-pub(crate) use task::proposer::{Proposer, SoleReplica};
+pub(crate) use task::proposer::Proposer;
 pub use task::replica::{LogPosition, Replica, ReplicaState};
 pub(crate) use task::service::ShardOptions;
 pub use task::writer_permits::WriterPermits;

@@ -11,8 +11,9 @@ use tempfile::TempDir;
 use tributary_proto::{ProducerMessage, Seq};
 
 use crate::copy;
-use crate::fixture::{Running, STRETCH_MS, Told, producer, tables};
+use crate::fixture::{Running, STRETCH_MS, Told, tables};
 use crate::judge::judge;
+use crate::support::producer;
 
 const GROUPS: u16 = 40;
 const FLIPS: u64 = 2;

@@ -5,18 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
-};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_spanmetrics::{
     Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, GroupId, Labels, Layout,
     SampleValue, SeriesId, SpanIds, Tenant, WindowEnd, encode_exemplars,
 };
-use tributary_store::{Options, Store, StoreHandle};
+use tributary_store::Options;
+
+use crate::support::{RunningStore, batch_of, producer};
 
 const SHARD: ShardId = ShardId(0);
 pub(crate) const STRETCH_MS: i64 = 8 * 3600 * 1000;
@@ -25,9 +22,7 @@ const STRETCHES: i64 = 3;
 const COMMITS: i64 = 12;
 
 pub(crate) struct Running {
-    pub(crate) handle: StoreHandle,
-    stop: watch::Sender<bool>,
-    running: JoinHandle<()>,
+    pub(crate) handle: RunningStore,
 }
 
 impl Running {
@@ -40,10 +35,9 @@ impl Running {
         let disk = RealDisk::open(folder.to_owned(), Default::default());
         let disk = disk.map_err(|error| error.to_string())?;
         let options = Options { shards: 1, head_bytes, ..Options::default() };
-        let (store, handle) =
-            Store::open(&disk, options).await.map_err(|error| error.to_string())?;
-        let (stop, stopped) = Shutdown::channel();
-        Ok(Running { handle, stop, running: tokio::spawn(store.run(stopped)) })
+        let handle =
+            RunningStore::start(&disk, options).await.map_err(|error| error.to_string())?;
+        Ok(Running { handle })
     }
 
     /// Until nothing is left to tidy.
@@ -57,9 +51,7 @@ impl Running {
     }
 
     pub(crate) async fn end(self) {
-        drop(self.handle);
-        self.stop.send_replace(true);
-        self.running.await.expect("the store ends in peace");
+        self.handle.stop().await;
     }
 
     /// Until it is answered, as an edge does.
@@ -105,9 +97,8 @@ impl Told {
         let exemplars = exemplars(self.groups, start_ms);
         let by_group = [(Tenant::default(), exemplars.clone())].into();
         let payload = encode_exemplars(&by_group).into();
-        // The batch behind them makes them durable.
         running.say(ProducerMessage::Exemplars { producer: producer(1), payload }).await;
-        running.say(batch(self.seq, start_ms, &content)).await;
+        running.say(batch_of(SHARD, self.seq, start_ms, &content)).await;
         self.content.merge(content);
         for (id, of_group) in exemplars {
             self.exemplars.entry(id).or_default().merge(&of_group);
@@ -167,21 +158,6 @@ fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
         (group(number).id(&Tenant::default()), exemplars)
     };
     (0..groups).map(of_group).collect()
-}
-
-pub(crate) fn producer(boot: u8) -> ProducerId {
-    ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) }
-}
-
-fn batch(seq: u64, watermark_ms: i64, content: &DeltaSet) -> ProducerMessage {
-    ProducerMessage::Batch(DeltaBatch {
-        producer: producer(1),
-        shard: SHARD,
-        seq: Seq(seq),
-        digest: Digest(content.digest()),
-        watermark_ms,
-        payload: Bytes::from(content.encode()),
-    })
 }
 
 /// What a group had up to a time, in spans and microseconds, and the windows behind it.

@@ -6,6 +6,8 @@ mod every_file;
 mod fixture;
 mod judge;
 mod one_of_many;
+#[path = "../support/mod.rs"]
+mod support;
 
 use std::fs;
 use std::path::Path;

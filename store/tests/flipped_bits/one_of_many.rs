@@ -3,19 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::{
-    Ack, DeltaBatch, Digest, ProducerMessage, ProposeError, Seq, ShardId, Shutdown,
-};
+use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_spanmetrics::{DeltaSet, Labels, SeriesId, Tenant};
+use tributary_store::Options;
 use tributary_store::export::ExportError;
-use tributary_store::{Options, Store, StoreHandle};
 
 use crate::copy;
-use crate::fixture::producer;
+use crate::support::{RunningStore, batch_of};
 
 const SHARDS: u16 = 4;
 const HURT: ShardId = ShardId(2);
@@ -24,38 +19,24 @@ const ROWS: u64 = 3;
 const LOGGED: u64 = 2;
 
 struct Node {
-    store: StoreHandle,
-    stop: watch::Sender<bool>,
-    running: JoinHandle<()>,
+    store: RunningStore,
 }
 
 impl Node {
     async fn open(folder: &Path) -> Self {
         let disk = RealDisk::open(folder.to_owned(), Default::default()).expect("a folder");
         let options = Options { shards: SHARDS, ..Options::default() };
-        let (store, handle) = Store::open(&disk, options).await.expect("some shard is sound");
-        let (stop, stopped) = Shutdown::channel();
-        Node { store: handle, stop, running: tokio::spawn(store.run(stopped)) }
+        Node { store: RunningStore::start(&disk, options).await.expect("some shard is sound") }
     }
 
     async fn end(self) {
-        drop(self.store);
-        self.stop.send_replace(true);
-        self.running.await.expect("the store ends in peace");
+        self.store.stop().await;
     }
 
     async fn say(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
         let (tenant, mut content) = (Tenant::default(), DeltaSet::default());
         content.tenant(&tenant).sample(&tenant, series(shard), time_ms(seq), seq as f64);
-        let batch = DeltaBatch {
-            producer: producer(1),
-            shard,
-            seq: Seq(seq),
-            digest: Digest(content.digest()),
-            watermark_ms: time_ms(seq),
-            payload: Bytes::from(content.encode()),
-        };
-        self.store.propose(shard, ProducerMessage::Batch(batch)).await
+        self.store.propose(shard, batch_of(shard, seq, time_ms(seq), &content)).await
     }
 
     /// How many samples each shard has, that is not refused.
@@ -117,7 +98,7 @@ fn in_log(bytes: &[u8]) -> usize {
     bytes.windows(name.len()).rposition(|part| part == name).expect("it is there")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn what_is_damaged_of_one_shard_refuses_no_other() {
     let all = tempfile::tempdir().expect("a folder");
     let sound = all.path().join("sound");

@@ -29,6 +29,8 @@ mod run;
 mod send;
 mod shrink;
 mod subject;
+#[path = "../support/mod.rs"]
+mod support;
 mod tally;
 mod wire;
 

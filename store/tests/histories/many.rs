@@ -114,8 +114,10 @@ pub(crate) fn one(
     kind: Kind,
     names: &Names,
 ) -> Result<Tally, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime");
+    // A Raft group waits for a failing disk until its proposals time out. With the memory disk, waiting takes no real time.
+    let is_paused = matches!(kind, Kind::Twin);
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().start_paused(is_paused).build().expect("a runtime");
     let judged = catch_unwind(AssertUnwindSafe(|| {
         let ground = match kind {
             Kind::Twin => Ground::Twin(MemoryDisk::new()),

@@ -40,7 +40,7 @@ impl Run<'_> {
         self.exports += 1;
         let name = format!("e{}", self.exports);
         let mut ways: Vec<Vec<State>> =
-            self.worlds.iter().map(|worlds| worlds.all_states().cloned().collect()).collect();
+            self.worlds.iter().map(|worlds| worlds.states().cloned().collect()).collect();
         let likely: Vec<_> = self.worlds.iter().map(|worlds| worlds.likely().clone()).collect();
         let (subject, progress) = (&self.subject, Progress::default());
         let sending =
@@ -193,10 +193,18 @@ impl Run<'_> {
         let is_cut = crash.is_some() && self.subject.is_twin();
         let mut states = backup
             .map_or_else(|| vec![State::default()], |mut backup| backup.states.swap_remove(shard));
+        let imported = states.clone();
         states.iter_mut().for_each(|state| state.take(&Offer::replaced(shard)));
         match replaced {
             Ok(()) => {
                 self.worlds[shard].hold(states);
+                if !is_cut && !self.subject.has_restarted(shard).await {
+                    if !self.may_fail(shard) {
+                        return Err(format!("shard {shard} does not answer after it was replaced"));
+                    }
+                    self.worlds[shard].may_hold(imported);
+                    self.worlds[shard].has_unanswered = true;
+                }
                 self.tally.drops += 1;
                 self.tally.resumed += 1;
             }

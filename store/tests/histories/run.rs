@@ -82,7 +82,9 @@ pub(crate) async fn run(history: &History, ground: Ground, names: &Names) -> Res
 impl Run<'_> {
     async fn step(&mut self, step: &Step, rng: &mut StdRng) -> Verdict {
         match step {
-            Step::Say { said, pace, is_watched } => self.say(said, *pace, *is_watched, rng).await,
+            Step::Say { said, pace, is_watched } => {
+                self.say(&self.sendable(said), *pace, *is_watched, rng).await
+            }
             Step::SayAgain => {
                 let rest = self.edges.rest(self.is_careful());
                 self.propose(rest).await.map(drop)
@@ -98,7 +100,7 @@ impl Run<'_> {
             }
             Step::Crash(crash) => self.crash(*crash).await,
             Step::CrashDuring { said, after_yields, crash } => {
-                self.crash_during(said, *after_yields, *crash).await
+                self.crash_during(&self.sendable(said), *after_yields, *crash).await
             }
             Step::Restart => self.restart().await,
             Step::Trouble(trouble) => {
@@ -130,6 +132,11 @@ impl Run<'_> {
                 }
             }
         }
+    }
+
+    /// Leaves out what is for a shard that owes an answer: as real edges do, these only repeat their proposals to it.
+    fn sendable(&self, said: &[Said]) -> Vec<Said> {
+        said.iter().filter(|said| !self.worlds[said.shard].has_unanswered).cloned().collect()
     }
 
     async fn checkpoint(&mut self) -> Verdict {
@@ -208,7 +215,7 @@ impl Run<'_> {
         self.subject.crash(crash);
         self.begin_again().await?;
         self.tally.crashes += 1;
-        self.worlds.iter_mut().try_for_each(Worlds::crashed)
+        self.worlds.iter_mut().try_for_each(Worlds::restarted)
     }
 
     async fn crash_during(&mut self, said: &[Said], after_yields: usize, crash: Crash) -> Verdict {
@@ -242,10 +249,9 @@ impl Run<'_> {
     }
 
     async fn restart(&mut self) -> Verdict {
-        let was_well = self.troubles.is_empty();
         self.begin_again().await?;
         self.tally.restarts += 1;
-        self.worlds.iter_mut().try_for_each(|worlds| worlds.restarted(was_well))
+        self.worlds.iter_mut().try_for_each(Worlds::restarted)
     }
 
     async fn begin_again(&mut self) -> Verdict {
@@ -379,7 +385,7 @@ impl Run<'_> {
     }
 
     pub(crate) fn may_fail(&self, shard: usize) -> bool {
-        self.worlds[shard].is_shaken || self.troubles.iter().any(|trouble| trouble.hits(shard))
+        self.worlds[shard].has_unanswered || self.troubles.iter().any(|trouble| trouble.hits(shard))
     }
 
     pub(crate) fn is_careful(&self) -> bool {

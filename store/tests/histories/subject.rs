@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::log::streams;
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
+use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::export::ExportError;
-use tributary_store::{Options, Store, StoreHandle, StoreMetrics, View};
+use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle, StoreMetrics, View};
 
 use crate::history::edges::Offer;
 use crate::history::{Crash, Ill, Trouble};
 use crate::names::SHARDS;
+use crate::support::RunningStore;
 
 pub(crate) enum Ground {
     Twin(MemoryDisk),
@@ -32,9 +31,7 @@ pub(crate) struct Subject {
 
 struct Life {
     files: Arc<dyn Files>,
-    handle: StoreHandle,
-    stop: watch::Sender<bool>,
-    running: JoinHandle<()>,
+    store: RunningStore,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -118,6 +115,16 @@ impl Subject {
         self.handle().replace(ShardId(shard as u16), with, true).await
     }
 
+    /// Waits until a shard whose data was replaced has applied its new log, by proposing a command that changes nothing.
+    /// Returns false if the shard does not answer.
+    pub(crate) async fn has_restarted(&self, shard: usize) -> bool {
+        let nothing =
+            SetRetention { tenant: "unused".into(), cutoffs: RetentionCutoffs::default() };
+        let propose = || self.handle().propose(ShardId(shard as u16), nothing.clone());
+        // The first attempt may reach the Raft group of the old data, which is ending.
+        propose().await.is_ok() || propose().await.is_ok()
+    }
+
     pub(crate) async fn drop_shard(&self, shard: usize) -> Result<(), ExportError> {
         self.handle().drop_shard(ShardId(shard as u16)).await
     }
@@ -174,32 +181,30 @@ impl Subject {
     }
 
     pub(crate) async fn end(&mut self) {
-        let Some(Life { handle, stop, running, .. }) = self.life.take() else { return };
-        self.counted.add(handle.metrics());
-        stop.send_replace(true);
-        running.await.expect("the store ends in peace");
+        let Some(Life { store, .. }) = self.life.take() else { return };
+        self.counted.add(store.metrics());
+        store.stop().await;
     }
 
     pub(crate) async fn begin(&mut self) -> Result<(), String> {
         let (opened, files): (_, Arc<dyn Files>) = match &mut self.ground {
             Ground::Twin(disk) => {
                 *disk = disk.reopen();
-                (Store::open(disk, self.options).await, Arc::new(disk.clone()))
+                (RunningStore::start(disk, self.options).await, Arc::new(disk.clone()))
             }
             #[cfg(feature = "rocksdb")]
             Ground::RocksDb(folder) => {
                 let disk = rocksdb::disk(folder)?;
-                (Store::open(&disk, self.options).await, Arc::new(disk))
+                (RunningStore::start(&disk, self.options).await, Arc::new(disk))
             }
         };
-        let (store, handle) = opened.map_err(|error| format!("it does not open: {error}"))?;
-        let (stop, stopped) = Shutdown::channel();
-        self.life = Some(Life { files, handle, stop, running: tokio::spawn(store.run(stopped)) });
+        let store = opened.map_err(|error| format!("it does not open: {error}"))?;
+        self.life = Some(Life { files, store });
         Ok(())
     }
 
     fn handle(&self) -> &StoreHandle {
-        &self.life().handle
+        &self.life().store
     }
 
     fn life(&self) -> &Life {

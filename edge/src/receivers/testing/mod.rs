@@ -26,7 +26,8 @@ use tonic::transport::Channel;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, Shutdown};
-use tributary_store::{Options as StoreOptions, Store};
+use tributary_raft::ReplicatedStore;
+use tributary_store::Options as StoreOptions;
 
 use super::body::BodyBudget;
 use super::export::ExportHandler;
@@ -130,10 +131,12 @@ impl Rig {
 
     async fn open(options: Options, edge_options: EdgeOptions, hook: Hook) -> Self {
         let disk = MemoryDisk::new();
-        let (store, shards) =
-            Store::open(&disk, StoreOptions { shards: 2, ..StoreOptions::default() })
-                .await
-                .unwrap();
+        let (store, shards) = ReplicatedStore::open_alone(
+            &disk,
+            StoreOptions { shards: 2, ..StoreOptions::default() },
+        )
+        .await
+        .unwrap();
         let fresh = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([2; 8]), seed: 7 };
         let files = Arc::new(disk.clone());
         let clock = Arc::new(ManualClock::at_ms(NOW_S as i64 * 1000));

@@ -11,14 +11,13 @@ use tributary_spanmetrics::codec::Writer;
 use crate::export::{self, ExportError, Part};
 use crate::family::commit::CheckpointRow;
 use crate::intake::ShardCommand;
-use crate::shard::ShardOptions;
 use crate::shard::apply::log_entry::{EntryContent, LogEntry, push_command};
 use crate::shard::apply::state::ShardState;
 use crate::shard::storage::database::Database;
 use crate::shard::storage::place::Place;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::task::handle::{ImportSource, ReplaceMode};
-use crate::shard::task::open::{load, replay};
+use crate::shard::task::open::load;
 use crate::shard::writer::Writer as RowWriter;
 
 pub(crate) struct ShardStorage {
@@ -52,23 +51,26 @@ impl ShardStorage {
         ShardStorage { disk, streams, place, is_uncertain: false, old: Vec::new() }
     }
 
-    /// Opens the shard's current data: its rows, and the log entries behind them.
-    pub(crate) async fn find(&mut self, options: &ShardOptions) -> disk::Result<OpenShard> {
-        let place = Place::find(&*self.disk, options.shard).await?;
+    /// Opens the shard's current data, as of its last checkpoint.
+    pub(crate) async fn find(&mut self) -> disk::Result<OpenShard> {
+        let place = Place::find(&*self.disk, self.place.shard()).await?;
         self.place = place;
         // An earlier attempt to switch folders may have failed with an unknown result.
         self.confirm_current().await?;
-        let opened = self.open(place, options).await?;
+        let opened = self.open(place).await?;
         // Only after the data could be opened: until then, other folders may help to repair the shard by hand.
         place.remove_others(&*self.disk, &self.streams).await;
         Ok(opened)
     }
 
-    async fn open(&self, place: Place, options: &ShardOptions) -> disk::Result<OpenShard> {
-        let (writer, mut state) = self.open_rows(place).await?;
-        let bytes = replay(options, (&self.streams, place.stream()), &mut state).await?;
-        let log = ShardLog::new(self.streams.clone(), place.stream(), bytes);
-        Ok(OpenShard { writer, state, log })
+    async fn open(&self, place: Place) -> disk::Result<OpenShard> {
+        let dir: Arc<str> = place.dir().into();
+        let database = Database::open(self.disk.clone(), dir.clone()).await?;
+        let loaded = load(&database, (place.shard(), dir), None).await?;
+        let log =
+            ShardLog::open(self.streams.reader().clone(), place, Index(loaded.written.applied))?;
+        let writer = Box::new(RowWriter::new(database, &loaded));
+        Ok(OpenShard { writer, state: loaded.state, log })
     }
 
     /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of the old data.
@@ -77,11 +79,10 @@ impl ShardStorage {
         &mut self,
         import: Option<ImportSource>,
         mode: ReplaceMode,
-        options: &ShardOptions,
         dir: Arc<str>,
     ) -> Result<OpenShard, ExportError> {
         let next = self.next_unused().await?;
-        let written = self.write_new(next, import, mode, options).await;
+        let written = self.write_new(next, import, mode).await;
         if written.is_err() {
             next.remove(&*self.disk).await;
         }
@@ -98,7 +99,6 @@ impl ShardStorage {
         next: Place,
         import: Option<ImportSource>,
         mode: ReplaceMode,
-        options: &ShardOptions,
     ) -> Result<OpenShard, ExportError> {
         let (row, metadata) = match import {
             None => (CheckpointRow::default(), Vec::new()),
@@ -113,28 +113,28 @@ impl ShardStorage {
         for (key, value) in metadata {
             self.streams.put_metadata(stream, key, value).await?;
         }
-        if matches!(mode, ReplaceMode::KeepProducers | ReplaceMode::OnlyIfFailed) {
-            let mut w = Writer::new();
-            push_command(&ShardCommand::DataReplaced.into(), &mut w);
-            let content = EntryContent::Commands(w.into_bytes().into());
-            let entry = LogEntry { leader: row.leader, content };
-            self.streams.append(stream, first, vec![entry.encode()]).await?;
-        }
-        let opened = self.open(next, options).await?;
+        let opened = self.open(next).await?;
         let written = opened.writer.written;
         if written != row {
             let reason = format!("the last checkpoint is {written:?}, not {row:?}");
             return Err(DiskError::new(ErrorKind::Corrupt, next.dir(), "import", reason).into());
         }
+        let commands = match mode {
+            ReplaceMode::Fresh | ReplaceMode::AsReplica => return Ok(opened),
+            ReplaceMode::KeepProducers | ReplaceMode::OnlyIfFailed => {
+                vec![ShardCommand::DataReplaced]
+            }
+            ReplaceMode::CloseProducers => {
+                opened.state.view.close_messages().into_iter().map(ShardCommand::from).collect()
+            }
+        };
+        // The new log begins with this entry. The shard's Raft group has it applied when it starts.
+        let mut w = Writer::new();
+        commands.into_iter().for_each(|command| push_command(&command.into(), &mut w));
+        let content = EntryContent::Commands(w.into_bytes().into());
+        let entry = LogEntry { leader: row.leader, content };
+        self.streams.append(stream, first, vec![entry.encode()]).await?;
         Ok(opened)
-    }
-
-    /// Opens the rows in a folder, and loads the metadata of their last checkpoint.
-    async fn open_rows(&self, place: Place) -> disk::Result<(Box<RowWriter>, ShardState)> {
-        let dir: Arc<str> = place.dir().into();
-        let database = Database::open(self.disk.clone(), dir.clone()).await?;
-        let loaded = load(&database, (place.shard(), dir), None).await?;
-        Ok((Box::new(RowWriter::new(database, &loaded)), loaded.state))
     }
 
     /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start: if the file that

@@ -78,7 +78,7 @@ impl FailedShard {
                 biased;
                 () = shutdown.requested() => return None,
                 () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
-                    match self.storage.find(&self.context.options).await {
+                    match self.storage.find().await {
                         Ok(opened) => break (opened, None),
                         Err(error) => self.failure.error = error,
                     }
@@ -103,7 +103,6 @@ impl FailedShard {
         let (shard, reason) = (self.failure.shard, self.failure.to_string());
         let unavailable = ProposeError::Unavailable { shard, reason };
         match request {
-            ShardRequest::Commit(_, waiter) => drop(waiter.send(Err(unavailable))),
             ShardRequest::Apply(request) => drop(request.answer.send(Err(unavailable))),
             ShardRequest::Export(export) => drop(export.answer.send(Err(unavailable))),
             ShardRequest::Scrub(_, waiter) => drop(waiter.send(Err(unavailable))),
@@ -118,7 +117,7 @@ impl FailedShard {
             }
             ShardRequest::Replace(ReplaceShard { import, mode, answer }) => {
                 let dir = self.dir.clone();
-                match self.storage.replace(import, mode, &self.context.options, dir).await {
+                match self.storage.replace(import, mode, dir).await {
                     Ok(opened) => return Some((opened, answer)),
                     Err(error) => drop(answer.send(Err(error))),
                 }

@@ -15,7 +15,6 @@ use crate::export::{ExportError, Part, ReadExported};
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::intake::{ShardCommand, TimestampedCommand};
-use crate::shard::apply::log_entry::Answer;
 use crate::shard::read::view::View;
 use crate::shard::task::failed::ShardFailure;
 use crate::shard::task::proposer::ProposerRequest;
@@ -43,8 +42,6 @@ pub struct ShardHandle {
 pub(crate) type PublishedView = Result<View, ShardFailure>;
 
 pub(crate) enum ShardRequest {
-    /// Encoded commands to append to the log, and to apply. Only for a shard without other replicas.
-    Commit(Bytes, oneshot::Sender<Result<Vec<Answer>, ProposeError>>),
     Apply(ApplyRequest),
     /// A checkpoint is due, since the log has no room.
     LogIsFull,
@@ -73,6 +70,8 @@ pub(crate) struct ReplaceShard {
 pub(crate) enum ReplaceMode {
     /// Start without known producers. An export can only be imported into an empty shard.
     Fresh,
+    /// Close all producers of the export, since their edges no longer exist.
+    CloseProducers,
     /// Become like the replica that the export is from, whatever the shard holds.
     AsReplica,
     /// Keep the producers: each continues with its next batch.

@@ -1,13 +1,12 @@
-//! Opening a shard: loads its metadata from the last checkpoint, and applies the log entries behind it again.
+//! Opening a shard: loads its metadata from the last checkpoint.
 //!
 //! Groups and series are not loaded. The cache of active series fills as they get new data.
 
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
-use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
-use tributary_journal::log::{Index, LogError};
+use tributary_journal::disk::{self, Disk};
+use tributary_journal::log::streams::StreamsHandle;
 use tributary_proto::{ShardId, Shutdown};
 
 use crate::family;
@@ -15,7 +14,6 @@ use crate::family::commit::{CheckpointRow, StateRow};
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::deletes::TombstoneSet;
 use crate::shard::apply::head::Head;
-use crate::shard::apply::log_entry::LogEntry;
 use crate::shard::apply::producers::Producers;
 use crate::shard::apply::state::ShardState;
 use crate::shard::apply::taken::IngestedSamples;
@@ -29,9 +27,6 @@ use crate::shard::task::proposer::ProposerRequest;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::service::{Context, ShardOptions, ShardService};
 use crate::shard::task::writer_permits::WriterPermits;
-
-/// Number of log bytes that are read at a time.
-const REPLAY_BYTES: usize = 1 << 20;
 
 pub(crate) struct Loaded {
     pub(crate) written: CheckpointRow,
@@ -74,7 +69,7 @@ impl Shard {
         metrics: Arc<StoreMetrics>,
     ) -> (Shard, ShardEnds) {
         let mut storage = ShardStorage::new(disk, streams, options.shard);
-        let found = storage.find(&options).await;
+        let found = storage.find().await;
         let initial = match &found {
             Ok(opened) => Ok(opened.state.view.clone()),
             Err(error) => Err(ShardFailure { shard: options.shard, error: error.clone() }),
@@ -170,48 +165,4 @@ pub(crate) async fn load(
         state: ShardState::new(view, written.leader),
         deletes: all_deletes,
     })
-}
-
-/// Applies the log entries behind the last checkpoint, unless a consensus algorithm does it. Returns how many bytes were
-/// read.
-pub(crate) async fn replay(
-    options: &ShardOptions,
-    (streams, stream): (&StreamsHandle, StreamId),
-    state: &mut ShardState,
-) -> disk::Result<usize> {
-    let dir = state.view.dir.clone();
-    let corrupt =
-        |reason: String| DiskError::new(ErrorKind::Corrupt, &*dir, "read its log", reason);
-    let from = Index(state.view.applied);
-    // The log must reach back to the checkpoint, since it is purged only up to there.
-    let logged = streams.reader().bounds(stream).unwrap_or_default();
-    if from < logged.start || logged.end < from {
-        return Err(corrupt(format!(
-            "the last checkpoint contains {from} entries, but the log has entries {} to {}: rows and log must \
-             come from the same data folder",
-            logged.start, logged.end
-        )));
-    }
-    if options.is_replicated {
-        return Ok(0);
-    }
-    let (mut next, mut bytes) = (from, 0);
-    while next < logged.end {
-        let read = streams.reader().read(stream, next..logged.end, REPLAY_BYTES).await;
-        let records = read.map_err(|error| match error {
-            StreamError::Log(LogError::Disk(error)) if error.is_retryable() => error,
-            error => corrupt(format!(
-                "{error}; acknowledged data is lost: restore the data folder from a copy"
-            )),
-        })?;
-        // One record at a time, since a decoded one may take many times its size in the log.
-        for (index, record) in records {
-            let entry = LogEntry::decode(&record);
-            let applied = entry.and_then(|entry| state.apply_entry(options, &entry));
-            applied.map_err(|error| corrupt(format!("entry {index}: {error}")))?;
-            next = Index(index.0 + 1);
-            bytes += record.len();
-        }
-    }
-    Ok(bytes)
 }

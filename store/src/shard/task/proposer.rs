@@ -43,30 +43,6 @@ pub trait Consensus: Send + Sync + 'static {
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
 }
 
-/// For a store without replicas: the task of each shard writes its log itself.
-pub(crate) struct SoleReplica {
-    pub(crate) shards: Vec<mpsc::Sender<ShardRequest>>,
-}
-
-#[async_trait]
-impl Consensus for SoleReplica {
-    async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError> {
-        let gone = || ProposeError::Unavailable { shard, reason: "the store has stopped".into() };
-        let (answer, answered) = oneshot::channel();
-        let commit = ShardRequest::Commit(commands, answer);
-        self.shards[usize::from(shard.0)].send(commit).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
-    }
-
-    async fn caught_up(&self, _: ShardId) -> Result<bool, ProposeError> {
-        Ok(true)
-    }
-
-    async fn delete_elsewhere(&self, shard: ShardId, _: &DeleteRequest) -> Answer {
-        Err(ProposeError::Unavailable { shard, reason: "the shard has failed".into() })
-    }
-}
-
 pub(crate) enum ProposerRequest {
     Proposal(Proposal),
     Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),

@@ -33,13 +33,16 @@ impl ShardService {
             return Err(ExportError::NotFailed { shard });
         }
         let dir = Arc::clone(&self.state.view.dir);
-        let opened = self.storage.replace(import, mode, &self.options, dir).await;
+        let opened = self.storage.replace(import, mode, dir).await;
         let OpenShard { writer, state, log } = opened?;
         self.log = log;
         self.checkpoint = writer.written.position();
         self.state = state;
         self.writer = WriterSlot::Idle(writer);
-        (self.commits, self.retry, self.is_log_full) = (0, None, false);
+        self.commits = 0;
+        self.log_bytes = 0;
+        self.retry = None;
+        self.is_log_full = false;
         self.publish();
         self.storage.remove_old_folders().await;
         Ok(())

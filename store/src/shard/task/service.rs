@@ -1,22 +1,21 @@
 //! The task that owns an open shard. It applies the entries of the shard's log in memory, in order, and answers them.
 //!
 //! The writer stores rows in a task of its own (`writing`), so applying entries does not wait for it. If the head
-//! grows to several times its normal size, entries are rejected until a checkpoint succeeds.
+//! grows to several times its normal size, entries wait in the log until a checkpoint succeeds.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
-use tributary_journal::log::streams::StreamError;
+use tributary_journal::log::streams::{StreamError, StreamId};
 use tributary_proto::{ProposeError, ShardId, Shutdown};
 
 use crate::family::Damaged;
 use crate::metrics::StoreMetrics;
-use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry};
+use crate::shard::apply::log_entry::{Answer, LogEntry};
 use crate::shard::apply::state::ShardState;
 use crate::shard::error::ShardError;
 use crate::shard::read::view::View;
@@ -29,7 +28,7 @@ use crate::shard::task::writer_permits::WriterPermits;
 use crate::shard::task::writing::{CheckpointWaiter, RETRY_PAUSE, WriterSlot};
 use crate::shard::writer::{CompactionEffort, Cursor};
 
-/// A head may grow to this many times `head_bytes` before commands are rejected.
+/// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
 /// Time without new commands after which the writer also does optional compaction.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -40,8 +39,6 @@ pub(crate) struct ShardOptions {
     pub shards: u16,
     /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each commit.
     pub head_bytes: usize,
-    /// Whether a consensus algorithm writes the log, and has committed entries applied. Otherwise the shard does both.
-    pub is_replicated: bool,
     /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however small the head is.
     pub log_bytes: usize,
 }
@@ -50,6 +47,8 @@ pub(crate) struct ShardService {
     pub(crate) options: ShardOptions,
     pub(crate) storage: ShardStorage,
     pub(crate) log: ShardLog,
+    /// Size of the entries that were applied since the last checkpoint began, in bytes.
+    pub(crate) log_bytes: usize,
     /// Whether the log rejected entries because it is full. A checkpoint lets the log purge some.
     pub(crate) is_log_full: bool,
     pub(crate) state: ShardState,
@@ -97,6 +96,7 @@ impl ShardService {
             options,
             storage,
             log,
+            log_bytes: 0,
             is_log_full: false,
             state,
             writer: WriterSlot::Idle(writer),
@@ -152,8 +152,6 @@ impl ShardService {
         self.wait_for_writer().await;
         self.begin_checkpoint().await;
         self.wait_for_writer().await;
-        // An error does no harm: the next start purges the entries.
-        drop(self.purge_log().await);
         None
     }
 
@@ -179,18 +177,10 @@ impl ShardService {
         for request in requests.drain(..) {
             // Callers may have gone away.
             match request {
-                ShardRequest::Commit(commands, waiter) => {
-                    self.idle_from = Instant::now() + IDLE_AFTER;
-                    let committed = self.commit(commands).await;
-                    let _ = waiter.send(committed.map_err(|error| self.refused(&error)));
-                }
                 ShardRequest::Apply(ApplyRequest { stream, until, answer }) => {
                     self.idle_from = Instant::now() + IDLE_AFTER;
-                    let applied = match stream == self.log.stream() {
-                        true => self.apply_log(until).await.map_err(|error| self.refused(&error)),
-                        false => Err(self.unavailable(&ShardError::Replaced)),
-                    };
-                    let _ = answer.send(applied);
+                    let applied = self.apply_log(stream, until).await;
+                    let _ = answer.send(applied.map_err(|error| self.refused(&error)));
                 }
                 ShardRequest::LogIsFull => self.is_log_full = true,
                 ShardRequest::LogIsDamaged(reason) => self.log_is_damaged(&reason),
@@ -213,45 +203,31 @@ impl ShardService {
         }
     }
 
-    /// Appends commands to the log as an entry, and applies them.
-    async fn commit(&mut self, commands: Bytes) -> Result<Vec<Answer>, ShardError> {
-        self.storage.confirm_current().await?;
-        self.wait_for_room().await?;
-        let entry =
-            LogEntry { leader: self.state.leader, content: EntryContent::Commands(commands) };
-        let record = entry.encode();
-        let bytes = record.len();
-        self.log.append(Index(self.state.view.applied), record).await?;
-        let answers = self.apply_entry(&entry, bytes)?;
-        self.applied();
-        Ok(answers)
-    }
-
-    /// Applies entries of the log up to `until`, or fewer if they are large.
-    async fn apply_log(&mut self, until: Index) -> Result<Vec<Vec<Answer>>, ShardError> {
+    /// Applies committed entries of the log up to `until`, or fewer if they are large. Returns the answers to the commands
+    /// of each entry.
+    async fn apply_log(
+        &mut self,
+        stream: StreamId,
+        until: Index,
+    ) -> Result<Vec<Vec<Answer>>, ShardError> {
+        if stream != self.log.stream() {
+            return Err(ShardError::Replaced);
+        }
         self.storage.confirm_current().await?;
         self.wait_for_room().await?;
         let mut answers = Vec::new();
         for (_, record) in self.log.read(Index(self.state.view.applied), until).await? {
             let entry = LogEntry::decode(&record).map_err(Damaged::from)?;
-            answers.push(self.apply_entry(&entry, record.len())?);
+            let applied = self.state.apply_entry(&self.options, &entry).map_err(Damaged::from)?;
+            self.log_bytes += record.len();
+            self.metrics.samples_gone.add(applied.samples_expired);
+            self.metrics.samples_ahead.add(applied.samples_ahead);
+            answers.push(applied.answers);
         }
-        self.applied();
-        Ok(answers)
-    }
-
-    fn apply_entry(&mut self, entry: &LogEntry, bytes: usize) -> Result<Vec<Answer>, ShardError> {
-        let applied = self.state.apply_entry(&self.options, entry).map_err(Damaged::from)?;
-        self.log.bytes += bytes;
-        self.metrics.samples_gone.add(applied.samples_expired);
-        self.metrics.samples_ahead.add(applied.samples_ahead);
-        Ok(applied.answers)
-    }
-
-    fn applied(&mut self) {
         self.commits += 1;
         self.metrics.commits.add(1);
         self.publish();
+        Ok(answers)
     }
 
     /// Marks the shard failed, since entries that it has not applied are lost.
@@ -260,16 +236,11 @@ impl ShardService {
         damage.note(DiskError::new(ErrorKind::Corrupt, &**dir, "read its log", reason.to_string()));
     }
 
-    /// The answer to commands that were not applied.
-    fn refused(&mut self, error: &ShardError) -> ProposeError {
+    /// The answer to a request whose entries were not applied. Damage makes the shard fail.
+    fn refused(&self, error: &ShardError) -> ProposeError {
         self.note_damage(error);
         if let ShardError::Log(error @ StreamError::Lost { .. }) = error {
             self.log_is_damaged(error);
-        }
-        self.is_log_full |= matches!(error, ShardError::Log(StreamError::Full { .. }));
-        if matches!(error, ShardError::Log(StreamError::TooLarge { .. })) {
-            let (shard, reason) = (self.options.shard, error.to_string());
-            return ProposeError::Malformed { shard, reason };
         }
         self.unavailable(error)
     }

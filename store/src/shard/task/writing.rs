@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
-use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
 use tributary_proto::{ProposeError, ShardId};
 
 use crate::shard::error::ShardError;
@@ -28,9 +27,6 @@ const MAX_HEAD_COMMITS: u32 = 1440;
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause, after repeated failures. Each attempt encodes the whole head before it fails.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
-
-/// Number of log bytes that are checked at a time.
-const LOG_PAGE_BYTES: usize = 1 << 20;
 
 /// A caller that waits for a checkpoint.
 pub(crate) enum CheckpointWaiter {
@@ -58,7 +54,7 @@ impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
         let is_large = self.state.unwritten_bytes() > self.options.head_bytes;
         let is_old = self.commits >= MAX_HEAD_COMMITS;
-        let is_long = self.is_log_full || self.log.bytes > self.options.log_bytes;
+        let is_long = self.is_log_full || self.log_bytes > self.options.log_bytes;
         is_large || is_old || is_long || self.state.has_expired_rows()
     }
 
@@ -76,12 +72,14 @@ impl ShardService {
             return;
         }
         if let Some((cursor, waiter)) = self.scrub.take() {
-            let log = self.log.reader();
+            let log = self.log.clone();
             // Only one page for each request, so that compaction is not delayed.
             self.send_writer(|mut writer| async move {
-                let page = match cursor.is_of_log() {
-                    true => scrub_log(log, Index(writer.written.applied)).await,
-                    false => writer.scrub(cursor).await,
+                let page = if cursor.is_of_log() {
+                    let checked = log.scrub(Index(writer.written.applied)).await;
+                    checked.map(|rows| Page { rows, next: None }).map_err(ShardError::from)
+                } else {
+                    writer.scrub(cursor).await
                 };
                 (writer, WriterResult::Scrubbed(page, waiter))
             });
@@ -118,7 +116,7 @@ impl ShardService {
             return Ok(());
         }
         self.commits = 0;
-        self.log.bytes = 0;
+        self.log_bytes = 0;
         let input = self.state.freeze();
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
@@ -159,8 +157,7 @@ impl ShardService {
                 self.publish();
                 self.metrics.checkpoints.add(1);
                 self.pause = RETRY_PAUSE;
-                let purged = self.purge_log().await;
-                self.answer_waiting(&purged.map_err(|error| self.unavailable(&error.into())));
+                self.answer_waiting(&Ok(()));
             }
             WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
             WriterResult::ImportSource => {}
@@ -185,14 +182,6 @@ impl ShardService {
                 // The next attempt shows whether the disk works again.
                 self.retry = Some(Instant::now() + RETRY_PAUSE);
             }
-        }
-    }
-
-    /// Purges the entries that the last checkpoint contains. With several replicas, their consensus does this.
-    pub(super) async fn purge_log(&self) -> Result<(), StreamError> {
-        match self.options.is_replicated {
-            true => Ok(()),
-            false => self.log.purge_before(self.checkpoint.entries).await,
         }
     }
 
@@ -272,7 +261,6 @@ impl ShardService {
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
         self.checkpoint = found.position();
-        self.purge_log().await?;
         if let WriterSlot::Idle(writer) = &mut self.writer {
             writer.database.allow_writes();
         }
@@ -281,27 +269,6 @@ impl ShardService {
         warn!(shard = self.options.shard.0, "the database was opened again after a disk error");
         Ok(())
     }
-}
-
-/// Checks the log entries that no checkpoint contains yet.
-async fn scrub_log(
-    (reader, stream): (StreamReader, StreamId),
-    written: Index,
-) -> Result<Page, ShardError> {
-    let logged = reader.bounds(stream).unwrap_or_default();
-    let (mut from, mut rows) = (logged.start.max(written), 0);
-    while from < logged.end {
-        match reader.read(stream, from..logged.end, LOG_PAGE_BYTES).await {
-            Ok(read) => {
-                rows += read.len() as u64;
-                from = read.last().map_or(logged.end, |(last, _)| Index(last.0 + 1));
-            }
-            // A checkpoint has purged these entries meanwhile.
-            Err(StreamError::Purged { first, .. }) => from = first,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(Page { rows, next: None })
 }
 
 async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportRequest>) {

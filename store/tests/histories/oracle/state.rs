@@ -214,11 +214,6 @@ impl State {
         self.forgotten.is_some_and(is_old)
     }
 
-    /// Whether a producer was heard, since the data was replaced if it was.
-    pub(crate) fn hears(&self, producer: ProducerId) -> bool {
-        self.producers.get(&producer).is_some_and(|producer| !producer.is_closed)
-    }
-
     pub(crate) fn completeness(&self) -> Completeness {
         let live = self.producers.iter().filter(|(_, producer)| !producer.is_closed);
         let live: Vec<_> =

@@ -1,74 +1,62 @@
-//! What a shard may hold, as far as its answers tell. Mostly that is one state. An proposal without an answer may count or
-//! not, so there are two until the shard is read or is proposed it again.
+//! The states in which a shard may be, as far as its answers tell. Mostly there is one.
 //!
-//! What a crash keeps is a prefix of what was taken, and it reaches at least to the last entry of which the answer is a
-//! promise of durability: any but a word of a producer that was known before. So a state may fall back to those since.
+//! Every answered proposal is durable. A proposal without an answer may be applied or not, so it doubles the states. It
+//! may also be applied later, since it can wait in the Raft group for the disk. That ends when the shard answers a later
+//! proposal or starts again.
 
-use tributary_proto::{Ack, ProducerMessage, ProposeError};
-use tributary_store::ShardCommand;
+use tributary_proto::{Ack, ProposeError};
 
 use super::state::{Expected, State};
 use crate::history::edges::Offer;
 
-/// More than this is the harness's own fault.
-const MOST: usize = 2000;
+/// More possible states than this are a bug of the test.
+const MAX_STATES: usize = 2000;
 
 #[derive(Debug)]
 pub(crate) struct Worlds {
-    worlds: Vec<World>,
-    /// The shard's disk failed, and it may be opened anew with its next proposal.
-    pub(crate) is_shaken: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct World {
-    now: State,
-    /// Earlier states that a crash may fall back to.
-    before: Vec<State>,
+    states: Vec<State>,
+    /// States on the way through the proposals that a crash has cut off. The shard may start again in any of them.
+    before_cut: Vec<State>,
+    /// Whether a proposal without an answer may still be applied.
+    pub(crate) has_unanswered: bool,
 }
 
 impl Worlds {
     pub(crate) fn new() -> Self {
-        Worlds { worlds: vec![World::default()], is_shaken: false }
+        Worlds { states: vec![State::default()], before_cut: Vec::new(), has_unanswered: false }
     }
 
     pub(crate) fn states(&self) -> impl Iterator<Item = &State> {
-        self.worlds.iter().map(|world| &world.now)
+        self.states.iter()
     }
 
-    /// With those that a crash may fall back to.
-    pub(crate) fn all_states(&self) -> impl Iterator<Item = &State> {
-        self.worlds.iter().flat_map(|world| world.before.iter().chain([&world.now]))
-    }
-
-    /// Durably one of these, whatever was there before.
+    /// The shard's data was replaced by one of these states.
     pub(crate) fn hold(&mut self, states: Vec<State>) {
-        self.worlds.clear();
-        self.is_shaken = false;
-        self.may_hold(states);
+        self.states = states;
+        self.has_unanswered = false;
     }
 
-    /// Or one of these.
+    /// The shard's data may have been replaced by one of these states.
     pub(crate) fn may_hold(&mut self, states: Vec<State>) {
-        self.worlds.extend(states.into_iter().map(|now| World { now, before: Vec::new() }));
+        self.states.extend(states);
     }
 
     /// Some state that the shard may be in, to draw questions from.
     pub(crate) fn likely(&self) -> &State {
-        &self.worlds[0].now
+        &self.states[0]
     }
 
     pub(crate) fn is_doubtful(&self) -> bool {
-        self.worlds.len() > 1
+        self.states.len() > 1
     }
 
-    /// Keeps the states that agree with something seen; `false` if none does.
+    /// Returns whether any state agrees with an observation. Drops the others, unless the shard may still reach them.
     pub(crate) fn keep(&mut self, agrees: impl Fn(&State) -> bool) -> bool {
-        if !self.states().any(&agrees) {
-            return false;
+        let is_possible = self.states().any(&agrees);
+        if is_possible && self.is_doubtful() && !self.has_unanswered {
+            self.states.retain(agrees);
         }
-        self.worlds.retain(|world| agrees(&world.now));
-        true
+        is_possible
     }
 
     pub(crate) fn answered(
@@ -76,123 +64,64 @@ impl Worlds {
         proposal: &Offer,
         answer: Result<Ack, ProposeError>,
     ) -> Result<(), String> {
-        if self.is_shaken {
-            self.fall_back();
-        }
         match answer {
             Err(ProposeError::Unavailable { .. }) => self.doubt(proposal),
-            Ok(answer) => self.believe(proposal, seen(answer))?,
+            Ok(Ack::Applied) => self.believe(proposal, Expected::Taken)?,
+            Ok(answer) => self.believe(proposal, Expected::Answered(answer))?,
             Err(ProposeError::Malformed { .. }) => self.believe(proposal, Expected::Malformed)?,
         }
-        self.tidy()
+        self.deduplicate()
     }
 
-    /// The shard ended before it answered, and so it answered nothing that came later.
+    /// The shard crashed before it answered. If it has lost this proposal, it has lost all later ones too.
     pub(crate) fn cut_off(&mut self, proposal: &Offer) {
-        for world in &mut self.worlds {
-            if world.now.expect(proposal) == Expected::Taken {
-                world.before.push(world.now.clone());
-                world.now.take(proposal);
+        for state in &mut self.states {
+            if state.expect(proposal) == Expected::Taken {
+                self.before_cut.push(state.clone());
+                state.take(proposal);
             }
         }
     }
 
-    pub(crate) fn crashed(&mut self) -> Result<(), String> {
-        self.fall_back();
-        for world in &mut self.worlds {
-            world.before.clear();
-        }
-        self.is_shaken = false;
-        self.tidy()
-    }
-
-    /// A stop in peace makes everything durable, if the disk lets it. If not, what is found then may still be lost.
-    pub(crate) fn restarted(&mut self, was_well: bool) -> Result<(), String> {
-        if self.is_shaken || !was_well {
-            self.fall_back();
-        } else {
-            self.worlds.iter_mut().for_each(|world| world.before.clear());
-        }
-        self.is_shaken = false;
-        self.tidy()
+    /// The shard has started again, after a shutdown or a crash, and has applied its log.
+    pub(crate) fn restarted(&mut self) -> Result<(), String> {
+        self.states.append(&mut self.before_cut);
+        self.has_unanswered = false;
+        self.deduplicate()
     }
 
     fn doubt(&mut self, proposal: &Offer) {
-        let mut taken = Vec::new();
-        for world in &self.worlds {
-            if world.now.expect(proposal) == Expected::Taken {
-                let mut other = world.clone();
-                other.before.push(world.now.clone());
-                other.now.take(proposal);
-                taken.push(other);
-            }
+        let accepting = self.states().filter(|state| state.expect(proposal) == Expected::Taken);
+        for mut state in accepting.cloned().collect::<Vec<_>>() {
+            state.take(proposal);
+            self.states.push(state);
         }
-        self.worlds.extend(taken);
-        self.is_shaken = true;
+        self.has_unanswered = true;
     }
 
     fn believe(&mut self, proposal: &Offer, seen: Expected) -> Result<(), String> {
+        self.has_unanswered = false;
         if !self.keep(|state| state.expect(proposal) == seen) {
             let expected: Vec<_> = self.states().map(|state| state.expect(proposal)).collect();
             return Err(format!(
                 "{proposal} was answered {seen:?}, and expected is one of {expected:?}"
             ));
         }
-        let is_word = matches!(
-            proposal.entry,
-            ShardCommand::FromEdge(
-                ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. }
-            )
-        );
-        for world in &mut self.worlds {
-            let is_known =
-                proposal.entry.producer().is_some_and(|producer| world.now.hears(producer));
-            let is_known_word = is_word && is_known;
-            match seen {
-                Expected::Taken if is_known_word => world.before.push(world.now.clone()),
-                Expected::Taken => world.before.clear(),
-                // What it was told about stays; words since may go.
-                Expected::Answered(_) if !is_word => {
-                    world.before.retain(|state| state.expect(proposal) == seen);
-                }
-                Expected::Answered(_) | Expected::Malformed => {}
-            }
-            if seen == Expected::Taken {
-                world.now.take(proposal);
-            }
+        if seen == Expected::Taken {
+            self.states.iter_mut().for_each(|state| state.take(proposal));
         }
-        self.is_shaken &= is_word || seen == Expected::Malformed;
         Ok(())
     }
 
-    /// What is there may be any of the states before, from now on.
-    fn fall_back(&mut self) {
-        let mut fallen = Vec::new();
-        for world in &self.worlds {
-            for (at, state) in world.before.iter().enumerate() {
-                fallen.push(World { now: state.clone(), before: world.before[..at].to_vec() });
+    fn deduplicate(&mut self) -> Result<(), String> {
+        for state in std::mem::take(&mut self.states) {
+            if !self.states.contains(&state) {
+                self.states.push(state);
             }
         }
-        self.worlds.extend(fallen);
-    }
-
-    fn tidy(&mut self) -> Result<(), String> {
-        let mut kept = Vec::<World>::new();
-        for world in self.worlds.drain(..) {
-            if !kept.contains(&world) {
-                kept.push(world);
-            }
-        }
-        self.worlds = kept;
-        let worlds = self.worlds.len();
-        if worlds > MOST {
-            Err(format!("the harness lost its way: {worlds} worlds"))
-        } else {
-            Ok(())
+        match self.states.len() {
+            0..=MAX_STATES => Ok(()),
+            states => Err(format!("the test cannot follow {states} possible states")),
         }
     }
-}
-
-fn seen(answer: Ack) -> Expected {
-    if answer == Ack::Applied { Expected::Taken } else { Expected::Answered(answer) }
 }

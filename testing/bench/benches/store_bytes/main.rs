@@ -18,7 +18,8 @@ use tributary_bench::series::{Shape, Summary};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::{self, RealDisk};
 use tributary_proto::Shutdown;
-use tributary_store::{Options, Projection, Store, StoreHandle};
+use tributary_raft::ReplicatedStore;
+use tributary_store::{Options, Projection, StoreHandle};
 
 mod feeding;
 mod groups;
@@ -121,7 +122,7 @@ impl Running {
     async fn open(folder: &Path) -> anyhow::Result<Self> {
         let disk = RealDisk::open(folder.join("data"), real::Options::default())?;
         let home = DataDir::take(&disk).await?;
-        let (store, handle) = Store::open(&disk, Options::default()).await?;
+        let (store, handle) = ReplicatedStore::open_alone(&disk, Options::default()).await?;
         let (stop, stopped) = Shutdown::channel();
         Ok(Running { disk, handle, stop, task: tokio::spawn(store.run(stopped)), _home: home })
     }
