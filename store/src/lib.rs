@@ -9,32 +9,32 @@
 //! Results do not depend on any clock, except for the time at which each command was received. This crate knows
 //! nothing of PromQL: the `query` crate turns its results into Prometheus series.
 
+mod command;
 mod delete;
+mod expire_series;
 pub mod export;
 mod family;
-mod forget;
 mod index;
-mod intake;
+mod log_position;
 mod matcher;
 mod metrics;
 mod number;
 mod scrub;
 pub mod shard;
 mod store;
-mod windows;
 
+pub use command::{SetRetention, ShardCommand};
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
+pub use expire_series::ExpireSeries;
+pub use family::delta_columns::{DeltaColumns, Projection};
 pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
-pub use forget::ExpireSeries;
-pub use intake::{SetRetention, ShardCommand};
+pub use log_position::{Leader, LogPosition};
 pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
-    LayoutHistory, Leader, LogEntry, LogPosition, Members, Replica, ReplicaState, ShardFailure,
-    View,
+    LayoutHistory, LogEntry, Members, Replica, ReplicaState, ShardFailure, View,
 };
 pub use store::{IsHeld, Options, Store, StoreHandle};
-pub use windows::{DeltaColumns, Projection};

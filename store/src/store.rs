@@ -20,10 +20,10 @@ use tributary_proto::{
 };
 use tributary_spanmetrics::Tenant;
 
+use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteRequest, PartlyDeleted};
+use crate::expire_series::ExpireSeries;
 use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
-use crate::forget::ExpireSeries;
-use crate::intake::{ShardCommand, TimestampedCommand};
 use crate::metrics::{self, StoreMetrics};
 use crate::number::{self, Found};
 use crate::shard::{

@@ -14,7 +14,7 @@ use std::str::SplitWhitespace;
 use tributary_proto::ShardId;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::shard::Leader;
+use crate::log_position::Leader;
 
 const TITLE: &str = "tributary export 4";
 

@@ -7,9 +7,9 @@ use tributary_proto::{Digest, ProducerId, Seq};
 use tributary_spanmetrics::codec::{DecodeError, Reader};
 use tributary_spanmetrics::{Layout, Tenant};
 
-use super::deleted::Tombstone;
+use super::tombstone::Tombstone;
 use super::{Damaged, RetentionCutoffs};
-use crate::shard::{Leader, LogPosition};
+use crate::log_position::{Leader, LogPosition};
 
 /// The last checkpoint that the database contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

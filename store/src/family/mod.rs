@@ -24,7 +24,7 @@ mod calendar;
 mod check;
 mod column;
 pub(crate) mod commit;
-pub(crate) mod deleted;
+pub(crate) mod delta_columns;
 pub(crate) mod dictionary;
 mod envelope;
 pub(crate) mod exemplars;
@@ -34,6 +34,7 @@ mod partition;
 pub(crate) mod recent;
 pub(crate) mod samples;
 mod tier;
+pub(crate) mod tombstone;
 pub(crate) mod totals;
 
 use tributary_journal::disk::FamilyId;
@@ -43,6 +44,7 @@ pub(crate) use check::check;
 pub(crate) use envelope::{Damaged, open, seal};
 pub(crate) use key::{KeyReader, KeyWriter, after_key, after_prefix, all_of, one};
 pub(crate) use partition::{DAY, DAY_MS, Day, HOUR, MAX_WINDOWS, OF_SAMPLES, TimePartition};
+pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};
 
 pub(crate) const NAMES: &[&str] = &[

@@ -11,8 +11,10 @@
 //! A delta is in only one tier, which depends on its window and the tenant's cutoffs alone. Query results therefore
 //! do not depend on when compaction moves rows: until then, readers widen the windows themselves.
 
+use std::collections::BTreeMap;
+
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
-use tributary_spanmetrics::{Layout, WindowEnd};
+use tributary_spanmetrics::{Layout, Tenant, WindowEnd};
 
 use super::partition::{DAY, DAY_MS, TimePartition};
 use super::{Damaged, FamilyId};
@@ -36,6 +38,8 @@ pub struct RetentionCutoffs {
     /// Exemplars have a cutoff of their own.
     pub exemplars_ms: i64,
 }
+
+pub(crate) type CutoffsByTenant = BTreeMap<Tenant, RetentionCutoffs>;
 
 impl Tier {
     pub(crate) const ALL: [Tier; 3] = [Tier::Raw, Tier::Minutes, Tier::Hours];

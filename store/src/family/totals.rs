@@ -111,7 +111,7 @@ mod tests {
     use tributary_spanmetrics::codec::hex;
 
     use super::*;
-    use crate::windows::DeltaColumns;
+    use crate::family::delta_columns::DeltaColumns;
 
     #[test]
     fn the_bytes_are_pinned() {

@@ -27,29 +27,37 @@
 //! A query reads one [`View`]: a snapshot of the database, a catalogue of where it has rows, the head, the retention
 //! cutoffs, the deletes and the producers' watermarks, all of the same moment. Snapshot and head are replaced
 //! together, so each delta is in exactly one of them.
+//!
+//! The folders are layers, and each imports only from those below it:
+//!
+//! ```text
+//! task                    the proposer, and the task that owns the shard
+//! apply   read   writer   entries change the head; queries; checkpoints and compaction
+//! storage                 the shard's database, log stream and folder
+//! model                   the types that all of them share
+//! ```
 
 mod apply;
-mod damage;
-mod error;
+mod model;
 mod read;
 mod storage;
 mod task;
 mod writer;
 
-pub use apply::log_entry::{Answer, EntryContent, Leader, LogEntry};
-pub use apply::producers::Completeness;
+pub use apply::log_entry::{Answer, EntryContent, LogEntry};
+pub(crate) use model::options::ShardOptions;
+pub use model::producers::Completeness;
+pub(crate) use model::scrub_page::{Cursor, Page};
+pub use model::view::View;
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::history::{GroupHistory, LayoutHistory};
-pub use read::view::View;
 pub(crate) use storage::place::Place;
-pub(crate) use storage::shard_storage::ShardStorage;
-pub use task::failed::ShardFailure;
+pub use task::context::ShardFailure;
 pub use task::handle::ShardHandle;
-pub(crate) use task::handle::{ImportSource, ReplaceMode};
 pub(crate) use task::open::{Shard, ShardEnds};
 pub use task::proposer::Consensus;
 pub(crate) use task::proposer::Proposer;
-pub use task::replica::{LogPosition, Replica, ReplicaState};
-pub(crate) use task::service::ShardOptions;
+pub use task::replica::{Replica, ReplicaState};
+pub(crate) use task::request::{ImportSource, ReplaceMode};
+pub(crate) use task::shard_storage::ShardStorage;
 pub use task::writer_permits::WriterPermits;
-pub(crate) use writer::{Cursor, Page};

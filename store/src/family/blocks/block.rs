@@ -6,8 +6,8 @@
 use tributary_spanmetrics::{Layout, WindowEnd};
 
 use super::{MAX_WINDOWS, read, write};
+use crate::family::delta_columns::{DeltaColumns, Projection};
 use crate::family::{self, Damaged, RetentionCutoffs};
-use crate::windows::{DeltaColumns, Projection};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Block {

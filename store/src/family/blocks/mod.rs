@@ -21,7 +21,7 @@ pub(crate) use self::block::Block;
 use self::sums::EstimatedSums;
 use super::partition::TimePartition;
 use super::{Damaged, KeyReader, KeyWriter, MAX_WINDOWS, Tier, column};
-use crate::windows::{DeltaColumns, Projection};
+use crate::family::delta_columns::{DeltaColumns, Projection};
 
 /// The key of a block, in any tier. The sum of a raw block has the same key in the family `totals`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,15 +7,9 @@ use bytes::Bytes;
 use tributary_proto::{Ack, ProposeError};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
-use crate::intake::{ShardCommand, TimestampedCommand};
+use crate::command::{ShardCommand, TimestampedCommand};
+use crate::log_position::Leader;
 use crate::shard::apply::log_record;
-
-/// The leader that proposed an entry: a node, in a term.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Leader {
-    pub term: u64,
-    pub node: u64,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {

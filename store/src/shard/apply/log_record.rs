@@ -5,10 +5,10 @@ use bytes::Bytes;
 use tributary_journal::message::{self, RECORD_V1};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
+use crate::command::{SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteCommand;
+use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
-use crate::forget::ExpireSeries;
-use crate::intake::{SetRetention, ShardCommand, TimestampedCommand};
 
 const SET_RETENTION: u8 = 4;
 const DELETE: u8 = 5;

@@ -9,18 +9,17 @@ use tributary_proto::{
 use tributary_spanmetrics::{GroupId, Tenant, decode_exemplars};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::command::{SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
+use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
-use crate::family::deleted::Tombstone;
 use crate::family::samples::{self, Points};
-use crate::family::{RetentionCutoffs, TimePartition};
-use crate::forget::ExpireSeries;
-use crate::intake::{SetRetention, ShardCommand, TimestampedCommand};
-use crate::shard::apply::active_series::ActiveSeriesCache;
-use crate::shard::apply::deletes::TombstoneSet;
-use crate::shard::apply::head::HeadBatch;
-use crate::shard::apply::producers::{Decision, Producers, decide};
-use crate::shard::read::view::CutoffsByTenant;
+use crate::family::tombstone::Tombstone;
+use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::head::HeadBatch;
+use crate::shard::model::producers::{Decision, Producers, decide};
+use crate::shard::model::tombstones::TombstoneSet;
 
 /// How far ahead of its time of receipt a sample may be, in ms. Samples further ahead are dropped, so that a wrong
 /// clock does not create partitions in the future.

@@ -10,15 +10,16 @@ use tributary_spanmetrics::codec::DecodeError;
 
 use crate::delete::DeleteCommand;
 use crate::family::commit::CheckpointRow;
-use crate::shard::ShardOptions;
-use crate::shard::apply::active_series::ActiveSeriesCache;
-use crate::shard::apply::head::{IndexEntry, TenantBatch};
-use crate::shard::apply::log_entry::{Answer, EntryContent, Leader, LogEntry, decode_commands};
+use crate::log_position::Leader;
+use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
-use crate::shard::apply::taken::remove_counts_until;
-use crate::shard::read::view::View;
-use crate::shard::storage::catalogue::Catalogue;
-use crate::shard::writer::{CheckpointInput, Written};
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::checkpoint::{CheckpointInput, Written};
+use crate::shard::model::head::{IndexEntry, TenantBatch};
+use crate::shard::model::ingested_samples::remove_counts_until;
+use crate::shard::model::options::ShardOptions;
+use crate::shard::model::view::View;
 
 pub(crate) struct ShardState {
     pub(crate) view: View,

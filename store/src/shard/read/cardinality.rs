@@ -8,8 +8,8 @@ use tributary_spanmetrics::Tenant;
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, all_of};
 use crate::index::{self, Directory, largest};
-use crate::shard::read::view::View;
-use crate::shard::writer;
+use crate::shard::model::index_part::new_index_parts;
+use crate::shard::model::view::View;
 
 /// The number of a tenant's groups and series, and their most frequent values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl View {
     ) -> disk::Result<Members> {
         let is_wanted = |part: &PartKey| (&part.tenant, part.of) == (tenant, of);
         let written = self.catalogue.parts.keys().filter(|part| is_wanted(part));
-        let in_head: Vec<_> = writer::new_index_parts(tenant, u64::MAX, &self.head)
+        let in_head: Vec<_> = new_index_parts(tenant, u64::MAX, &self.head)
             .filter(|(part, _)| is_wanted(part))
             .collect();
         let all = written.clone().chain(in_head.iter().map(|(part, _)| part));

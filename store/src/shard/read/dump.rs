@@ -9,8 +9,8 @@ use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{DeltaSet, GroupContent, SeriesContent, Tenant};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::shard::read::view::View;
-use crate::windows::Projection;
+use crate::family::delta_columns::Projection;
+use crate::shard::model::view::View;
 
 impl View {
     /// Returns all deltas and samples at the resolution in which they are retained, without the state of producers.

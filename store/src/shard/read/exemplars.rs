@@ -6,8 +6,8 @@ use tributary_spanmetrics::{Exemplars, GroupId, Tenant};
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::{self, DAY, HOUR};
-use crate::shard::apply::deletes::WriteVersion;
-use crate::shard::read::view::View;
+use crate::shard::model::tombstones::WriteVersion;
+use crate::shard::model::view::View;
 
 impl View {
     /// Returns the exemplars of each group, in the order of `groups`, of minutes with `from_ms < end <= to_ms`.

@@ -16,7 +16,7 @@ use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, Day, one};
 use crate::index::{Condition, Search};
 use crate::matcher::Matcher;
-use crate::shard::read::view::View;
+use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
 const PARTS_PER_READ: usize = 32;

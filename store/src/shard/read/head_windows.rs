@@ -2,9 +2,9 @@
 
 use tributary_spanmetrics::{DeltaSink, WindowEnd};
 
-use crate::CounterSum;
 use crate::family::RetentionCutoffs;
-use crate::windows::DeltaColumns;
+use crate::family::delta_columns::DeltaColumns;
+use crate::family::totals::CounterSum;
 
 pub(super) struct HeadWindows<'a> {
     /// Receives the windows that end in `from_ms < end <= to_ms`.

@@ -17,17 +17,16 @@ use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue};
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{Delta, Deltas, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
-use crate::CounterSum;
 use crate::delete::TimeRange;
 use crate::family::blocks::{self, Block, BlockKey};
+use crate::family::delta_columns::{DeltaColumns, Projection};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
-use crate::family::totals::MonthKey;
+use crate::family::totals::{CounterSum, MonthKey};
 use crate::family::{self, DAY, Damaged, KeyWriter, RetentionCutoffs, Tier, TimePartition, all_of};
-use crate::shard::apply::deletes::{SeriesTombstones, WriteVersion};
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::model::view::View;
 use crate::shard::read::head_windows::HeadWindows;
-use crate::shard::read::view::View;
-use crate::windows::{DeltaColumns, Projection};
 
 /// A group's deltas in a range of time.
 #[derive(Clone, Debug, Default)]

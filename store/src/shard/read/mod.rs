@@ -1,11 +1,11 @@
-//! Reading a shard: a consistent view of its data, and the queries on it.
+//! The queries on a view of a shard.
 
 pub(crate) mod cardinality;
+mod dictionary;
 #[cfg(feature = "testing")]
 mod dump;
-pub(crate) mod exemplars;
+mod exemplars;
 pub(crate) mod find;
 mod head_windows;
 pub(crate) mod history;
-pub(crate) mod presence;
-pub(crate) mod view;
+mod samples;

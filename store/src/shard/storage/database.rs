@@ -18,7 +18,7 @@ use tributary_journal::disk::{
 };
 
 use crate::family;
-use crate::shard::damage::Damage;
+use crate::shard::model::damage::Damage;
 
 /// A test write, in bytes about as large as what opening the families writes.
 const TEST_WRITE: &[u8] = &[0; 64 << 10];

@@ -7,35 +7,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{error, info};
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_proto::{ProposeError, ShardId, Shutdown};
+use tributary_proto::{ProposeError, Shutdown};
 
 use crate::export::ExportError;
-use crate::shard::storage::shard_storage::{OpenShard, ShardStorage};
-use crate::shard::task::handle::{ReplaceMode, ReplaceShard, ShardRequest};
-use crate::shard::task::service::{Context, ShardService};
+use crate::shard::task::context::{Context, ShardFailure};
+use crate::shard::task::request::{ReplaceMode, ReplaceShard, ShardRequest};
+use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 
 /// Time between two attempts to open the shard.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Why a shard's data is unavailable.
-#[derive(Clone, Debug, Error)]
-#[error("shard {shard} is refused: {error}; {}", what_next(error))]
-pub struct ShardFailure {
-    pub shard: ShardId,
-    pub error: DiskError,
-}
-
-fn what_next(error: &DiskError) -> &'static str {
-    match error.kind {
-        ErrorKind::Corrupt => "see 'When a shard has failed' in docs/backup.md",
-        _ => "it is tried again every 10 s",
-    }
-}
 
 pub(crate) struct FailedShard {
     context: Context,
@@ -45,6 +29,15 @@ pub(crate) struct FailedShard {
     dir: Arc<str>,
     /// When to try again. `None` if the data is damaged, so that another attempt would fail too.
     retry: Option<Instant>,
+}
+
+/// A shard that had failed, and whose data is open again.
+pub(crate) struct Reopened {
+    pub(crate) context: Context,
+    pub(crate) storage: ShardStorage,
+    pub(crate) opened: OpenShard,
+    /// The caller that had the data replaced, if any.
+    pub(crate) waiter: Option<ReplaceReply>,
 }
 
 type ReplaceReply = oneshot::Sender<Result<(), ExportError>>;
@@ -71,7 +64,7 @@ impl FailedShard {
     }
 
     /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was dropped.
-    pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Box<ShardService>> {
+    pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Reopened> {
         let (opened, waiter) = loop {
             let retry = self.retry;
             tokio::select! {
@@ -92,10 +85,7 @@ impl FailedShard {
             }
         };
         info!(shard = self.failure.shard.0, "the shard is open again");
-        let service = ShardService::new(self.context, self.storage, opened);
-        // The client finds the shard open when it gets the reply.
-        waiter.map(|waiter| waiter.send(Ok(())));
-        Some(Box::new(service))
+        Some(Reopened { context: self.context, storage: self.storage, opened, waiter })
     }
 
     /// Answers a request, or replaces the shard's data. Replies may fail, since a caller may have gone away.

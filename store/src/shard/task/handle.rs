@@ -3,31 +3,28 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::sync::mpsc::error::SendError;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-use tributary_journal::log::streams::MetadataKey;
-use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
 
+use crate::command::TimestampedCommand;
 use crate::delete::DeleteRequest;
-use crate::export::{ExportError, Part, ReadExported};
+use crate::export::ExportError;
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
-use crate::intake::{ShardCommand, TimestampedCommand};
-use crate::shard::read::view::View;
-use crate::shard::task::failed::ShardFailure;
-use crate::shard::task::proposer::ProposerRequest;
-use crate::shard::task::replica::ApplyRequest;
-use crate::shard::writer::{Cursor, Page};
+use crate::shard::model::scrub_page::{Cursor, Page};
+use crate::shard::model::view::View;
+use crate::shard::task::context::{PublishedView, ShardFailure};
+use crate::shard::task::request::{
+    ExportRequest, ImportSource, MAX_REQUESTS, Proposal, ProposerRequest, ReplaceMode,
+    ReplaceShard, ShardRequest, payload_bytes,
+};
 
 /// Most memory that queued commands of one shard may take, in bytes. A larger command is queued alone.
 const MAX_QUEUE_BYTES: usize = 16 << 20;
 /// Memory of a queued command without its payload, in bytes.
 const COMMAND_BYTES: usize = 256;
-/// Most requests in the queue.
-pub(crate) const MAX_REQUESTS: usize = 256;
-
 #[derive(Clone)]
 pub struct ShardHandle {
     shard: ShardId,
@@ -36,63 +33,6 @@ pub struct ShardHandle {
     queue_bytes: Arc<Semaphore>,
     /// `None` if the node has no replica of the shard.
     published: Option<watch::Receiver<PublishedView>>,
-}
-
-/// What queries get from a shard: the current view, or the reason why there is none.
-pub(crate) type PublishedView = Result<View, ShardFailure>;
-
-pub(crate) enum ShardRequest {
-    Apply(ApplyRequest),
-    /// A checkpoint is due, since the log has no room.
-    LogIsFull,
-    /// The shard fails, since entries that it has not applied cannot be read.
-    LogIsDamaged(String),
-    Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
-    Scrub(Cursor, ScrubReply),
-    Export(ExportRequest),
-    Replace(ReplaceShard),
-}
-
-/// Copies the shard's files into a folder, after a checkpoint.
-pub(crate) struct ExportRequest {
-    pub(crate) dir: String,
-    pub(crate) answer: oneshot::Sender<Result<CheckpointRow, ProposeError>>,
-}
-
-/// Replaces all data of the shard by an export, or by nothing.
-pub(crate) struct ReplaceShard {
-    pub(crate) import: Option<ImportSource>,
-    pub(crate) mode: ReplaceMode,
-    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplaceMode {
-    /// Start without known producers. An export can only be imported into an empty shard.
-    Fresh,
-    /// Close all producers of the export, since their edges no longer exist.
-    CloseProducers,
-    /// Become like the replica that the export is from, whatever the shard holds.
-    AsReplica,
-    /// Keep the producers: each continues with its next batch.
-    KeepProducers,
-    /// As `KeepProducers`, but only if the shard has failed because of damaged data.
-    OnlyIfFailed,
-}
-
-pub(crate) struct ImportSource {
-    pub(crate) read: ReadExported,
-    pub(crate) part: Part,
-    /// The metadata of the new log.
-    pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
-}
-
-pub(crate) type ScrubReply = oneshot::Sender<Result<Page, ProposeError>>;
-
-pub(crate) struct Proposal {
-    pub(crate) command: TimestampedCommand,
-    pub(crate) answer: oneshot::Sender<Result<Ack, ProposeError>>,
-    pub(crate) _queue_permit: OwnedSemaphorePermit,
 }
 
 impl ShardHandle {
@@ -214,17 +154,5 @@ impl ShardHandle {
 
     pub(crate) fn unavailable(&self, reason: impl ToString) -> ProposeError {
         ProposeError::Unavailable { shard: self.shard, reason: reason.to_string() }
-    }
-}
-
-pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
-    match command {
-        ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => batch.payload.len(),
-        ShardCommand::DeleteCommand(delete) => delete.series_refs() * size_of::<u128>(),
-        ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
-        ShardCommand::FromEdge(_)
-        | ShardCommand::SetRetention(_)
-        | ShardCommand::DataReplaced
-        | ShardCommand::ExpireProducers { .. } => 0,
     }
 }

@@ -8,22 +8,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
 use tributary_spanmetrics::Tenant;
 use tributary_spanmetrics::codec::Writer;
 
+use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
+use crate::expire_series::ExpireSeries;
 use crate::family::dictionary::SeriesRef;
-use crate::forget::ExpireSeries;
-use crate::intake::{ShardCommand, TimestampedCommand};
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
+use crate::shard::model::view::View;
 use crate::shard::read::find::DeleteCandidates;
-use crate::shard::read::view::View;
-use crate::shard::task::handle::{Proposal, PublishedView, ShardRequest, payload_bytes};
+use crate::shard::task::context::PublishedView;
+use crate::shard::task::request::{Proposal, ProposerRequest, ShardRequest, payload_bytes};
 
 /// How often a search for expired series is repeated because of other nodes' entries.
 const EXPIRE_ATTEMPTS: usize = 8;
@@ -41,14 +42,6 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Deletes data of a shard that this node cannot read.
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
-}
-
-pub(crate) enum ProposerRequest {
-    Proposal(Proposal),
-    Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
-    ExpireSeries(Tenant, Vec<SeriesRef>, oneshot::Sender<Answer>),
-    /// For the shard's task, which gets it after everything that was proposed before.
-    Forward(ShardRequest),
 }
 
 pub(crate) struct Proposer {

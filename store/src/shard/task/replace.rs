@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use crate::export::ExportError;
-use crate::shard::storage::shard_storage::OpenShard;
-use crate::shard::task::handle::{ImportSource, ReplaceMode, ReplaceShard};
+use crate::shard::task::request::{ImportSource, ReplaceMode, ReplaceShard};
 use crate::shard::task::service::ShardService;
-use crate::shard::task::writing::WriterSlot;
+use crate::shard::task::shard_storage::OpenShard;
+use crate::shard::task::writer_slot::WriterSlot;
 
 impl ShardService {
     /// Must be called while the writer is idle.

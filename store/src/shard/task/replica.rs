@@ -8,16 +8,11 @@ use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_proto::{ProposeError, ShardId};
 
 use crate::export::{ExportError, Part, ReadExported};
-use crate::shard::apply::log_entry::{Answer, Leader};
-use crate::shard::task::handle::{ImportSource, ReplaceMode, ReplaceShard, ShardRequest};
-
-/// How many entries of a log something contains.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogPosition {
-    pub entries: u64,
-    /// Who proposed the last of them.
-    pub leader: Leader,
-}
+use crate::log_position::LogPosition;
+use crate::shard::apply::log_entry::Answer;
+use crate::shard::task::request::{
+    ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest,
+};
 
 /// What a replica holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +30,6 @@ pub struct Replica {
     /// `None` while the shard has failed.
     pub state: watch::Receiver<Option<ReplicaState>>,
     pub(crate) requests: mpsc::Sender<ShardRequest>,
-}
-
-/// Entries that the shard's task is to apply.
-pub(crate) struct ApplyRequest {
-    pub(crate) stream: StreamId,
-    pub(crate) until: Index,
-    pub(crate) answer: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
 }
 
 impl Replica {

@@ -11,37 +11,31 @@ use tokio::time::{Instant, sleep_until};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
-use tributary_proto::{ProposeError, ShardId, Shutdown};
+use tributary_proto::{ProposeError, Shutdown};
 
 use crate::family::Damaged;
+use crate::log_position::LogPosition;
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, LogEntry};
 use crate::shard::apply::state::ShardState;
-use crate::shard::error::ShardError;
-use crate::shard::read::view::View;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::options::ShardOptions;
+use crate::shard::model::scrub_page::Cursor;
+use crate::shard::model::view::View;
 use crate::shard::storage::shard_log::ShardLog;
-use crate::shard::storage::shard_storage::{OpenShard, ShardStorage};
+use crate::shard::task::context::{Context, PublishedView};
 use crate::shard::task::failed::FailedShard;
-use crate::shard::task::handle::{MAX_REQUESTS, PublishedView, ScrubReply, ShardRequest};
-use crate::shard::task::replica::{ApplyRequest, LogPosition, ReplicaState};
+use crate::shard::task::replica::ReplicaState;
+use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
+use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::writer_permits::WriterPermits;
-use crate::shard::task::writing::{CheckpointWaiter, RETRY_PAUSE, WriterSlot};
-use crate::shard::writer::{CompactionEffort, Cursor};
+use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_PAUSE, WriterSlot};
+use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
 /// Time without new commands after which the writer also does optional compaction.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ShardOptions {
-    pub shard: ShardId,
-    pub shards: u16,
-    /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each commit.
-    pub head_bytes: usize,
-    /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however small the head is.
-    pub log_bytes: usize,
-}
 
 pub(crate) struct ShardService {
     pub(crate) options: ShardOptions,
@@ -71,16 +65,6 @@ pub(crate) struct ShardService {
     /// The size of this head as it is included in the store's metrics.
     counted_bytes: u64,
     requests: mpsc::Receiver<ShardRequest>,
-    pub(crate) published: watch::Sender<PublishedView>,
-    pub(crate) replica: watch::Sender<Option<ReplicaState>>,
-    pub(crate) permits: WriterPermits,
-    pub(crate) metrics: Arc<StoreMetrics>,
-}
-
-/// What an open shard and a failed shard both need.
-pub(crate) struct Context {
-    pub(crate) options: ShardOptions,
-    pub(crate) requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
     pub(crate) permits: WriterPermits,

@@ -5,50 +5,27 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_proto::{ProposeError, ShardId};
 
-use crate::shard::error::ShardError;
-use crate::shard::read::view::View;
-use crate::shard::task::handle::{ExportRequest, ScrubReply};
-use crate::shard::task::open::load;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::scrub_page::Page;
+use crate::shard::model::view::View;
+use crate::shard::storage::load::load;
+use crate::shard::task::request::ExportRequest;
 use crate::shard::task::service::ShardService;
-use crate::shard::writer::{CompactionEffort, Page, Writer, Written};
+use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_PAUSE, WriterResult, WriterSlot};
+use crate::shard::writer::Writer;
+use crate::shard::writer::job::CompactionEffort;
 
 /// Number of commits after which a checkpoint is due, however small the head is: four hours of windows. Fewer and
 /// longer rows take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
-/// Pause after the first failed checkpoint.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause, after repeated failures. Each attempt encodes the whole head before it fails.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
-
-/// A caller that waits for a checkpoint.
-pub(crate) enum CheckpointWaiter {
-    Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
-    Export(ExportRequest),
-}
-
-/// The shard's writer: at hand, or working in a task of its own.
-pub(crate) enum WriterSlot {
-    Idle(Box<Writer>),
-    Busy(JoinHandle<(Box<Writer>, WriterResult)>),
-    /// Only while the slot changes between the two.
-    Gone,
-}
-
-pub(crate) enum WriterResult {
-    Checkpoint(Result<Written, ShardError>),
-    /// Whether anything was written.
-    Compacted(Result<bool, ShardError>),
-    Scrubbed(Result<Page, ShardError>, ScrubReply),
-    ImportSource,
-}
 
 impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
@@ -160,7 +137,7 @@ impl ShardService {
                 self.answer_waiting(&Ok(()));
             }
             WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
-            WriterResult::ImportSource => {}
+            WriterResult::Exported => {}
             WriterResult::Compacted(Ok(has_written)) => {
                 self.metrics.compactions.add(has_written.into());
                 self.state.set_snapshot(snapshot, catalogue);
@@ -226,7 +203,7 @@ impl ShardService {
             let shard = self.options.shard;
             self.send_writer(move |mut writer| async move {
                 export_to(shard, &mut writer, exports).await;
-                (writer, WriterResult::ImportSource)
+                (writer, WriterResult::Exported)
             });
         }
     }
@@ -242,8 +219,8 @@ impl ShardService {
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
         writer.database.reopen().await?;
         let dir = self.state.view.dir.clone();
-        let place = (self.options.shard, dir.clone());
-        let loaded = load(&writer.database, place, Some(&self.state.view)).await?;
+        let loaded =
+            load(&writer.database, self.options.shard, dir.clone(), Some(&self.state.view)).await?;
         let found = loaded.written;
         if found.id < writer.written.id {
             let reason = format!(
@@ -257,7 +234,7 @@ impl ShardService {
         }
         // The checkpoint may be durable although it seemed to fail. The new snapshot is published only after the head
         // has dropped what it contains, so that no query counts data twice.
-        let View { snapshot, catalogue, .. } = loaded.state.view;
+        let View { snapshot, catalogue, .. } = loaded.view;
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
         self.checkpoint = found.position();
@@ -280,31 +257,5 @@ async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportReque
         let unavailable =
             |error: DiskError| ProposeError::Unavailable { shard, reason: error.to_string() };
         let _ = answer.send(exported.map(|()| writer.written).map_err(unavailable));
-    }
-}
-
-impl WriterResult {
-    fn error(&self) -> Option<&ShardError> {
-        match self {
-            WriterResult::Checkpoint(done) => done.as_ref().err(),
-            WriterResult::Compacted(done) => done.as_ref().err(),
-            WriterResult::Scrubbed(done, _) => done.as_ref().err(),
-            WriterResult::ImportSource => None,
-        }
-    }
-}
-
-impl WriterSlot {
-    /// Whether the writer has compaction work to do. False while it is busy.
-    pub(crate) fn has_compaction_work(&self, effort: CompactionEffort) -> bool {
-        matches!(self, WriterSlot::Idle(writer) if writer.has_compaction_work(effort))
-    }
-
-    /// Waits for the result of the writer's current work. Never returns while the writer is idle.
-    pub(crate) async fn ended(&mut self) -> (Box<Writer>, WriterResult) {
-        match self {
-            WriterSlot::Busy(work) => work.await.expect("a writer does not panic"),
-            WriterSlot::Idle(_) | WriterSlot::Gone => std::future::pending().await,
-        }
     }
 }

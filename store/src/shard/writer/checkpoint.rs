@@ -8,47 +8,23 @@ use std::sync::Arc;
 
 use tokio::task::yield_now;
 use tributary_journal::disk::Batch;
-use tributary_proto::ProducerId;
 use tributary_spanmetrics::{Deltas, GroupId, Layout, LayoutId, SeriesId, Tenant};
 
-use super::{Writer, Written, index};
+use super::Writer;
 use crate::family::blocks::Block;
-use crate::family::commit::{
-    CheckpointRow, ExpiredProducers, ProducerState, StateRow, row_version,
-};
-use crate::family::deleted::Tombstone;
+use crate::family::commit::{CheckpointRow, StateRow, row_version};
+use crate::family::delta_columns::DeltaColumns;
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::PartKey;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points};
-use crate::family::{self, OF_SAMPLES, RetentionCutoffs, Tier, TimePartition};
-use crate::shard::apply::deletes::{TombstoneSet, WriteVersion};
-use crate::shard::apply::head::Head;
-use crate::shard::apply::log_entry::Leader;
-use crate::shard::apply::taken::IngestedSamples;
-use crate::shard::error::ShardError;
-use crate::shard::read::view::CutoffsByTenant;
-use crate::windows::DeltaColumns;
-
-/// The state that a checkpoint writes. Entries that are applied meanwhile do not change it.
-#[derive(Clone)]
-pub(crate) struct CheckpointInput {
-    pub(crate) head: Head,
-    /// The producers that have changed. `None`: the producer has been removed.
-    pub(crate) producers: Vec<(ProducerId, Option<ProducerState>)>,
-    /// What remains of removed producers. `None`: none have been removed.
-    pub(crate) forgotten: Option<ExpiredProducers>,
-    /// The retention cutoffs that have changed.
-    pub(crate) cutoffs: Vec<(Tenant, RetentionCutoffs)>,
-    pub(crate) all_kept: Arc<CutoffsByTenant>,
-    pub(crate) deletes: Arc<TombstoneSet>,
-    pub(crate) taken: Arc<IngestedSamples>,
-    /// Whether an export has replaced the shard's data.
-    pub(crate) was_replaced: bool,
-    /// Number of log entries that the checkpoint contains, and who proposed the last one.
-    pub(crate) applied: u64,
-    pub(crate) leader: Leader,
-}
+use crate::family::tombstone::Tombstone;
+use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
+use crate::shard::model::checkpoint::{CheckpointInput, Written};
+use crate::shard::model::error::ShardError;
+use crate::shard::model::head::Head;
+use crate::shard::model::index_part::new_index_parts;
+use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
 
 /// Number of groups that are encoded before the task yields to others.
 const GROUPS_PER_YIELD: usize = 512;
@@ -175,7 +151,7 @@ impl CheckpointBatch {
                 self.batch.put(family::DICTIONARY, new.series_ref.key(tenant), value);
             }
         }
-        for (part, rows) in index::new_index_parts(tenant, self.commit, head) {
+        for (part, rows) in new_index_parts(tenant, self.commit, head) {
             yield_now().await;
             self.parts.push((part.clone(), rows.series_refs));
             for (number, row) in (0..).zip(rows.rows) {

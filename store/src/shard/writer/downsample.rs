@@ -9,7 +9,6 @@ use tributary_journal::disk::{Batch, DeletedRange, KeyValue};
 use tributary_spanmetrics::Tenant;
 
 use super::Writer;
-use super::jobs::{DownsampleJob, Job};
 use super::merge::{add_to_partition, read_block};
 use super::merge_recent::by_tier;
 use super::series_rows::next_series;
@@ -18,7 +17,8 @@ use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::ExemplarKey;
 use crate::family::samples::SampleKey;
 use crate::family::{self, RetentionCutoffs, Tier, TimePartition, after_prefix, all_of};
-use crate::shard::error::ShardError;
+use crate::shard::model::error::ShardError;
+use crate::shard::writer::job::{DownsampleJob, Job};
 
 impl Writer {
     /// Downsamples a page of groups, or drops the month's rows if no group is left. Returns whether it wrote anything.

@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_journal::disk::Batch;
 use tributary_spanmetrics::{Exemplars, Tenant};
 
-use super::{CheckpointInput, Writer};
+use super::Writer;
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::{self, all_of};
-use crate::shard::apply::deletes::WriteVersion;
-use crate::shard::error::ShardError;
+use crate::shard::model::checkpoint::CheckpointInput;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::tombstones::WriteVersion;
 
 /// Number of rows that are read together.
 const ROWS_PER_READ: usize = 1024;

@@ -4,13 +4,14 @@
 
 use tributary_journal::disk::Batch;
 
-use super::{CheckpointInput, Writer};
+use super::Writer;
 use crate::delete::DeleteCommand;
 use crate::family;
 use crate::family::dictionary::SeriesRef;
 use crate::family::totals::MonthKey;
-use crate::shard::error::ShardError;
-use crate::shard::read::presence::DataPresence;
+use crate::shard::model::checkpoint::CheckpointInput;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::presence::DataPresence;
 
 impl Writer {
     /// Called before anything else is added to `batch`, so that new data of the same series is not deleted.

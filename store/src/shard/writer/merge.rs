@@ -5,7 +5,7 @@ use tributary_spanmetrics::Layout;
 
 use crate::family::Damaged;
 use crate::family::blocks::{self, Block, BlockKey};
-use crate::shard::apply::deletes::{SeriesTombstones, WriteVersion};
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 
 /// Rows are merged once they hold together at least this many times the windows of the largest of them. So a window is
 /// rewritten at most as often as the logarithm of a partition's length to this base.

@@ -8,21 +8,20 @@ use tracing::warn;
 use tributary_journal::disk::{Batch, DeletedRange, KeyValue, Snapshot};
 use tributary_spanmetrics::{GroupId, Layout, SeriesId, WindowEnd};
 
-use super::jobs::{Job, MergeRecentRows};
+use super::Writer;
 use super::merge::{MergePolicy, add_to_partition, first_to_merge, merge_blocks};
 use super::series_rows::{SeriesRows, next_series};
-use super::{CompactionEffort, Writer};
-use crate::CounterSum;
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points, SampleKey};
-use crate::family::totals::MonthKey;
+use crate::family::totals::{CounterSum, MonthKey};
 use crate::family::{
     self, Damaged, RetentionCutoffs, Tier, TimePartition, after_prefix, all_of, one,
 };
-use crate::shard::apply::deletes::{SeriesTombstones, WriteVersion};
-use crate::shard::error::ShardError;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::writer::job::{CompactionEffort, Job, MergeRecentRows};
 
 /// Number of recent rows at which a series' samples are merged.
 const SAMPLE_ROWS_TO_MERGE: usize = 8;

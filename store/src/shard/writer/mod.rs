@@ -18,10 +18,11 @@ mod downsample;
 mod exemplars;
 mod expire;
 mod index;
-mod jobs;
+pub(crate) mod job;
 mod merge;
 mod merge_recent;
 mod purge;
+mod schedule;
 mod scrub;
 mod series_rows;
 
@@ -32,20 +33,16 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_journal::disk::{DeletedRange, Snapshot};
 
+use crate::family::CutoffsByTenant;
 use crate::family::commit::{CheckpointRow, row_version};
-use crate::shard::apply::deletes::TombstoneSet;
-use crate::shard::apply::taken::IngestedSamples;
-use crate::shard::error::ShardError;
-use crate::shard::read::view::{CutoffsByTenant, Layouts, View};
-use crate::shard::storage::catalogue::Catalogue;
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::tombstones::TombstoneSet;
+use crate::shard::model::view::{Layouts, View};
 use crate::shard::storage::database::Database;
-use crate::shard::task::open::Loaded;
-
-pub(crate) use checkpoint::CheckpointInput;
-pub(crate) use index::new_index_parts;
-pub(crate) use jobs::CompactionEffort;
-use jobs::{Job, JobKey};
-pub(crate) use scrub::{Cursor, Page};
+use crate::shard::storage::load::Loaded;
+use crate::shard::writer::job::{CompactionEffort, Job, JobKey};
 
 /// Writes checkpoints and compacts rows, one step at a time.
 pub(crate) struct Writer {
@@ -76,22 +73,12 @@ pub(crate) struct Writer {
 /// Number of checkpoints for which a failed job is skipped.
 const POSTPONED_CHECKPOINTS: u64 = 32;
 
-/// The result of a checkpoint that is durable.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Written {
-    pub(crate) row: CheckpointRow,
-    /// Number of groups and series that it wrote.
-    pub(crate) series_refs: usize,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
-    pub(crate) cleared: u64,
-}
-
 impl Writer {
     pub(crate) fn new(
         database: Database,
-        Loaded { written, cleared, state, deletes }: &Loaded,
+        Loaded { written, cleared, view, deletes }: &Loaded,
     ) -> Self {
-        let View { catalogue, cutoffs, layouts, taken: ingested, .. } = state.view.clone();
+        let View { catalogue, cutoffs, layouts, taken: ingested, .. } = view.clone();
         let (written, cleared, postponed) = (*written, *cleared, BTreeMap::new());
         Writer {
             database,

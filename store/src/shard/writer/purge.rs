@@ -9,33 +9,15 @@ use tributary_journal::disk::{Batch, FamilyId, KeyRange, KeyValue};
 use super::Writer;
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::commit::StateRow;
-use crate::family::deleted::Tombstone;
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, SampleKey};
+use crate::family::tombstone::Tombstone;
 use crate::family::{self, DAY, Damaged, Tier, TimePartition, all_of};
-use crate::shard::apply::deletes::{SeriesTombstones, WriteVersion};
-use crate::shard::error::ShardError;
-
-/// Removes the data that one tombstone hides, in steps.
-#[derive(Clone, Debug)]
-pub(super) struct PurgeJob {
-    tombstone: Tombstone,
-    /// Rows that may contain deleted data and have not been purged yet. The last target is in progress.
-    targets: Vec<PurgeTarget>,
-    /// Number of the tombstone's groups or series that have been purged in the last target.
-    purged: usize,
-}
-
-/// A set of rows that may contain deleted data. Months and days are given by their start in milliseconds.
-#[derive(Clone, Debug)]
-enum PurgeTarget {
-    RecentRows(RecentRows),
-    MonthOfBlocks(Tier, i64),
-    MonthOfSamples(i64),
-    DayOfExemplars(i64),
-}
+use crate::shard::model::error::ShardError;
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::writer::job::{PurgeJob, PurgeTarget};
 
 /// Number of groups or series that are purged in one step. Their rows are in memory together.
 const SERIES_PER_STEP: usize = 32;
@@ -108,7 +90,7 @@ impl Writer {
         if has_written {
             self.database.write(batch).await?;
         }
-        self.job = Some(super::jobs::Job::Purge(job));
+        self.job = Some(super::job::Job::Purge(job));
         Ok(has_written)
     }
 

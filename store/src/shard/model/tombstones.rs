@@ -23,11 +23,11 @@ use tributary_spanmetrics::{Exemplars, Layout, Tenant, WindowEnd};
 use crate::delete::{DeleteId, TimeRange};
 use crate::family::blocks::Block;
 use crate::family::commit::{CheckpointRow, checkpoint_of};
-use crate::family::deleted::Tombstone;
+use crate::family::delta_columns::DeltaColumns;
 use crate::family::dictionary::SeriesRef;
 use crate::family::samples::Points;
+use crate::family::tombstone::Tombstone;
 use crate::family::{HOUR, RetentionCutoffs, Tier, TimePartition};
-use crate::windows::DeltaColumns;
 
 /// All deletes of a shard, in the order in which they were applied.
 #[derive(Clone, Debug, Default)]

@@ -17,8 +17,8 @@ use crate::family::Day;
 use crate::family::blocks::Block;
 use crate::family::dictionary::SeriesRef;
 use crate::family::samples::{self, Points};
-use crate::shard::apply::active_series::ActiveSeriesCache;
-use crate::shard::apply::taken::{SamplesByDay, samples_of};
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeadBatch {

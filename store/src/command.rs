@@ -3,8 +3,8 @@
 use tributary_proto::{ProducerId, ProducerMessage};
 
 use crate::delete::DeleteCommand;
+use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
-use crate::forget::ExpireSeries;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardCommand {

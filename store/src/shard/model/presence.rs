@@ -9,8 +9,8 @@ use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::SampleKey;
 use crate::family::totals::MonthKey;
 use crate::family::{self, DAY, RetentionCutoffs, TimePartition, all_of};
-use crate::shard::apply::head::Head;
-use crate::shard::storage::catalogue::Catalogue;
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::head::Head;
 
 /// Looks for data of groups and series in a snapshot and in the head.
 pub(crate) struct DataPresence<'a> {

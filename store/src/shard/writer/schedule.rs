@@ -2,107 +2,18 @@
 
 use std::time::Duration;
 
-use tributary_journal::disk::DeletedRange;
 use tributary_spanmetrics::Tenant;
 
 use super::Writer;
-use super::purge::PurgeJob;
-use crate::family::index::{PartKey, SeriesKind};
+use crate::family::RetentionCutoffs;
 use crate::family::recent::RecentRows;
-use crate::family::{Day, RetentionCutoffs, Tier};
-use crate::shard::storage::catalogue::RecentRunCount;
-
-/// A compaction job. Long ones are done in steps, and carry the position at which the next step continues.
-#[derive(Clone, Debug)]
-pub(super) enum Job {
-    RecentRows(MergeRecentRows),
-    Downsample(DownsampleJob),
-    Purge(PurgeJob),
-    /// Deletes an expired month of samples.
-    DropSamples {
-        tenant: Tenant,
-        month_ms: i64,
-    },
-    /// Deletes an expired day of exemplars.
-    DropExemplars {
-        tenant: Tenant,
-        day_ms: i64,
-    },
-    /// Merges parts of one day's index.
-    MergeParts(Vec<PartKey>),
-    /// Deletes the index of a tenant's expired days.
-    DropParts(Vec<PartKey>),
-    /// Frees the disk space of deleted ranges, which new snapshots do not contain any more; starts with the last one.
-    Reclaim(Vec<DeletedRange>),
-}
-
-/// How much to compact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CompactionEffort {
-    /// Only what keeps the number of rows within limits.
-    Required,
-    /// Everything that reduces the number of rows. For times when the shard has nothing else to do.
-    Full,
-}
-
-/// Merges the recent rows of each group or series in a partition.
-#[derive(Clone, Debug)]
-pub(super) struct MergeRecentRows {
-    pub(super) recent: RecentRows,
-    /// Whether the partition has ended, so that the rows move to blocks or samples.
-    pub(super) has_ended: bool,
-    pub(super) effort: CompactionEffort,
-    /// The last checkpoint when the job began. Later ones may have added rows that the job did not see.
-    pub(super) since: u64,
-    /// The key at which the next step continues.
-    pub(super) cursor: Vec<u8>,
-}
-
-/// Moves a month of blocks to a coarser tier, since its own tier has expired.
-#[derive(Clone, Debug)]
-pub(super) struct DownsampleJob {
-    pub(super) tenant: Tenant,
-    pub(super) tier: Tier,
-    pub(super) month_ms: i64,
-    /// The key at which the next step continues; empty at the beginning.
-    pub(super) cursor: Vec<u8>,
-}
+use crate::shard::model::catalogue::RecentRunCount;
+use crate::shard::writer::job::{CompactionEffort, DownsampleJob, Job, MergeRecentRows};
 
 /// How often to try again to free the disk space of rows that a reader's snapshot still contained.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of checkpoints after which the recent rows of a partition are merged.
 const CHECKPOINTS_PER_MERGE: u32 = 8;
-
-/// Identifies a job, regardless of its progress.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum JobKey {
-    RecentRows(RecentRows),
-    Downsample(Tenant, Tier, i64),
-    Purge,
-    DropSamples(Tenant, i64),
-    DropExemplars(Tenant, i64),
-    MergeParts(Tenant, SeriesKind, Day),
-    DropParts(Tenant, SeriesKind),
-    Reclaim,
-}
-
-impl Job {
-    pub(super) fn key(&self) -> JobKey {
-        match self {
-            Job::RecentRows(MergeRecentRows { recent, .. }) => JobKey::RecentRows(recent.clone()),
-            Job::Downsample(job) => JobKey::Downsample(job.tenant.clone(), job.tier, job.month_ms),
-            Job::Purge(_) => JobKey::Purge,
-            Job::DropSamples { tenant, month_ms } => JobKey::DropSamples(tenant.clone(), *month_ms),
-            Job::DropExemplars { tenant, day_ms } => JobKey::DropExemplars(tenant.clone(), *day_ms),
-            Job::MergeParts(parts) => {
-                let PartKey { tenant, of, day, .. } = parts[0].clone();
-                JobKey::MergeParts(tenant, of, day)
-            }
-            Job::DropParts(parts) => JobKey::DropParts(parts[0].tenant.clone(), parts[0].of),
-            Job::Reclaim(..) => JobKey::Reclaim,
-        }
-    }
-}
 
 impl Writer {
     /// Returns the most urgent job, without those that failed lately.

@@ -4,7 +4,7 @@ use tributary_spanmetrics::codec::Reader;
 
 use crate::family::Day;
 use crate::family::dictionary::{Definition, SeriesRef};
-use crate::shard::apply::active_series::ActiveSeriesCache;
+use crate::shard::model::active_series::ActiveSeriesCache;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {

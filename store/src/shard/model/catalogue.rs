@@ -12,9 +12,10 @@ use crate::family::exemplars::ExemplarKey;
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::recent::RecentRows;
 use crate::family::samples::SampleKey;
-use crate::family::{self, DAY, Day, KeyReader, Tier, TimePartition, after_key, after_prefix};
+use crate::family::{
+    self, CutoffsByTenant, DAY, Day, KeyReader, Tier, TimePartition, after_key, after_prefix,
+};
 use crate::index::Directory;
-use crate::shard::read::view::CutoffsByTenant;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Catalogue {

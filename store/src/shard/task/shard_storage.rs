@@ -8,16 +8,16 @@ use tributary_journal::log::streams::StreamsHandle;
 use tributary_proto::ShardId;
 use tributary_spanmetrics::codec::Writer;
 
+use crate::command::ShardCommand;
 use crate::export::{self, ExportError, Part};
 use crate::family::commit::CheckpointRow;
-use crate::intake::ShardCommand;
 use crate::shard::apply::log_entry::{EntryContent, LogEntry, push_command};
 use crate::shard::apply::state::ShardState;
 use crate::shard::storage::database::Database;
+use crate::shard::storage::load::load;
 use crate::shard::storage::place::Place;
 use crate::shard::storage::shard_log::ShardLog;
-use crate::shard::task::handle::{ImportSource, ReplaceMode};
-use crate::shard::task::open::load;
+use crate::shard::task::request::{ImportSource, ReplaceMode};
 use crate::shard::writer::Writer as RowWriter;
 
 pub(crate) struct ShardStorage {
@@ -66,11 +66,11 @@ impl ShardStorage {
     async fn open(&self, place: Place) -> disk::Result<OpenShard> {
         let dir: Arc<str> = place.dir().into();
         let database = Database::open(self.disk.clone(), dir.clone()).await?;
-        let loaded = load(&database, (place.shard(), dir), None).await?;
+        let loaded = load(&database, place.shard(), dir, None).await?;
         let log =
             ShardLog::open(self.streams.reader().clone(), place, Index(loaded.written.applied))?;
         let writer = Box::new(RowWriter::new(database, &loaded));
-        Ok(OpenShard { writer, state: loaded.state, log })
+        Ok(OpenShard { writer, state: ShardState::new(loaded.view, loaded.written.leader), log })
     }
 
     /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of the old data.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tributary_spanmetrics::{Deltas, GroupId, LayoutId, Tenant};
 
 use crate::family::dictionary::SeriesRef;
-use crate::shard::apply::deletes::TombstoneSet;
+use crate::shard::model::tombstones::TombstoneSet;
 
 mod batch;
 mod pending_index;

@@ -1,0 +1,13 @@
+//! The options of one shard.
+
+use tributary_proto::ShardId;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShardOptions {
+    pub shard: ShardId,
+    pub shards: u16,
+    /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each commit.
+    pub head_bytes: usize,
+    /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however small the head is.
+    pub log_bytes: usize,
+}

@@ -1,0 +1,36 @@
+//! The pages in which a shard is checked for damage.
+
+use tributary_journal::disk::FamilyId;
+
+use crate::family;
+
+/// The position at which the next page begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cursor {
+    pub(crate) family: FamilyId,
+    pub(crate) from: Vec<u8>,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Cursor { family: family::COMMIT, from: Vec::new() }
+    }
+}
+
+/// Stands for the shard's log, as if it were one more family.
+const LOG: FamilyId = family::NAMES.len();
+
+impl Cursor {
+    pub(crate) fn is_of_log(&self) -> bool {
+        self.family >= LOG
+    }
+}
+
+/// The result of scrubbing one page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Page {
+    /// Number of rows that were read.
+    pub(crate) rows: u64,
+    /// `None`: the whole shard has been read. Its log comes last.
+    pub(crate) next: Option<Cursor>,
+}

@@ -1,0 +1,78 @@
+//! Reads the samples of stored series.
+
+use tributary_journal::disk::{self, FamilyId, KeyRange};
+use tributary_spanmetrics::{SeriesId, Tenant};
+
+use crate::family::dictionary::SeriesRef;
+use crate::family::recent::{Kind, RecentRows};
+use crate::family::samples::{self, Points, SampleKey};
+use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::model::view::View;
+
+impl View {
+    /// Returns the samples of each series, in the order of `series`, with `from_ms < time <= to_ms`.
+    pub async fn samples(
+        &self,
+        tenant: &Tenant,
+        series: &[SeriesId],
+        from_ms: i64,
+        to_ms: i64,
+    ) -> disk::Result<Vec<Points>> {
+        let mut histories = vec![Points::new(); series.len()];
+        let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
+        let tombstones: Vec<_> = tombstones.collect();
+        let from_ms = from_ms.max(self.cutoffs(tenant).raw_ms);
+        if from_ms >= to_ms {
+            return Ok(histories);
+        }
+        let first = OF_SAMPLES.start(from_ms.saturating_add(1));
+        let months = self.catalogue.months_of_samples.iter().filter(|(of, month_ms)| {
+            of == tenant && *month_ms < to_ms && TimePartition::Month.end(*month_ms) > from_ms
+        });
+        for (_, month_ms) in months {
+            let of_series = |id: SeriesId| SampleKey::of_month(tenant, *month_ms).u128(id.0);
+            let inside = series
+                .iter()
+                .map(|id| (of_series(*id).time(first).done(), of_series(*id).time(to_ms).done()));
+            self.add_samples(family::SAMPLES, inside.collect(), &tombstones, &mut histories)
+                .await?;
+        }
+        let all_recent = self.catalogue.recent_rows_before(tenant, to_ms);
+        let is_wanted =
+            |recent: &&RecentRows| recent.kind == Kind::Samples && recent.partition_ms >= first;
+        for recent in all_recent.filter(is_wanted) {
+            let rows = series.iter().map(|id| all_of(recent.of_series_ref(id.0).done()));
+            self.add_samples(family::RECENT, rows.collect(), &tombstones, &mut histories).await?;
+        }
+        for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
+            for (entry, head_batch) in self.head.by_entry(tenant) {
+                let Some(mut later) = head_batch.samples.get(id).cloned() else { continue };
+                tombstones.hide_points(WriteVersion::Entry(entry), &mut later);
+                samples::add_later(history, later);
+            }
+            *history = history.split_off(&from_ms.saturating_add(1));
+            history.split_off(&to_ms.saturating_add(1));
+        }
+        Ok(histories)
+    }
+
+    async fn add_samples(
+        &self,
+        family: FamilyId,
+        ranges: Vec<KeyRange>,
+        tombstones: &[SeriesTombstones<'_>],
+        histories: &mut [Points],
+    ) -> disk::Result<()> {
+        let scanned = self.snapshot.scan(family, ranges).await?;
+        for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
+            for (key, value) in rows {
+                let mut later =
+                    samples::decode(value).map_err(|damage| self.damaged(family, key, damage))?;
+                tombstones.hide_points(WriteVersion::in_row(key), &mut later);
+                samples::add_later(history, later);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! The requests to a shard's proposer and to its task.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{MetadataKey, StreamId};
+use tributary_proto::{Ack, ProducerMessage, ProposeError};
+use tributary_spanmetrics::Tenant;
+
+use crate::command::{ShardCommand, TimestampedCommand};
+use crate::delete::DeleteRequest;
+use crate::export::{ExportError, Part, ReadExported};
+use crate::family::commit::CheckpointRow;
+use crate::family::dictionary::SeriesRef;
+use crate::shard::apply::log_entry::Answer;
+use crate::shard::model::scrub_page::{Cursor, Page};
+use crate::shard::read::find::DeleteCandidates;
+
+pub(crate) enum ProposerRequest {
+    Proposal(Proposal),
+    Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
+    ExpireSeries(Tenant, Vec<SeriesRef>, oneshot::Sender<Answer>),
+    /// For the shard's task, which gets it after everything that was proposed before.
+    Forward(ShardRequest),
+}
+
+pub(crate) struct Proposal {
+    pub(crate) command: TimestampedCommand,
+    pub(crate) answer: oneshot::Sender<Result<Ack, ProposeError>>,
+    pub(crate) _queue_permit: OwnedSemaphorePermit,
+}
+
+pub(crate) enum ShardRequest {
+    Apply(ApplyRequest),
+    /// A checkpoint is due, since the log has no room.
+    LogIsFull,
+    /// The shard fails, since entries that it has not applied cannot be read.
+    LogIsDamaged(String),
+    Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
+    Scrub(Cursor, ScrubReply),
+    Export(ExportRequest),
+    Replace(ReplaceShard),
+}
+
+/// Entries that the shard's task is to apply.
+pub(crate) struct ApplyRequest {
+    pub(crate) stream: StreamId,
+    pub(crate) until: Index,
+    pub(crate) answer: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
+}
+
+/// Copies the shard's files into a folder, after a checkpoint.
+pub(crate) struct ExportRequest {
+    pub(crate) dir: String,
+    pub(crate) answer: oneshot::Sender<Result<CheckpointRow, ProposeError>>,
+}
+
+/// Replaces all data of the shard by an export, or by nothing.
+pub(crate) struct ReplaceShard {
+    pub(crate) import: Option<ImportSource>,
+    pub(crate) mode: ReplaceMode,
+    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplaceMode {
+    /// Start without known producers. An export can only be imported into an empty shard.
+    Fresh,
+    /// Close all producers of the export, since their edges no longer exist.
+    CloseProducers,
+    /// Become like the replica that the export is from, whatever the shard holds.
+    AsReplica,
+    /// Keep the producers: each continues with its next batch.
+    KeepProducers,
+    /// As `KeepProducers`, but only if the shard has failed because of damaged data.
+    OnlyIfFailed,
+}
+
+pub(crate) struct ImportSource {
+    pub(crate) read: ReadExported,
+    pub(crate) part: Part,
+    /// The metadata of the new log.
+    pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
+}
+
+pub(crate) type ScrubReply = oneshot::Sender<Result<Page, ProposeError>>;
+
+/// Most requests in the queue.
+pub(crate) const MAX_REQUESTS: usize = 256;
+
+pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
+    match command {
+        ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => batch.payload.len(),
+        ShardCommand::DeleteCommand(delete) => delete.series_refs() * size_of::<u128>(),
+        ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
+        ShardCommand::FromEdge(_)
+        | ShardCommand::SetRetention(_)
+        | ShardCommand::DataReplaced
+        | ShardCommand::ExpireProducers { .. } => 0,
+    }
+}

@@ -1,0 +1,65 @@
+//! Where the shard's task keeps its writer, and what waits for the writer's results.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tributary_proto::ProposeError;
+
+use crate::shard::model::checkpoint::Written;
+use crate::shard::model::error::ShardError;
+use crate::shard::model::scrub_page::Page;
+use crate::shard::task::request::{ExportRequest, ScrubReply};
+use crate::shard::writer::Writer;
+use crate::shard::writer::job::CompactionEffort;
+
+/// The shard's writer: at hand, or working in a task of its own.
+pub(crate) enum WriterSlot {
+    Idle(Box<Writer>),
+    Busy(JoinHandle<(Box<Writer>, WriterResult)>),
+    /// Only while the slot changes between the two.
+    Gone,
+}
+
+pub(crate) enum WriterResult {
+    Checkpoint(Result<Written, ShardError>),
+    /// Whether anything was written.
+    Compacted(Result<bool, ShardError>),
+    Scrubbed(Result<Page, ShardError>, ScrubReply),
+    Exported,
+}
+
+/// A caller that waits for a checkpoint.
+pub(crate) enum CheckpointWaiter {
+    Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
+    Export(ExportRequest),
+}
+
+/// Pause after the first failed checkpoint.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+impl WriterSlot {
+    /// Whether the writer has compaction work to do. False while it is busy.
+    pub(crate) fn has_compaction_work(&self, effort: CompactionEffort) -> bool {
+        matches!(self, WriterSlot::Idle(writer) if writer.has_compaction_work(effort))
+    }
+
+    /// Waits for the result of the writer's current work. Never returns while the writer is idle.
+    pub(crate) async fn ended(&mut self) -> (Box<Writer>, WriterResult) {
+        match self {
+            WriterSlot::Busy(work) => work.await.expect("a writer does not panic"),
+            WriterSlot::Idle(_) | WriterSlot::Gone => std::future::pending().await,
+        }
+    }
+}
+
+impl WriterResult {
+    pub(crate) fn error(&self) -> Option<&ShardError> {
+        match self {
+            WriterResult::Checkpoint(done) => done.as_ref().err(),
+            WriterResult::Compacted(done) => done.as_ref().err(),
+            WriterResult::Scrubbed(done, _) => done.as_ref().err(),
+            WriterResult::Exported => None,
+        }
+    }
+}
