@@ -7,7 +7,7 @@
 pub(crate) use tributary_proto::DAY_MS;
 use tributary_spanmetrics::Layout;
 
-use super::calendar::month_start;
+use super::calendar::{month_start, next_month_start};
 
 /// Maximum number of windows in a partition. Measurements showed the best compression at this length; with a twelfth
 /// of it, data takes a fifth more space.
@@ -55,7 +55,7 @@ impl TimePartition {
             TimePartition::Part { length_ms } => {
                 before.div_euclid(length_ms).saturating_mul(length_ms)
             }
-            TimePartition::Month => month_start(before, 0),
+            TimePartition::Month => month_start(before),
         }
     }
 
@@ -63,7 +63,7 @@ impl TimePartition {
     pub(crate) fn end(self, start_ms: i64) -> i64 {
         match self {
             TimePartition::Part { length_ms } => start_ms.saturating_add(length_ms),
-            TimePartition::Month => month_start(start_ms, 1),
+            TimePartition::Month => next_month_start(start_ms),
         }
     }
 }
