@@ -52,7 +52,7 @@ impl ShardCommand {
     /// The producer that sent the command, if an edge sent it.
     pub fn producer(&self) -> Option<ProducerId> {
         match self {
-            ShardCommand::FromEdge(entry) => Some(entry.producer()),
+            ShardCommand::FromEdge(message) => Some(message.producer()),
             ShardCommand::SetRetention(_)
             | ShardCommand::DeleteCommand(_)
             | ShardCommand::DataReplaced
@@ -63,20 +63,20 @@ impl ShardCommand {
 }
 
 impl From<ProducerMessage> for ShardCommand {
-    fn from(entry: ProducerMessage) -> Self {
-        ShardCommand::FromEdge(entry)
+    fn from(message: ProducerMessage) -> Self {
+        ShardCommand::FromEdge(message)
     }
 }
 
 impl From<SetRetention> for ShardCommand {
-    fn from(cut: SetRetention) -> Self {
-        ShardCommand::SetRetention(cut)
+    fn from(retention: SetRetention) -> Self {
+        ShardCommand::SetRetention(retention)
     }
 }
 
 impl From<ExpireSeries> for ShardCommand {
-    fn from(forget: ExpireSeries) -> Self {
-        ShardCommand::ExpireSeries(forget)
+    fn from(expiry: ExpireSeries) -> Self {
+        ShardCommand::ExpireSeries(expiry)
     }
 }
 

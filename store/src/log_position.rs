@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
     pub entries: u64,
-    /// Who proposed the last of them.
+    /// The leader that proposed the last of them.
     pub leader: Leader,
 }
 

@@ -14,7 +14,7 @@ pub struct StoreMetrics {
     pub malformed: Counter,
     pub unavailable: Counter,
     /// Samples dropped because their time is before the retention cutoff.
-    pub samples_gone: Counter,
+    pub samples_expired: Counter,
     /// Samples dropped because their time is too far after the time of receipt.
     pub samples_ahead: Counter,
     /// Samples dropped because another value was stored for the same timestamp.
@@ -26,7 +26,7 @@ pub struct StoreMetrics {
     pub head_bytes: Gauge,
     pub compactions: Counter,
     /// Groups and series removed because no data of them is retained.
-    pub forgotten: Counter,
+    pub series_expired: Counter,
     /// Times that a shard's database was reopened after a failed flush or write.
     pub reopened: Counter,
     pub scrubbed_rows: Counter,
@@ -66,7 +66,7 @@ impl StoreMetrics {
             entries(&self.closed, "producer_closed"),
             entries(&self.malformed, "malformed"),
             entries(&self.unavailable, "unavailable"),
-            refused(&self.samples_gone, "gone"),
+            refused(&self.samples_expired, "gone"),
             refused(&self.samples_ahead, "ahead"),
             refused(&self.samples_in_conflict, "conflict"),
             self.commits.metric(
@@ -89,7 +89,7 @@ impl StoreMetrics {
                 "tributary_store_compactions_total",
                 "Compaction steps, which merge, move or delete rows.",
             ),
-            self.forgotten.metric(
+            self.series_expired.metric(
                 "tributary_store_series_expired_total",
                 "Groups and series that were removed because none of their data is retained.",
             ),

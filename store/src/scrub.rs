@@ -18,7 +18,7 @@ use tributary_journal::disk::Disk;
 use tributary_proto::{Clock, Shutdown};
 use tributary_spanmetrics::codec::hex;
 
-use crate::shard::Cursor;
+use crate::shard::ScrubCursor;
 use crate::store::StoreHandle;
 
 /// The scrubber's progress.
@@ -70,7 +70,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 struct ScrubCheckpoint {
     ended_ms: i64,
     /// The position in the current round: shard and row.
-    position: Option<(u16, Cursor)>,
+    position: Option<(u16, ScrubCursor)>,
 }
 
 impl Scrubber {
@@ -129,7 +129,7 @@ impl Scrubber {
                     self.progress.send_modify(|progress| progress.rows += page.rows);
                     (shard, cursor) = match page.next {
                         Some(next) => (shard, next),
-                        None => (shard + 1, Cursor::default()),
+                        None => (shard + 1, ScrubCursor::default()),
                     };
                 }
                 Err(error) if failed < TRIES && !self.is_failed(shard) => {
@@ -139,7 +139,7 @@ impl Scrubber {
                 }
                 Err(error) => {
                     warn!(shard, %error, "cannot read the shard's rows, skipping the shard");
-                    (shard, cursor) = (shard + 1, Cursor::default());
+                    (shard, cursor) = (shard + 1, ScrubCursor::default());
                     (failed, skipped) = (0, skipped + 1);
                 }
             }
@@ -199,7 +199,7 @@ impl ScrubHandle {
 impl ScrubCheckpoint {
     fn text(&self) -> String {
         let mut text = format!("{}\n", self.ended_ms);
-        if let Some((shard, Cursor { family, from })) = &self.position {
+        if let Some((shard, ScrubCursor { family, from })) = &self.position {
             text += &format!("{shard} {family} {}\n", hex(from));
         }
         text
@@ -216,7 +216,7 @@ impl ScrubCheckpoint {
         let from = words.next()?.as_bytes().chunks(2);
         let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
         let from = from.map(byte).collect::<Option<_>>()?;
-        Some(ScrubCheckpoint { ended_ms, position: Some((shard, Cursor { family, from })) })
+        Some(ScrubCheckpoint { ended_ms, position: Some((shard, ScrubCursor { family, from })) })
     }
 }
 
@@ -226,8 +226,8 @@ mod tests {
 
     #[test]
     fn a_checkpoint_is_read_back() {
-        let cursor = Cursor { family: 3, from: vec![0, 255] };
-        for position in [None, Some((7, cursor)), Some((0, Cursor::default()))] {
+        let cursor = ScrubCursor { family: 3, from: vec![0, 255] };
+        for position in [None, Some((7, cursor)), Some((0, ScrubCursor::default()))] {
             let checkpoint = ScrubCheckpoint { ended_ms: 5, position };
             assert_eq!(ScrubCheckpoint::read(checkpoint.text().as_bytes()), Some(checkpoint));
         }

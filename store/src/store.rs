@@ -27,8 +27,8 @@ use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
 use crate::metrics::{self, StoreMetrics};
 use crate::number::{self, Found};
 use crate::shard::{
-    Consensus, Cursor, ImportSource, Page, Place, Proposer, ReplaceMode, Replica, Shard, ShardEnds,
-    ShardFailure, ShardHandle, ShardOptions, ShardStorage, View, WriterPermits,
+    Consensus, ImportSource, Place, Proposer, ReplaceMode, Replica, ScrubCursor, ScrubPage, Shard,
+    ShardChannels, ShardFailure, ShardHandle, ShardOptions, ShardStorage, View, WriterPermits,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -109,19 +109,21 @@ impl Store {
         });
         // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
         // it crashes.
-        let (shards, ends): (Vec<_>, Vec<_>) = join_all(opening).await.into_iter().unzip();
-        let failed = ends.iter().filter_map(|ends: &ShardEnds| ends.handle.view()?.err());
+        let (shards, channels): (Vec<_>, Vec<_>) = join_all(opening).await.into_iter().unzip();
+        let failed =
+            channels.iter().filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
         let failed: Vec<_> = failed.collect();
-        if failed.len() == ends.len()
+        if failed.len() == channels.len()
             && let Some(first) = failed.into_iter().next()
         {
             return Err(first.error);
         }
         let (mut handles, mut proposers, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
-        let mut ends: BTreeMap<_, _> = held().zip(ends).collect();
+        let mut channels: BTreeMap<_, _> = held().zip(channels).collect();
         for shard in (0..options.shards).map(ShardId) {
-            let ends = ends.remove(&shard).unwrap_or_else(|| ShardEnds::elsewhere(shard));
-            let ShardEnds { handle, proposals, replica_state } = ends;
+            let channels =
+                channels.remove(&shard).unwrap_or_else(|| ShardChannels::elsewhere(shard));
+            let ShardChannels { handle, proposals, replica_state } = channels;
             if handle.is_here() {
                 replicas.push(Replica {
                     shard,
@@ -314,10 +316,14 @@ impl StoreHandle {
     }
 
     /// Checks a page of a shard's rows for damage.
-    pub(crate) async fn scrub(&self, shard: u16, cursor: Cursor) -> Result<Page, ProposeError> {
+    pub(crate) async fn scrub(
+        &self,
+        shard: u16,
+        cursor: ScrubCursor,
+    ) -> Result<ScrubPage, ProposeError> {
         match self.shards.get(usize::from(shard)) {
             Some(handle) if handle.is_here() => handle.scrub(cursor).await,
-            Some(_) | None => Ok(Page::default()),
+            Some(_) | None => Ok(ScrubPage::default()),
         }
     }
 
@@ -389,7 +395,7 @@ impl StoreHandle {
         dir: &str,
     ) -> Result<(), ExportError> {
         let exported = self.part(shard, disk, dir).await?;
-        self.exchange(shard, Some(exported), ReplaceMode::Fresh).await
+        self.replace_data(shard, Some(exported), ReplaceMode::Fresh).await
     }
 
     async fn part(
@@ -410,7 +416,7 @@ impl StoreHandle {
     }
 
     /// Replaces the data of a failed shard by one of this store's exports, or by nothing. Producers continue with
-    /// their next batch; batches that the shard acknowledged after the export are lost. With `even_if_sound` a
+    /// their next batch; batches that the shard acknowledged after the export are lost. With `force` a
     /// working shard is replaced as well.
     pub async fn replace(
         &self,
@@ -426,15 +432,15 @@ impl StoreHandle {
             None => None,
         };
         let mode = if force { ReplaceMode::KeepProducers } else { ReplaceMode::OnlyIfFailed };
-        self.exchange(shard, exported, mode).await
+        self.replace_data(shard, exported, mode).await
     }
 
     /// Removes all data of a shard, including its producers.
     pub async fn drop_shard(&self, shard: ShardId) -> Result<(), ExportError> {
-        self.exchange(shard, None, ReplaceMode::Fresh).await
+        self.replace_data(shard, None, ReplaceMode::Fresh).await
     }
 
-    async fn exchange(
+    async fn replace_data(
         &self,
         shard: ShardId,
         import: Option<ImportSource>,
@@ -442,7 +448,7 @@ impl StoreHandle {
     ) -> Result<(), ExportError> {
         match self.has_replicas {
             true => Err(ExportError::HasReplicas { shard }),
-            false => self.shard(shard)?.exchange(import, mode).await,
+            false => self.shard(shard)?.replace_data(import, mode).await,
         }
     }
 
@@ -501,11 +507,11 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
     while let Some(first) = from {
         // Take a new view for each page, so that none keeps old rows on disk for long.
         let Some(Ok(view)) = shard.view() else { return Ok(()) };
-        let scanned = view.gone(tenant, first).await;
+        let scanned = view.expired_page(tenant, first).await;
         drop(view);
-        let (gone, next) = scanned.map_err(|error| shard.unavailable(error))?;
-        if !gone.is_empty() {
-            shard.forget(tenant.clone(), gone).await?;
+        let (expired, next) = scanned.map_err(|error| shard.unavailable(error))?;
+        if !expired.is_empty() {
+            shard.expire_series(tenant.clone(), expired).await?;
         }
         from = next;
     }

@@ -25,7 +25,7 @@ const SHARD: ShardId = ShardId(0);
 const COMMITS: usize = 65;
 /// Commits between two readers that are kept.
 const READ_EVERY: usize = 7;
-const STRETCH_MS: i64 = 8 * 3600 * 1000;
+const PARTITION_MS: i64 = 8 * 3600 * 1000;
 
 /// Layout, group, partition, minute in it, duration.
 type SpanPart = (u8, u8, i64, i64, u64);
@@ -58,12 +58,12 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
         let empty = GroupContent { group, windows: BTreeMap::new() };
         let of_layout = of_tenant.layout(layout.id(), layout);
         let of_group = of_layout.groups.entry(id).or_insert(empty);
-        let end = WindowEnd(partition * STRETCH_MS + minute * 60_000);
+        let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
         let delta = of_group.windows.entry(end).or_insert_with(|| Delta::empty(layout));
         delta.observe(layout, duration_ns);
     }
     for &(number, partition, second, value) in samples {
-        let time_ms = partition * STRETCH_MS + second * 1000;
+        let time_ms = partition * PARTITION_MS + second * 1000;
         of_tenant.sample(&tenant, series(number), time_ms, value.into());
     }
     content
@@ -83,7 +83,7 @@ fn batch(seq: u64, content: &DeltaSet) -> ProducerMessage {
         seq: Seq(seq),
         digest: Digest(content.digest()),
         // None of the samples is too far from it.
-        watermark_ms: 2 * STRETCH_MS,
+        watermark_ms: 2 * PARTITION_MS,
         payload: Bytes::from(content.encode()),
     })
 }
@@ -194,7 +194,7 @@ proptest! {
     #[test]
     fn what_is_answered_does_not_change_with_a_compaction(
         commits in commits(),
-        from_ms in -2 * STRETCH_MS..3 * STRETCH_MS,
+        from_ms in -2 * PARTITION_MS..3 * PARTITION_MS,
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         runtime.block_on(check(&commits, from_ms))?;

@@ -118,7 +118,7 @@ async fn an_export_holds_an_entry_that_changed_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_keeps_what_was_dropped_and_its_folder_goes_with_him() {
+async fn a_reader_keeps_what_was_dropped_and_its_folder_is_removed_afterwards() {
     let disk = MemoryDisk::new();
     let store = open(&disk, 1).await;
     speak(&store, 1).await.expect("it is well");

@@ -19,7 +19,7 @@ use tributary_store::{Options, Projection, ScrubHandle, Scrubber};
 
 use crate::support::{RunningStore, batch_of, producer};
 
-const STRETCH_MS: i64 = 8 * 3600 * 1000;
+const PARTITION_MS: i64 = 8 * 3600 * 1000;
 const GROUPS: u8 = 6;
 const PATIENCE: Duration = Duration::from_secs(60);
 const SHARD_DIR: &str = "shards/00000";
@@ -88,7 +88,7 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
     for number in 0..GROUPS {
         let mut delta = Delta::empty(&layout);
         delta.observe(&layout, 5_000_000);
-        let end = WindowEnd(partition * STRETCH_MS + seq as i64 * 10_000);
+        let end = WindowEnd(partition * PARTITION_MS + seq as i64 * 10_000);
         let of_group =
             GroupContent { group: group(number), windows: BTreeMap::from([(end, delta)]) };
         let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);

@@ -31,7 +31,7 @@ pub struct Part {
     pub shard: ShardId,
     /// Number of log entries that the shard had applied.
     pub entries: u64,
-    /// Who proposed the last of them.
+    /// The leader that proposed the last of them.
     pub leader: Leader,
     /// Number of the shard's last checkpoint.
     pub commit: u64,

@@ -13,7 +13,7 @@
 //! up more and more space until it is released.
 //!
 //! A copy of an export on another disk is a backup. **Import** reads an export from any disk and rejects a file that
-//! does not match the manifest. See `shard::place` for how the shard switches to the imported data.
+//! does not match the manifest. See `shard::storage::place` for how the shard switches to the imported data.
 
 mod error;
 mod manifest;

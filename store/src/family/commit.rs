@@ -18,7 +18,7 @@ pub(crate) struct CheckpointRow {
     pub(crate) id: u64,
     /// Number of log entries that the checkpoint contains.
     pub(crate) applied: u64,
-    /// Who proposed the last of them.
+    /// The leader that proposed the last of them.
     pub(crate) leader: Leader,
 }
 
@@ -220,10 +220,10 @@ impl StateRow {
         } else if key == REPLACED_KEY {
             super::open(REPLACED_V1, value, |_| Ok(StateRow::Replaced))
         } else if key == EXPIRED_PRODUCERS_KEY {
-            let forgotten = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
+            let expired = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
                 Ok(ExpiredProducers { until_ms: r.signed()?, max_watermark_ms: r.signed()? })
             });
-            Ok(StateRow::ExpiredProducers(forgotten?))
+            Ok(StateRow::ExpiredProducers(expired?))
         } else if let Some((month_ms, name)) =
             key.strip_prefix(INGESTED_PREFIX).and_then(|rest| rest.split_first_chunk())
         {

@@ -266,7 +266,7 @@ impl DeltaColumns {
     }
 
     /// Merges windows into the wider ones of the tier that they belong to.
-    pub(crate) fn kept(self, cutoffs: RetentionCutoffs) -> Self {
+    pub(crate) fn retained(self, cutoffs: RetentionCutoffs) -> Self {
         if self.ends.first().is_none_or(|first| first.0 > cutoffs.raw_ms) {
             return self;
         }

@@ -6,7 +6,6 @@
 
 use tributary_spanmetrics::{Delta, GroupId, Layout, LayoutId, Tenant};
 
-use super::blocks::Block;
 use super::{Damaged, KeyReader, KeyWriter};
 
 /// The key of the sum of a group's deltas in one layout and month. There is one row, which is overwritten.
@@ -79,15 +78,6 @@ impl CounterSum {
         }
     }
 
-    /// The sum of a block, including its deleted windows.
-    pub(crate) fn of(block: &Block) -> Self {
-        let mut totals = CounterSum::default();
-        for windows in [&block.visible, &block.hidden] {
-            windows.add_to(0..windows.len(), &mut totals);
-        }
-        totals
-    }
-
     pub(crate) fn value(&self) -> Vec<u8> {
         super::seal(TOTALS_V3, |w| {
             w.varint(self.count);
@@ -111,6 +101,7 @@ mod tests {
     use tributary_spanmetrics::codec::hex;
 
     use super::*;
+    use crate::family::blocks::Block;
     use crate::family::delta_columns::DeltaColumns;
 
     #[test]
@@ -122,10 +113,10 @@ mod tests {
         windows.push(WindowEnd(1000), &delta);
         windows.push(WindowEnd(3000), &delta);
         let block = Block { visible: windows, ..Block::default() };
-        let value = CounterSum::of(&block).value();
+        let value = block.sum().value();
         let hex = hex(&value);
         assert_eq!(hex, PINNED);
-        assert_eq!(CounterSum::decode(&value, &layout), Ok(CounterSum::of(&block)));
+        assert_eq!(CounterSum::decode(&value, &layout), Ok(block.sum()));
     }
 
     const PINNED: &str = "038010000080100032399acb";

@@ -16,8 +16,8 @@ use tributary_store::Options;
 use crate::support::{RunningStore, batch_of, producer};
 
 const SHARD: ShardId = ShardId(0);
-pub(crate) const STRETCH_MS: i64 = 8 * 3600 * 1000;
-const STRETCHES: i64 = 3;
+pub(crate) const PARTITION_MS: i64 = 8 * 3600 * 1000;
+const PARTITIONS: i64 = 3;
 /// Of each partition: the last one leaves some recent rows.
 const COMMITS: i64 = 12;
 
@@ -80,12 +80,12 @@ impl Told {
         let running = Running::open(folder).await.expect("opens");
         let mut told =
             Told { groups, seq: 0, content: DeltaSet::default(), exemplars: BTreeMap::new() };
-        for commit in 0..STRETCHES * COMMITS {
+        for commit in 0..PARTITIONS * COMMITS {
             told.more(&running, commit / COMMITS, commit % COMMITS).await;
         }
         running.rest().await;
         // What was tidied is flushed with the next checkpoint.
-        told.more(&running, STRETCHES - 1, COMMITS).await;
+        told.more(&running, PARTITIONS - 1, COMMITS).await;
         running.end().await;
         told
     }
@@ -93,7 +93,7 @@ impl Told {
     pub(crate) async fn more(&mut self, running: &Running, partition: i64, minute: i64) {
         let content = content(self.groups, partition, minute);
         self.seq += 1;
-        let start_ms = partition * STRETCH_MS + minute * 60_000;
+        let start_ms = partition * PARTITION_MS + minute * 60_000;
         let exemplars = exemplars(self.groups, start_ms);
         let by_group = [(Tenant::default(), exemplars.clone())].into();
         let payload = encode_exemplars(&by_group).into();
@@ -138,13 +138,13 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
             for span in 0..(window + i64::from(number)) % 5 + 1 {
                 delta.observe(&layout, (span as u64 * 7919 + u64::from(number) * 104_729) << 8);
             }
-            let end_ms = partition * STRETCH_MS + minute * 60_000 + (window + 1) * 10_000;
+            let end_ms = partition * PARTITION_MS + minute * 60_000 + (window + 1) * 10_000;
             windows.insert(WindowEnd(end_ms), delta);
         }
         let id = group.id(&tenant);
         let of_layout = of_tenant.layout(layout.id(), &layout);
         of_layout.groups.insert(id, GroupContent { group, windows });
-        let time_ms = partition * STRETCH_MS + minute * 60_000 + 1;
+        let time_ms = partition * PARTITION_MS + minute * 60_000 + 1;
         of_tenant.sample(&tenant, series(number), time_ms, f64::from(number) + minute as f64);
     }
     content

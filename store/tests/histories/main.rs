@@ -38,13 +38,13 @@ use many::{Course, Kind, histories, judge};
 
 #[test]
 fn every_answer_is_the_judges() {
-    let tally = judge(Course::Alone, Kind::Twin, histories(Kind::Twin));
+    let tally = judge(Course::Alone, Kind::Memory, histories(Kind::Memory));
     assert_eq!(tally.too_rare(), Vec::<&str>::new(), "too little happened: {tally}");
 }
 
 #[test]
 fn two_stores_that_are_fed_alike_answer_alike() {
-    judge(Course::Pair, Kind::Twin, histories(Kind::Twin).div_ceil(10));
+    judge(Course::Pair, Kind::Memory, histories(Kind::Memory).div_ceil(10));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_seed_tells_one_story() {
     for seed in 1..4 {
         let [one, other] = [(); 2].map(|()| {
             let history = history::History::draw(seed, &names);
-            let tally = many::one(&history, Course::Alone, Kind::Twin, &names).expect("it holds");
+            let tally = many::one(&history, Course::Alone, Kind::Memory, &names).expect("it holds");
             (history.to_string(), tally.to_string())
         });
         assert_eq!(one, other);
@@ -70,7 +70,7 @@ mod rocksdb {
     }
 
     #[test]
-    fn a_store_on_the_twin_and_one_on_rocksdb_answer_alike() {
+    fn a_store_in_memory_and_one_on_rocksdb_answer_alike() {
         judge(Course::Pair, Kind::RocksDb, histories(Kind::RocksDb).div_ceil(2));
     }
 }

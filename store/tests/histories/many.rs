@@ -14,7 +14,7 @@ use crate::subject::Ground;
 use crate::tally::Tally;
 use crate::{pair, run};
 
-/// For the gate: on the memory twin, and on RocksDB, which waits for a real disk.
+/// For the gate: on the memory disk, and on RocksDB, which waits for a real disk.
 const HISTORIES: u64 = 200;
 #[cfg(feature = "rocksdb")]
 const ON_ROCKSDB: u64 = 4;
@@ -29,7 +29,7 @@ pub(crate) enum Course {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
-    Twin,
+    Memory,
     #[cfg(feature = "rocksdb")]
     RocksDb,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Kind {
 /// `HISTORIES` of the environment, and a twentieth of them on RocksDB.
 pub(crate) fn histories(kind: Kind) -> u64 {
     match (kind, number("HISTORIES")) {
-        (Kind::Twin, given) => given.unwrap_or(HISTORIES),
+        (Kind::Memory, given) => given.unwrap_or(HISTORIES),
         #[cfg(feature = "rocksdb")]
         (Kind::RocksDb, given) => given.map_or(ON_ROCKSDB, |many| many.div_ceil(20)),
     }
@@ -115,12 +115,12 @@ pub(crate) fn one(
     names: &Names,
 ) -> Result<Tally, String> {
     // A Raft group waits for a failing disk until its proposals time out. With the memory disk, waiting takes no real time.
-    let is_paused = matches!(kind, Kind::Twin);
+    let is_paused = matches!(kind, Kind::Memory);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().start_paused(is_paused).build().expect("a runtime");
     let judged = catch_unwind(AssertUnwindSafe(|| {
         let ground = match kind {
-            Kind::Twin => Ground::Twin(MemoryDisk::new()),
+            Kind::Memory => Ground::Memory(MemoryDisk::new()),
             #[cfg(feature = "rocksdb")]
             Kind::RocksDb => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
         };

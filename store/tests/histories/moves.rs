@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use tokio::task::yield_now;
 use tributary_proto::{Ack, ProposeError};
 
-use crate::history::edges::Offer;
+use crate::history::edges::Proposal;
 use crate::history::{Crash, Pace, Said};
 use crate::names::SHARDS;
 use crate::oracle::state::{Expected, State};
@@ -53,7 +53,7 @@ impl Run<'_> {
         for (shard, way) in ways.iter_mut().enumerate().filter(|_| is_sure) {
             way.extend(states_on_the_way(likely[shard].clone(), &answered, shard));
         }
-        let is_cut = crash.is_some() && self.subject.is_twin();
+        let is_cut = crash.is_some() && self.subject.is_in_memory();
         if is_cut {
             self.believe_until_cut(&answered, is_careful)?;
         } else {
@@ -151,7 +151,7 @@ impl Run<'_> {
             (dropped, imported)
         };
         let ((dropped, imported), ()) = join!(exchanging, interrupt(subject, crash));
-        let is_cut = crash.is_some() && self.subject.is_twin();
+        let is_cut = crash.is_some() && self.subject.is_in_memory();
         if let Some(error) =
             dropped.as_ref().err().or(imported.as_ref().and_then(|i| i.as_ref().err()))
             && !is_cut
@@ -190,11 +190,11 @@ impl Run<'_> {
         let subject = &self.subject;
         let name = backup.as_ref().map(|backup| backup.name.as_str());
         let (replaced, ()) = join!(subject.replace(shard, name), interrupt(subject, crash));
-        let is_cut = crash.is_some() && self.subject.is_twin();
+        let is_cut = crash.is_some() && self.subject.is_in_memory();
         let mut states = backup
             .map_or_else(|| vec![State::default()], |mut backup| backup.states.swap_remove(shard));
         let imported = states.clone();
-        states.iter_mut().for_each(|state| state.take(&Offer::replaced(shard)));
+        states.iter_mut().for_each(|state| state.take(&Proposal::replaced(shard)));
         match replaced {
             Ok(()) => {
                 self.worlds[shard].hold(states);

@@ -4,13 +4,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tributary_proto::{Ack, ProposeError, ShardId};
 
-use crate::history::edges::{Edges, Offer};
+use crate::history::edges::{Edges, Proposal};
 use crate::history::{History, Step};
 use crate::names::{Names, SHARDS};
 use crate::oracle::state::{Expected, State};
 use crate::questions::Question;
 use crate::run::Verdict;
-use crate::send::{Progress, proposal_all};
+use crate::send::{Progress, propose_all};
 use crate::subject::{Ground, Subject};
 use crate::tally::Tally;
 
@@ -29,14 +29,14 @@ const ONE_BY_ONE: Schedule =
 const IN_BULK: Schedule =
     Schedule { most_at_once: 60, restart: 8, checkpoint: 20, head_bytes: 64 << 10 };
 
-/// An proposal, and its answer.
-type Fed = (Offer, Expected);
+/// A proposal, and its answer.
+type Fed = (Proposal, Expected);
 
 pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Result<Tally, String> {
     let entries = entries(history, names);
     let mut rng = StdRng::seed_from_u64(history.seed);
     let mut states = vec![State::default(); SHARDS];
-    let first = Ground::Twin(tributary_journal::disk::memory::MemoryDisk::new());
+    let first = Ground::Memory(tributary_journal::disk::memory::MemoryDisk::new());
     let mut stores =
         [(ONE_BY_ONE, open(first, &ONE_BY_ONE).await?), (IN_BULK, open(second, &IN_BULK).await?)];
     let mut tally = Tally { histories: 1, ..Tally::default() };
@@ -92,7 +92,7 @@ fn entries(history: &History, names: &Names) -> Vec<Fed> {
     entries
 }
 
-fn answer(expected: Expected, proposal: &Offer) -> Result<Ack, ProposeError> {
+fn answer(expected: Expected, proposal: &Proposal) -> Result<Ack, ProposeError> {
     let shard = ShardId(proposal.shard as u16);
     match expected {
         Expected::Taken => Ok(Ack::Applied),
@@ -113,7 +113,7 @@ async fn feed(
         let (batch, later) = part.split_at(many);
         part = later;
         let proposals = batch.iter().map(|(proposal, _)| proposal.clone()).collect();
-        let answered = proposal_all(store, proposals, &Progress::default()).await;
+        let answered = propose_all(store, proposals, &Progress::default()).await;
         for ((proposal, told), (_, expected)) in answered.iter().zip(batch) {
             let is_malformed = matches!(told, Err(ProposeError::Malformed { .. }));
             let as_expected = match expected {

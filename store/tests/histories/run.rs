@@ -8,7 +8,7 @@ use tokio::task::yield_now;
 use tributary_proto::{Ack, ProposeError};
 use tributary_store::{ShardCommand, View};
 
-use crate::history::edges::{Edges, Offer};
+use crate::history::edges::{Edges, Proposal};
 use crate::history::{Crash, History, Pace, Said, Step, Trouble, Word};
 use crate::moves::Backup;
 use crate::names::{Names, SHARDS};
@@ -16,7 +16,7 @@ use crate::oracle::plain::Plain;
 use crate::oracle::state::State;
 use crate::oracle::worlds::Worlds;
 use crate::questions::{Asked, Question};
-use crate::send::{Answered, Glimpse, Progress, proposal_all, send, watch};
+use crate::send::{Answered, Glimpse, Progress, propose_all, send, watch};
 use crate::subject::{Ground, Subject};
 use crate::tally::Tally;
 
@@ -104,7 +104,7 @@ impl Run<'_> {
             }
             Step::Restart => self.restart().await,
             Step::Trouble(trouble) => {
-                if self.subject.is_twin() {
+                if self.subject.is_in_memory() {
                     self.subject.heal();
                     self.subject.trouble(*trouble);
                     self.troubles.push(*trouble);
@@ -209,7 +209,7 @@ impl Run<'_> {
 
     /// A RocksDB in this process cannot lose what it was told: there it is a restart.
     pub(crate) async fn crash(&mut self, crash: Crash) -> Verdict {
-        if !self.subject.is_twin() {
+        if !self.subject.is_in_memory() {
             return self.restart().await;
         }
         self.subject.crash(crash);
@@ -239,7 +239,7 @@ impl Run<'_> {
             self.count(answer);
             let is_unanswered = answer.as_ref().is_err_and(ProposeError::is_retryable);
             let worlds = &mut self.worlds[proposal.shard];
-            if is_unanswered && !is_careful && self.subject.is_twin() {
+            if is_unanswered && !is_careful && self.subject.is_in_memory() {
                 worlds.cut_off(proposal);
             } else {
                 worlds.answered(proposal, answer.clone())?;
@@ -289,8 +289,8 @@ impl Run<'_> {
         Err(format!("shard {} stays without an answer though its disk is well", said.shard))
     }
 
-    async fn propose(&mut self, proposals: Vec<Offer>) -> Result<Vec<Answered>, String> {
-        let answered = proposal_all(&self.subject, proposals, &Progress::default()).await;
+    async fn propose(&mut self, proposals: Vec<Proposal>) -> Result<Vec<Answered>, String> {
+        let answered = propose_all(&self.subject, proposals, &Progress::default()).await;
         answered.iter().for_each(|(proposal, answer)| self.edges.heard(proposal, answer));
         self.edges.settle();
         self.believe(&answered)?;

@@ -1,4 +1,4 @@
-//! Offers on their way, and whoever looks meanwhile.
+//! Proposals on their way, and whoever looks meanwhile.
 
 use std::cell::Cell;
 
@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use tokio::task::{unconstrained, yield_now};
 use tributary_proto::{Ack, ProposeError};
 
-use crate::history::edges::{Edges, Offer};
+use crate::history::edges::{Edges, Proposal};
 use crate::history::{Pace, Said};
 use crate::names::{Names, SHARDS};
 use crate::oracle::state::State;
@@ -19,7 +19,7 @@ use crate::subject::Subject;
 const CAREFUL: usize = 4;
 const GLIMPSES: usize = 4;
 
-pub(crate) type Answered = (Offer, Result<Ack, ProposeError>);
+pub(crate) type Answered = (Proposal, Result<Ack, ProposeError>);
 
 /// Seen while proposals were on their way, when at least so many of those to the shard were answered.
 pub(crate) struct Glimpse {
@@ -51,10 +51,10 @@ pub(crate) async fn send(
         let resolve = |said| edges.resolve(said, names, is_careful);
         let proposals: Vec<_> = said.iter().flat_map(resolve).collect();
         if pace == Pace::AtOnce {
-            answered.extend(proposal_all(subject, proposals, progress).await);
+            answered.extend(propose_all(subject, proposals, progress).await);
         } else {
             for proposal in proposals {
-                answered.extend(proposal_all(subject, vec![proposal], progress).await);
+                answered.extend(propose_all(subject, vec![proposal], progress).await);
             }
         }
         answered.iter().for_each(|(proposal, answer)| edges.heard(proposal, answer));
@@ -64,12 +64,12 @@ pub(crate) async fn send(
     answered
 }
 
-pub(crate) async fn proposal_all(
+pub(crate) async fn propose_all(
     subject: &Subject,
-    proposals: Vec<Offer>,
+    proposals: Vec<Proposal>,
     progress: &Progress,
 ) -> Vec<Answered> {
-    let proposal = |proposal: Offer| async {
+    let proposal = |proposal: Proposal| async {
         // Or the runtime would let others go first now and then.
         let answer = unconstrained(subject.propose(&proposal)).await;
         let answered = &progress.answered[proposal.shard];

@@ -10,13 +10,13 @@ use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::export::ExportError;
 use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle, StoreMetrics, View};
 
-use crate::history::edges::Offer;
+use crate::history::edges::Proposal;
 use crate::history::{Crash, Ill, Trouble};
 use crate::names::SHARDS;
 use crate::support::RunningStore;
 
 pub(crate) enum Ground {
-    Twin(MemoryDisk),
+    Memory(MemoryDisk),
     #[cfg(feature = "rocksdb")]
     RocksDb(tempfile::TempDir),
 }
@@ -57,19 +57,19 @@ impl Subject {
     }
 
     /// Whether the disk can be told to fail, and can crash.
-    pub(crate) fn is_twin(&self) -> bool {
-        self.twin().is_some()
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.memory_disk().is_some()
     }
 
-    fn twin(&self) -> Option<&MemoryDisk> {
+    fn memory_disk(&self) -> Option<&MemoryDisk> {
         match &self.ground {
-            Ground::Twin(disk) => Some(disk),
+            Ground::Memory(disk) => Some(disk),
             #[cfg(feature = "rocksdb")]
             Ground::RocksDb(_) => None,
         }
     }
 
-    pub(crate) async fn propose(&self, proposal: &Offer) -> Result<Ack, ProposeError> {
+    pub(crate) async fn propose(&self, proposal: &Proposal) -> Result<Ack, ProposeError> {
         let handle = self.handle().with_clock(Arc::new(ManualClock::at_ms(proposal.came_ms)));
         handle.propose(ShardId(proposal.shard as u16), proposal.entry.clone()).await
     }
@@ -132,7 +132,7 @@ impl Subject {
     /// An empty store on such a disk.
     pub(crate) async fn another(&self) -> Result<Subject, String> {
         let ground = match &self.ground {
-            Ground::Twin(_) => Ground::Twin(MemoryDisk::new()),
+            Ground::Memory(_) => Ground::Memory(MemoryDisk::new()),
             #[cfg(feature = "rocksdb")]
             Ground::RocksDb(_) => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
         };
@@ -147,7 +147,7 @@ impl Subject {
 
     /// What was begun before goes wrong from here on, until it is [`Subject::restart`]ed.
     pub(crate) fn crash(&self, crash: Crash) {
-        match self.twin() {
+        match self.memory_disk() {
             Some(disk) if crash.power => disk.crash(crash.seed),
             Some(disk) => disk.kill(crash.seed),
             None => {}
@@ -155,7 +155,7 @@ impl Subject {
     }
 
     pub(crate) fn trouble(&self, trouble: Trouble) {
-        let Some(disk) = self.twin() else { return };
+        let Some(disk) = self.memory_disk() else { return };
         match trouble.what {
             Ill::NoRoom => disk.set_capacity(Some(0)),
             Ill::Fails { on, kind, after, times } => {
@@ -175,7 +175,7 @@ impl Subject {
     }
 
     pub(crate) fn heal(&self) {
-        let Some(disk) = self.twin() else { return };
+        let Some(disk) = self.memory_disk() else { return };
         disk.clear_faults();
         disk.set_capacity(None);
     }
@@ -188,7 +188,7 @@ impl Subject {
 
     pub(crate) async fn begin(&mut self) -> Result<(), String> {
         let (opened, files): (_, Arc<dyn Files>) = match &mut self.ground {
-            Ground::Twin(disk) => {
+            Ground::Memory(disk) => {
                 *disk = disk.reopen();
                 (RunningStore::start(disk, self.options).await, Arc::new(disk.clone()))
             }

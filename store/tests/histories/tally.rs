@@ -55,12 +55,12 @@ tally! {
     drops,
     /// Of these, with edges that went on where they were.
     resumed,
-    /// DeltaColumns of which no counter counts anything any more.
+    /// Windows of which no counter counts anything any more.
     forgotten,
 }
 
 impl Tally {
-    /// On the memory twin, for each history on average: about a third of what there is.
+    /// On the memory disk, for each history on average: about a third of what there is.
     pub(crate) fn too_rare(&self) -> Vec<&'static str> {
         let wanted = [
             ("taken", self.taken, 25.0),

@@ -1,12 +1,13 @@
 //! A decoded block, with the windows that queries see and the deleted ones.
 //!
-//! Deleted windows (`silent`) make no samples, but counters still include them. A block that has some uses an
+//! Deleted windows (`hidden`) make no samples, but counters still include them. A block that has some uses an
 //! encoding of its own, in which they come first, with a resolution of a millisecond.
 
 use tributary_spanmetrics::{Layout, WindowEnd};
 
 use super::{MAX_WINDOWS, read, write};
 use crate::family::delta_columns::{DeltaColumns, Projection};
+use crate::family::totals::CounterSum;
 use crate::family::{self, Damaged, RetentionCutoffs};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub(crate) struct Block {
 
 const WITH_SILENT_V1: u8 = 3;
 /// Limits the number of deleted windows in a block. Each delete adds at most one for each hour.
-const MAX_SILENT: u64 = 1 << 20;
+const MAX_HIDDEN: u64 = 1 << 20;
 
 impl Block {
     /// `buckets`: number of buckets in the layout.
@@ -52,8 +53,8 @@ impl Block {
     }
 
     /// Merges windows into the wider ones of the tier that they belong to.
-    pub(crate) fn kept(self, cutoffs: RetentionCutoffs) -> Self {
-        Block { visible: self.visible.kept(cutoffs), hidden: self.hidden.kept(cutoffs) }
+    pub(crate) fn retained(self, cutoffs: RetentionCutoffs) -> Self {
+        Block { visible: self.visible.retained(cutoffs), hidden: self.hidden.retained(cutoffs) }
     }
 
     /// Splits into the windows that end at `time_ms` or before, and the later ones.
@@ -86,12 +87,21 @@ impl Block {
             r.varint()?;
             let mut block = Block::new(layout.buckets());
             block.hidden = DeltaColumns::new(layout.buckets());
-            read(r, layout, (1, MAX_SILENT), Projection::Sums, &mut block.hidden)?;
+            read(r, layout, (1, MAX_HIDDEN), Projection::Sums, &mut block.hidden)?;
             if !r.is_empty() {
                 read(r, layout, (width_ms, MAX_WINDOWS), Projection::Sums, &mut block.visible)?;
             }
             Ok(block)
         })
+    }
+
+    /// The sum of all windows, including the deleted ones.
+    pub(crate) fn sum(&self) -> CounterSum {
+        let mut sum = CounterSum::default();
+        for windows in [&self.visible, &self.hidden] {
+            windows.add_to(0..windows.len(), &mut sum);
+        }
+        sum
     }
 }
 

@@ -96,7 +96,7 @@ pub(crate) fn add_later(into: &mut Points, later: Points) -> u64 {
 }
 
 /// Drops expired points and returns their number.
-pub(crate) fn forget(points: &mut Points, cutoffs: RetentionCutoffs) -> u64 {
+pub(crate) fn remove_expired(points: &mut Points, cutoffs: RetentionCutoffs) -> u64 {
     let before = points.len();
     points.retain(|time_ms, _| *time_ms > cutoffs.raw_ms);
     (before - points.len()) as u64

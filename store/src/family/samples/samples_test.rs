@@ -169,8 +169,9 @@ const PINNED: [&str; 6] = [
 #[test]
 fn expired_samples_are_dropped_and_counted() {
     let mut points: Points = [5, 6].map(|time| (time, SampleValue::from(1.0))).into();
-    let gone = forget(&mut points, RetentionCutoffs::default());
-    assert_eq!((points.len(), gone), (2, 0));
-    let gone = forget(&mut points, RetentionCutoffs { raw_ms: 5, ..RetentionCutoffs::default() });
-    assert_eq!((points.into_keys().collect::<Vec<_>>(), gone), (vec![6], 1));
+    let expired = remove_expired(&mut points, RetentionCutoffs::default());
+    assert_eq!((points.len(), expired), (2, 0));
+    let expired =
+        remove_expired(&mut points, RetentionCutoffs { raw_ms: 5, ..RetentionCutoffs::default() });
+    assert_eq!((points.into_keys().collect::<Vec<_>>(), expired), (vec![6], 1));
 }

@@ -210,7 +210,7 @@ impl StateChange {
         };
         let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark_ms);
         let until_ms = live.fold(until_ms, i64::min);
-        let before = self.expired_producers.unwrap_or(context.producers.forgotten);
+        let before = self.expired_producers.unwrap_or(context.producers.expired);
         if until_ms <= before.until_ms {
             return Ok(Ack::Duplicate);
         }
@@ -237,7 +237,7 @@ impl StateChange {
     /// watermark is not above the limit up to which producers have expired.
     fn is_expired(&self, context: ApplyContext<'_>, message: &ProducerMessage) -> bool {
         let ExpiredProducers { until_ms, .. } =
-            self.expired_producers.unwrap_or(context.producers.forgotten);
+            self.expired_producers.unwrap_or(context.producers.expired);
         let watermark_ms = match message {
             ProducerMessage::Batch(batch) => batch.watermark_ms,
             ProducerMessage::Watermark { watermark_ms, .. } => *watermark_ms,
@@ -298,7 +298,7 @@ impl StateChange {
         let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
         let (mut expired, mut ahead, latest_ms) = (0, 0, received_ms.saturating_add(MAX_AHEAD_MS));
         let drop_unwanted = |tenant: &Tenant, points: &mut Points| {
-            expired += samples::forget(points, self.cutoffs_of(context, tenant));
+            expired += samples::remove_expired(points, self.cutoffs_of(context, tenant));
             ahead += samples::forget_behind(points, latest_ms);
         };
         let head_batch =

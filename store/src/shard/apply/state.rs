@@ -15,7 +15,7 @@ use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_comm
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::catalogue::Catalogue;
-use crate::shard::model::checkpoint::{CheckpointInput, Written};
+use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::head::{IndexEntry, TenantBatch};
 use crate::shard::model::ingested_samples::remove_counts_until;
 use crate::shard::model::options::ShardOptions;
@@ -32,7 +32,7 @@ pub(crate) struct ShardState {
     frozen_until: u64,
     /// Number of entries that the last durable checkpoint contains.
     written_until: u64,
-    /// Who proposed the last applied entry.
+    /// The leader that proposed the last applied entry.
     pub(crate) leader: Leader,
 }
 
@@ -102,7 +102,7 @@ impl ShardState {
         }
         if let Some(expired) = change.expired_producers {
             let known = Arc::make_mut(&mut self.view.producers);
-            known.forgotten = expired;
+            known.expired = expired;
             self.changed.has_expired_producers = true;
             for producer in change.removed_producers {
                 known.remove(producer);
@@ -139,7 +139,7 @@ impl ShardState {
             Arc::make_mut(&mut self.view.deletes).remove_expired(&tenant, cutoffs);
         }
         for (tenant, until_ms) in change.expired_counts {
-            remove_counts_until(Arc::make_mut(&mut self.view.taken), &tenant, until_ms);
+            remove_counts_until(Arc::make_mut(&mut self.view.ingested), &tenant, until_ms);
             // Marks the tenant as changed, for the next checkpoint.
             self.changed.cutoffs.insert(tenant);
         }
@@ -153,8 +153,8 @@ impl ShardState {
 
     /// Updates the sample counts, the active series and the layouts from a batch.
     fn register(&mut self, tenant: &Tenant, of_tenant: &TenantBatch) {
-        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.taken));
-        for IndexEntry { series_ref, day, .. } in of_tenant.noted.iter() {
+        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
+        for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
             self.active_series.insert(series_ref.id(), day);
         }
         for of_layout in &of_tenant.layouts {
@@ -205,11 +205,14 @@ impl ShardState {
             cutoffs: moved.collect(),
             producers,
             head: self.view.head.clone(),
-            all_kept: self.view.cutoffs.clone(),
+            all_cutoffs: self.view.cutoffs.clone(),
             deletes: self.view.deletes.clone(),
-            taken: self.view.taken.clone(),
+            ingested: self.view.ingested.clone(),
             was_replaced: self.frozen.was_replaced,
-            forgotten: self.frozen.has_expired_producers.then_some(self.view.producers.forgotten),
+            expired_producers: self
+                .frozen
+                .has_expired_producers
+                .then_some(self.view.producers.expired),
             applied: self.view.applied,
             leader: self.leader,
         }
@@ -218,7 +221,7 @@ impl ShardState {
     /// Ends a checkpoint that is durable now. `snapshot` contains it.
     pub(crate) fn checkpoint_written(
         &mut self,
-        Written { row, series_refs, cleared }: Written,
+        WrittenCheckpoint { row, series_refs, cleared }: WrittenCheckpoint,
         snapshot: Arc<dyn Snapshot>,
         catalogue: Arc<Catalogue>,
     ) {

@@ -19,22 +19,22 @@ pub(crate) struct CheckpointInput {
     /// The producers that have changed. `None`: the producer has been removed.
     pub(crate) producers: Vec<(ProducerId, Option<ProducerState>)>,
     /// What remains of removed producers. `None`: none have been removed.
-    pub(crate) forgotten: Option<ExpiredProducers>,
+    pub(crate) expired_producers: Option<ExpiredProducers>,
     /// The retention cutoffs that have changed.
     pub(crate) cutoffs: Vec<(Tenant, RetentionCutoffs)>,
-    pub(crate) all_kept: Arc<CutoffsByTenant>,
+    pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
-    pub(crate) taken: Arc<IngestedSamples>,
+    pub(crate) ingested: Arc<IngestedSamples>,
     /// Whether an export has replaced the shard's data.
     pub(crate) was_replaced: bool,
-    /// Number of log entries that the checkpoint contains, and who proposed the last one.
+    /// Number of log entries that the checkpoint contains, and the leader that proposed the last one.
     pub(crate) applied: u64,
     pub(crate) leader: Leader,
 }
 
 /// The result of a checkpoint that is durable.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Written {
+pub(crate) struct WrittenCheckpoint {
     pub(crate) row: CheckpointRow,
     /// Number of groups and series that it wrote.
     pub(crate) series_refs: usize,

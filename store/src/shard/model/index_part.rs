@@ -32,7 +32,7 @@ pub(crate) fn new_index_parts<'a>(
     head: &'a Head,
 ) -> impl Iterator<Item = (PartKey, IndexPart)> + Send + use<'a> {
     let mut days = BTreeMap::<Day, DayEntries>::new();
-    for entry in head.of_tenant(tenant).flat_map(|head_batch| head_batch.noted.iter()) {
+    for entry in head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter()) {
         days.entry(entry.day).or_default().add(entry.definition());
     }
     days.into_iter().flat_map(move |(day, of_day)| {

@@ -21,7 +21,7 @@ use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 pub(crate) struct Producers {
     /// Copied for each published view.
     known: BTreeMap<ProducerId, Arc<ProducerState>>,
-    pub(crate) forgotten: ExpiredProducers,
+    pub(crate) expired: ExpiredProducers,
     /// Whether the shard's data was replaced while its producers continue.
     pub(crate) were_replaced: bool,
 }
@@ -72,9 +72,7 @@ impl Producers {
 
     /// Whether no producer has ever sent anything.
     pub(crate) fn is_unused(&self) -> bool {
-        self.known.is_empty()
-            && !self.were_replaced
-            && self.forgotten == ExpiredProducers::default()
+        self.known.is_empty() && !self.were_replaced && self.expired == ExpiredProducers::default()
     }
 
     pub(crate) fn completeness(&self) -> Completeness {
@@ -88,7 +86,7 @@ impl Producers {
         // A producer that was closed without a watermark does not count.
         let has_watermark = |watermark_ms: &i64| *watermark_ms > i64::MIN;
         let closed = self.known.values().map(|state| state.watermark_ms);
-        let closed = closed.chain([self.forgotten.max_watermark_ms]);
+        let closed = closed.chain([self.expired.max_watermark_ms]);
         let highest_closed = || closed.filter(has_watermark).max();
         Completeness { complete_to_ms: lowest_live.or_else(highest_closed), live }
     }

@@ -6,21 +6,21 @@ use crate::family;
 
 /// The position at which the next page begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Cursor {
+pub(crate) struct ScrubCursor {
     pub(crate) family: FamilyId,
     pub(crate) from: Vec<u8>,
 }
 
-impl Default for Cursor {
+impl Default for ScrubCursor {
     fn default() -> Self {
-        Cursor { family: family::COMMIT, from: Vec::new() }
+        ScrubCursor { family: family::COMMIT, from: Vec::new() }
     }
 }
 
 /// Stands for the shard's log, as if it were one more family.
 const LOG: FamilyId = family::NAMES.len();
 
-impl Cursor {
+impl ScrubCursor {
     pub(crate) fn is_of_log(&self) -> bool {
         self.family >= LOG
     }
@@ -28,9 +28,9 @@ impl Cursor {
 
 /// The result of scrubbing one page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Page {
+pub(crate) struct ScrubPage {
     /// Number of rows that were read.
     pub(crate) rows: u64,
     /// `None`: the whole shard has been read. Its log comes last.
-    pub(crate) next: Option<Cursor>,
+    pub(crate) next: Option<ScrubCursor>,
 }

@@ -15,7 +15,7 @@
 //! counter falls. The silent windows of an hour are merged into one. It counts from the start of the hour, or of the
 //! deleted range if that is later.
 //!
-//! The data of an **expired** series (`is_forgotten`) is hidden in the same way, but counters do not include it any
+//! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters do not include it any
 //! more. None of it is retained, so the tombstone itself is removed once no row contains such data.
 
 use tributary_spanmetrics::{Exemplars, Layout, Tenant, WindowEnd};

@@ -34,7 +34,7 @@ pub struct View {
     pub(crate) cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) producers: Arc<Producers>,
-    pub(crate) taken: Arc<IngestedSamples>,
+    pub(crate) ingested: Arc<IngestedSamples>,
     /// Number of log entries applied so far.
     pub(crate) applied: u64,
     pub(crate) shard: ShardId,
@@ -90,8 +90,8 @@ impl View {
         let written = self.catalogue.parts.keys().map(|part| part.day);
         let head_batches =
             self.head.tenants().into_iter().flat_map(|tenant| self.head.of_tenant(tenant));
-        let in_head =
-            head_batches.flat_map(|of_tenant| of_tenant.noted.iter().map(|entry| entry.day));
+        let in_head = head_batches
+            .flat_map(|of_tenant| of_tenant.pending_index.iter().map(|entry| entry.day));
         let before = written.chain(in_head).filter(|day| *day < Day::of(time_ms));
         before.max().map(|day| (i64::from(day.0) + 1) * DAY_MS)
     }
@@ -100,12 +100,12 @@ impl View {
     /// group counts as the samples that Prometheus would store for it: its buckets, sum and count.
     pub fn samples_ingested(&self, tenant: &Tenant) -> u64 {
         let first_ms = self.cutoffs(tenant).month_ms();
-        self.taken.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
+        self.ingested.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
     }
 
     /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series have retained data.
     pub(crate) fn has_expired_months(&self, tenant: &Tenant) -> bool {
-        let first = self.taken.range(months_from(tenant, i64::MIN)).next();
+        let first = self.ingested.range(months_from(tenant, i64::MIN)).next();
         first.is_some_and(|((_, month_ms), _)| *month_ms < self.cutoffs(tenant).month_ms())
     }
 

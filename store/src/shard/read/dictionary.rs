@@ -59,7 +59,9 @@ impl View {
                 take(definition);
             }
         }
-        for entry in self.head.of_tenant(tenant).flat_map(|of_tenant| of_tenant.noted.iter()) {
+        for entry in
+            self.head.of_tenant(tenant).flat_map(|of_tenant| of_tenant.pending_index.iter())
+        {
             take(entry.definition());
         }
         Ok(())
@@ -67,7 +69,7 @@ impl View {
 
     /// Reads one page of the dictionary, from the key `from` on. Returns the groups and series in it that have no
     /// retained data, and the key at which the next page begins; `None` at the end.
-    pub(crate) async fn gone(
+    pub(crate) async fn expired_page(
         &self,
         tenant: &Tenant,
         from: Vec<u8>,

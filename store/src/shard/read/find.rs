@@ -107,17 +107,17 @@ impl View {
     pub(crate) async fn find_to_delete(
         &self,
         deletion: &DeleteRequest,
-        looked: Option<DeleteCandidates>,
+        candidates: Option<DeleteCandidates>,
     ) -> disk::Result<DeleteCommand> {
         // If the shard's data was replaced in the meantime, the earlier result is useless.
-        let Some(looked) = looked.filter(|looked| looked.dir == self.dir) else {
+        let Some(candidates) = candidates.filter(|candidates| candidates.dir == self.dir) else {
             return self.matching(deletion).await;
         };
-        let later = self.catalogue.index_behind(&deletion.tenant, looked.last_checkpoint);
+        let later = self.catalogue.index_behind(&deletion.tenant, candidates.last_checkpoint);
         let mut found =
             View { catalogue: Arc::new(later), ..self.clone() }.matching(deletion).await?;
-        merge_ids(&mut found.groups, looked.found.groups);
-        merge_ids(&mut found.series, looked.found.series);
+        merge_ids(&mut found.groups, candidates.found.groups);
+        merge_ids(&mut found.series, candidates.found.series);
         Ok(found)
     }
 
@@ -165,10 +165,12 @@ impl View {
         let days = first..=last;
         let mut found = Vec::new();
         let mut in_head = Vec::new();
-        for noted in self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.noted.iter()) {
-            if days.contains(&noted.day) && of.includes(noted.series_ref) {
-                in_head.push(noted.series_ref.id());
-                found.push(noted.definition());
+        for entry in
+            self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter())
+        {
+            if days.contains(&entry.day) && of.includes(entry.series_ref) {
+                in_head.push(entry.series_ref.id());
+                found.push(entry.definition());
             }
         }
         in_head.sort_unstable();

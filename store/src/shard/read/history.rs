@@ -379,7 +379,7 @@ impl LayoutHistory {
 
     /// Adds a block that is not in the monthly and partition sums.
     fn add(&mut self, block: Block, range: &HistoryRange) {
-        let block = block.kept(range.cutoffs);
+        let block = block.retained(range.cutoffs);
         for (windows, into) in
             [(block.visible, &mut self.windows), (block.hidden, &mut self.hidden)]
         {

@@ -19,7 +19,7 @@ use crate::shard::model::view::{Layouts, View, damaged_row};
 use crate::shard::storage::database::Database;
 
 /// A shard as of its last checkpoint.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedShard {
     pub(crate) written: CheckpointRow,
     /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
     pub(crate) cleared: u64,
@@ -35,7 +35,7 @@ pub(crate) async fn load(
     shard: ShardId,
     dir: Arc<str>,
     memory: Option<&View>,
-) -> disk::Result<Loaded> {
+) -> disk::Result<LoadedShard> {
     let snapshot = database.snapshot();
     let (mut written, mut cleared) = (CheckpointRow::default(), 0);
     let mut deletes = TombstoneSet::default();
@@ -57,7 +57,7 @@ pub(crate) async fn load(
             StateRow::Tombstone(tombstone) => deletes.push(tombstone),
             StateRow::Cleared(at) => cleared = at,
             StateRow::Replaced => producers.were_replaced = true,
-            StateRow::ExpiredProducers(expired) => producers.forgotten = expired,
+            StateRow::ExpiredProducers(expired) => producers.expired = expired,
             StateRow::IngestedSamples(tenant, month_ms, samples) => {
                 ingested.insert((tenant, month_ms), samples);
             }
@@ -77,11 +77,11 @@ pub(crate) async fn load(
         cutoffs: Arc::new(cutoffs),
         deletes: Arc::new(deletes),
         producers: Arc::new(producers),
-        taken: Arc::new(ingested),
+        ingested: Arc::new(ingested),
         applied: written.applied,
         shard,
         dir,
         damage: database.damage.clone(),
     };
-    Ok(Loaded { written, cleared, view, deletes: all_deletes })
+    Ok(LoadedShard { written, cleared, view, deletes: all_deletes })
 }

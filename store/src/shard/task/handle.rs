@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use tokio::sync::mpsc::error::SendError;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
@@ -13,12 +12,12 @@ use crate::delete::DeleteRequest;
 use crate::export::ExportError;
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
-use crate::shard::model::scrub_page::{Cursor, Page};
+use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::model::view::View;
 use crate::shard::task::context::{PublishedView, ShardFailure};
 use crate::shard::task::request::{
     ExportRequest, ImportSource, MAX_REQUESTS, Proposal, ProposerRequest, ReplaceMode,
-    ReplaceShard, ShardRequest, payload_bytes,
+    ReplaceShard, ShardRequest, ask, payload_bytes, stopped,
 };
 
 /// Most memory that queued commands of one shard may take, in bytes. A larger command is queued alone.
@@ -61,89 +60,76 @@ impl ShardHandle {
 
     /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not withdraw the command.
     pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
         let bytes = COMMAND_BYTES + payload_bytes(&command.command);
         let permits = bytes.min(MAX_QUEUE_BYTES) as u32;
-        let _queue_permit =
-            self.queue_bytes.clone().acquire_many_owned(permits).await.map_err(|_| gone())?;
-        let (answer, answered) = oneshot::channel();
-        let proposal = ProposerRequest::Proposal(Proposal { command, answer, _queue_permit });
-        self.proposals.send(proposal).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        let _queue_permit = self
+            .queue_bytes
+            .clone()
+            .acquire_many_owned(permits)
+            .await
+            .map_err(|_| stopped(self.shard))?;
+        self.ask(|answer| ProposerRequest::Proposal(Proposal { command, answer, _queue_permit }))
+            .await?
     }
 
     /// Writes everything as rows that was proposed before this call.
     pub async fn checkpoint(&self) -> Result<(), ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
-        let (answer, answered) = oneshot::channel();
-        self.forward(ShardRequest::Checkpoint(answer)).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        self.ask_task(ShardRequest::Checkpoint).await?
     }
 
     /// Deletes matching data that was proposed before this call. Returns `Duplicate` if the delete was applied under
     /// this id.
     pub async fn delete(&self, deletion: Arc<DeleteRequest>) -> Result<Ack, ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
         // If this fails, the proposer searches itself and returns the error.
-        let looked = match self.view() {
+        let candidates = match self.view() {
             Some(Ok(view)) => view.find_delete_candidates(&deletion).await.ok(),
             Some(Err(_)) | None => None,
         };
-        let (answer, answered) = oneshot::channel();
-        let delete = ProposerRequest::Delete(deletion, looked, answer);
-        self.proposals.send(delete).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        self.ask(|answer| ProposerRequest::Delete(deletion, candidates, answer)).await?
     }
 
-    /// Expires those of the given series of which no data is retained. Returns `Duplicate` if there are none.
-    pub(crate) async fn forget(
+    /// Expires those of the given series of which no data is retained.
+    pub(crate) async fn expire_series(
         &self,
         tenant: Tenant,
         series_refs: Vec<SeriesRef>,
     ) -> Result<Ack, ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
-        let (answer, answered) = oneshot::channel();
-        self.proposals
-            .send(ProposerRequest::ExpireSeries(tenant, series_refs, answer))
-            .await
-            .map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        self.ask(|answer| ProposerRequest::ExpireSeries(tenant, series_refs, answer)).await?
     }
 
     /// Checks a page of rows for damage, once the writer has no more urgent work.
-    pub(crate) async fn scrub(&self, cursor: Cursor) -> Result<Page, ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
-        let (answer, answered) = oneshot::channel();
-        self.forward(ShardRequest::Scrub(cursor, answer)).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+    pub(crate) async fn scrub(&self, cursor: ScrubCursor) -> Result<ScrubPage, ProposeError> {
+        self.ask_task(|answer| ShardRequest::Scrub(cursor, answer)).await?
     }
 
     /// Writes an export into the new folder `dir`. It contains at least everything acknowledged before this call.
     /// Returns the checkpoint that it contains.
     pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {
-        let gone = || self.unavailable("the store has stopped");
-        let (answer, answered) = oneshot::channel();
-        let export = ShardRequest::Export(ExportRequest { dir, answer });
-        self.forward(export).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        self.ask_task(|answer| ShardRequest::Export(ExportRequest { dir, answer })).await?
     }
 
     /// Replaces all data of the shard. Dropping the future does not withdraw the request.
-    pub(crate) async fn exchange(
+    pub(crate) async fn replace_data(
         &self,
         import: Option<ImportSource>,
         mode: ReplaceMode,
     ) -> Result<(), ExportError> {
-        let gone = || self.unavailable("the store has stopped");
-        let (answer, answered) = oneshot::channel();
-        let replace = ShardRequest::Replace(ReplaceShard { import, mode, answer });
-        self.forward(replace).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        self.ask_task(|answer| ShardRequest::Replace(ReplaceShard { import, mode, answer })).await?
     }
 
     /// Has the shard's task handle a request after everything that was proposed before.
-    async fn forward(&self, request: ShardRequest) -> Result<(), SendError<ProposerRequest>> {
-        self.proposals.send(ProposerRequest::Forward(request)).await
+    async fn ask_task<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> ShardRequest,
+    ) -> Result<T, ProposeError> {
+        self.ask(|answer| ProposerRequest::Forward(request(answer))).await
+    }
+
+    async fn ask<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> ProposerRequest,
+    ) -> Result<T, ProposeError> {
+        ask(self.shard, &self.proposals, request).await
     }
 
     /// The current view. It contains at least everything acknowledged before this call. `None` if the node has no replica

@@ -25,18 +25,18 @@ pub(crate) enum Shard {
 }
 
 /// What others use of a shard.
-pub(crate) struct ShardEnds {
+pub(crate) struct ShardChannels {
     pub(crate) handle: ShardHandle,
     /// For the shard's proposer.
     pub(crate) proposals: mpsc::Receiver<ProposerRequest>,
     pub(crate) replica_state: watch::Receiver<Option<ReplicaState>>,
 }
 
-impl ShardEnds {
+impl ShardChannels {
     /// For a shard of which only other nodes have replicas. Nothing answers requests to its task.
     pub(crate) fn elsewhere(shard: ShardId) -> Self {
         let (handle, proposals, _) = ShardHandle::new(shard, None);
-        ShardEnds { handle, proposals, replica_state: watch::channel(None).1 }
+        ShardChannels { handle, proposals, replica_state: watch::channel(None).1 }
     }
 }
 
@@ -48,7 +48,7 @@ impl Shard {
         options: ShardOptions,
         permits: WriterPermits,
         metrics: Arc<StoreMetrics>,
-    ) -> (Shard, ShardEnds) {
+    ) -> (Shard, ShardChannels) {
         let mut storage = ShardStorage::new(disk, streams, options.shard);
         let found = storage.find().await;
         let initial = match &found {
@@ -67,7 +67,7 @@ impl Shard {
                 Shard::Failed(Box::new(FailedShard::new(context, storage, dir, error)))
             }
         };
-        (shard, ShardEnds { handle, proposals, replica_state })
+        (shard, ShardChannels { handle, proposals, replica_state })
     }
 
     /// Runs until `shutdown` is requested or every handle is dropped. Commands that are being applied are finished

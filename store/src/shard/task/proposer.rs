@@ -87,8 +87,8 @@ impl Proposer {
             // A caller may have gone away; it will propose its command again.
             match request {
                 ProposerRequest::Proposal(first) => next = self.propose_waiting(first).await,
-                ProposerRequest::Delete(deletion, looked, waiter) => {
-                    let _ = waiter.send(self.delete(&deletion, looked).await);
+                ProposerRequest::Delete(deletion, candidates, waiter) => {
+                    let _ = waiter.send(self.delete(&deletion, candidates).await);
                 }
                 ProposerRequest::ExpireSeries(tenant, series_refs, waiter) => {
                     let _ = waiter.send(self.expire_series(tenant, series_refs).await);
@@ -164,7 +164,7 @@ impl Proposer {
     async fn delete(
         &mut self,
         deletion: &DeleteRequest,
-        looked: Option<DeleteCandidates>,
+        candidates: Option<DeleteCandidates>,
     ) -> Answer {
         if self.view().is_err() || !self.consensus.caught_up(self.shard).await? {
             return self.consensus.delete_elsewhere(self.shard, deletion).await;
@@ -173,7 +173,7 @@ impl Proposer {
         if view.deletes.contains_id(deletion.id) {
             return Ok(Ack::Duplicate);
         }
-        let found = view.find_to_delete(deletion, looked).await;
+        let found = view.find_to_delete(deletion, candidates).await;
         let delete = found.map_err(|error| self.unavailable(&error))?;
         drop(view);
         self.propose_one(ShardCommand::from(delete).into()).await
@@ -220,7 +220,7 @@ impl Proposer {
         let count = command.series_refs() as u64;
         let is_applied =
             self.propose_one(ShardCommand::from(command).into()).await? == Ack::Applied;
-        self.metrics.forgotten.add(if is_applied { count } else { 0 });
+        self.metrics.series_expired.add(if is_applied { count } else { 0 });
         Ok(is_applied)
     }
 }

@@ -2,7 +2,7 @@
 //! applies the entries that are committed.
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_proto::{ProposeError, ShardId};
@@ -11,7 +11,7 @@ use crate::export::{ExportError, Part, ReadExported};
 use crate::log_position::LogPosition;
 use crate::shard::apply::log_entry::Answer;
 use crate::shard::task::request::{
-    ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest,
+    ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest, ask,
 };
 
 /// What a replica holds.
@@ -57,16 +57,10 @@ impl Replica {
         read: ReadExported,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<(), ExportError> {
-        let gone = || self.stopped();
-        let (answer, answered) = oneshot::channel();
         let import = Some(ImportSource { read, part, metadata });
-        let replace = ReplaceShard { import, mode: ReplaceMode::AsReplica, answer };
-        self.requests.send(ShardRequest::Replace(replace)).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
-    }
-
-    fn stopped(&self) -> ProposeError {
-        ProposeError::Unavailable { shard: self.shard, reason: "the store has stopped".into() }
+        let mode = ReplaceMode::AsReplica;
+        let request = |answer| ShardRequest::Replace(ReplaceShard { import, mode, answer });
+        ask(self.shard, &self.requests, request).await?
     }
 
     /// Whether the shard's task has ended.
@@ -81,10 +75,7 @@ impl Replica {
         stream: StreamId,
         until: Index,
     ) -> Result<Vec<Vec<Answer>>, ProposeError> {
-        let gone = || self.stopped();
-        let (answer, answered) = oneshot::channel();
-        let request = ShardRequest::Apply(ApplyRequest { stream, until, answer });
-        self.requests.send(request).await.map_err(|_| gone())?;
-        answered.await.map_err(|_| gone())?
+        let request = |answer| ShardRequest::Apply(ApplyRequest { stream, until, answer });
+        ask(self.shard, &self.requests, request).await?
     }
 }

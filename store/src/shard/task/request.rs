@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId};
-use tributary_proto::{Ack, ProducerMessage, ProposeError};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
 
 use crate::command::{ShardCommand, TimestampedCommand};
@@ -15,7 +15,7 @@ use crate::export::{ExportError, Part, ReadExported};
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::shard::apply::log_entry::Answer;
-use crate::shard::model::scrub_page::{Cursor, Page};
+use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::read::find::DeleteCandidates;
 
 pub(crate) enum ProposerRequest {
@@ -39,7 +39,7 @@ pub(crate) enum ShardRequest {
     /// The shard fails, since entries that it has not applied cannot be read.
     LogIsDamaged(String),
     Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
-    Scrub(Cursor, ScrubReply),
+    Scrub(ScrubCursor, ScrubReply),
     Export(ExportRequest),
     Replace(ReplaceShard),
 }
@@ -85,7 +85,7 @@ pub(crate) struct ImportSource {
     pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
 }
 
-pub(crate) type ScrubReply = oneshot::Sender<Result<Page, ProposeError>>;
+pub(crate) type ScrubReply = oneshot::Sender<Result<ScrubPage, ProposeError>>;
 
 /// Most requests in the queue.
 pub(crate) const MAX_REQUESTS: usize = 256;
@@ -100,4 +100,19 @@ pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
         | ShardCommand::DataReplaced
         | ShardCommand::ExpireProducers { .. } => 0,
     }
+}
+
+/// Sends a request with a channel for its answer, and waits for the answer.
+pub(crate) async fn ask<R, T>(
+    shard: ShardId,
+    queue: &mpsc::Sender<R>,
+    request: impl FnOnce(oneshot::Sender<T>) -> R,
+) -> Result<T, ProposeError> {
+    let (answer, answered) = oneshot::channel();
+    queue.send(request(answer)).await.map_err(|_| stopped(shard))?;
+    answered.await.map_err(|_| stopped(shard))
+}
+
+pub(crate) fn stopped(shard: ShardId) -> ProposeError {
+    ProposeError::Unavailable { shard, reason: "the store has stopped".into() }
 }

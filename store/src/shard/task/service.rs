@@ -20,7 +20,7 @@ use crate::shard::apply::log_entry::{Answer, LogEntry};
 use crate::shard::apply::state::ShardState;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::options::ShardOptions;
-use crate::shard::model::scrub_page::Cursor;
+use crate::shard::model::scrub_page::ScrubCursor;
 use crate::shard::model::view::View;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::task::context::{Context, PublishedView};
@@ -61,7 +61,7 @@ pub(crate) struct ShardService {
     pub(crate) waiting: Vec<CheckpointWaiter>,
     pub(crate) next_waiting: Vec<CheckpointWaiter>,
     /// The next page to check for damage.
-    pub(crate) scrub: Option<(Cursor, ScrubReply)>,
+    pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
     /// The size of this head as it is included in the store's metrics.
     counted_bytes: u64,
     requests: mpsc::Receiver<ShardRequest>,
@@ -204,7 +204,7 @@ impl ShardService {
             let entry = LogEntry::decode(&record).map_err(Damaged::from)?;
             let applied = self.state.apply_entry(&self.options, &entry).map_err(Damaged::from)?;
             self.log_bytes += record.len();
-            self.metrics.samples_gone.add(applied.samples_expired);
+            self.metrics.samples_expired.add(applied.samples_expired);
             self.metrics.samples_ahead.add(applied.samples_ahead);
             answers.push(applied.answers);
         }

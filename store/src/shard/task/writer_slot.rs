@@ -6,9 +6,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tributary_proto::ProposeError;
 
-use crate::shard::model::checkpoint::Written;
+use crate::shard::model::checkpoint::WrittenCheckpoint;
 use crate::shard::model::error::ShardError;
-use crate::shard::model::scrub_page::Page;
+use crate::shard::model::scrub_page::ScrubPage;
 use crate::shard::task::request::{ExportRequest, ScrubReply};
 use crate::shard::writer::Writer;
 use crate::shard::writer::job::CompactionEffort;
@@ -22,10 +22,10 @@ pub(crate) enum WriterSlot {
 }
 
 pub(crate) enum WriterResult {
-    Checkpoint(Result<Written, ShardError>),
+    Checkpoint(Result<WrittenCheckpoint, ShardError>),
     /// Whether anything was written.
     Compacted(Result<bool, ShardError>),
-    Scrubbed(Result<Page, ShardError>, ScrubReply),
+    Scrubbed(Result<ScrubPage, ShardError>, ScrubReply),
     Exported,
 }
 

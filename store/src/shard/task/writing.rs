@@ -12,7 +12,7 @@ use tributary_journal::log::Index;
 use tributary_proto::{ProposeError, ShardId};
 
 use crate::shard::model::error::ShardError;
-use crate::shard::model::scrub_page::Page;
+use crate::shard::model::scrub_page::ScrubPage;
 use crate::shard::model::view::View;
 use crate::shard::storage::load::load;
 use crate::shard::task::request::ExportRequest;
@@ -54,7 +54,7 @@ impl ShardService {
             self.send_writer(|mut writer| async move {
                 let page = if cursor.is_of_log() {
                     let checked = log.scrub(Index(writer.written.applied)).await;
-                    checked.map(|rows| Page { rows, next: None }).map_err(ShardError::from)
+                    checked.map(|rows| ScrubPage { rows, next: None }).map_err(ShardError::from)
                 } else {
                     writer.scrub(cursor).await
                 };

@@ -20,7 +20,7 @@ use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points};
 use crate::family::tombstone::Tombstone;
 use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
-use crate::shard::model::checkpoint::{CheckpointInput, Written};
+use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::head::Head;
 use crate::shard::model::index_part::new_index_parts;
@@ -34,7 +34,7 @@ impl Writer {
     pub(crate) async fn checkpoint(
         &mut self,
         mut input: CheckpointInput,
-    ) -> Result<Written, ShardError> {
+    ) -> Result<WrittenCheckpoint, ShardError> {
         let row =
             CheckpointRow { id: self.written.id + 1, applied: input.applied, leader: input.leader };
         let mut output = CheckpointBatch::of(row.id, input.deletes.clone());
@@ -48,8 +48,8 @@ impl Writer {
                 None => output.batch.delete(family::COMMIT, StateRow::key_of_producer(producer)),
             }
         }
-        if let Some(forgotten) = input.forgotten {
-            output.put_state(StateRow::ExpiredProducers(forgotten));
+        if let Some(expired_producers) = input.expired_producers {
+            output.put_state(StateRow::ExpiredProducers(expired_producers));
         }
         for (tenant, cutoffs) in std::mem::take(&mut input.cutoffs) {
             output.put_state(StateRow::RetentionCutoffs(tenant, cutoffs));
@@ -67,13 +67,13 @@ impl Writer {
                 output.batch.delete(family::COMMIT, StateRow::Tombstone(tombstone.clone()).key());
             }
         }
-        for ((tenant, month_ms), samples) in &*input.taken {
+        for ((tenant, month_ms), samples) in &*input.ingested {
             if self.ingested.get(&(tenant.clone(), *month_ms)) != Some(samples) {
                 output.put_state(StateRow::IngestedSamples(tenant.clone(), *month_ms, *samples));
             }
         }
         for (tenant, month_ms) in self.ingested.keys() {
-            if !input.taken.contains_key(&(tenant.clone(), *month_ms)) {
+            if !input.ingested.contains_key(&(tenant.clone(), *month_ms)) {
                 let expired = StateRow::IngestedSamples(tenant.clone(), *month_ms, 0);
                 output.batch.delete(family::COMMIT, expired.key());
             }
@@ -84,8 +84,8 @@ impl Writer {
         self.database.flush().await?;
         self.written = row;
         self.conflicts += output.conflicts;
-        self.cutoffs = input.all_kept;
-        self.ingested = input.taken;
+        self.cutoffs = input.all_cutoffs;
+        self.ingested = input.ingested;
         drop(output.deletes);
         let deletes = Arc::make_mut(&mut input.deletes);
         deletes.written(row);
@@ -101,7 +101,7 @@ impl Writer {
         catalogue.days_of_exemplars.extend(days);
         let layouts = Arc::make_mut(&mut self.layouts);
         layouts.extend(output.layouts);
-        Ok(Written { row, series_refs: output.series_refs, cleared: self.cleared })
+        Ok(WrittenCheckpoint { row, series_refs: output.series_refs, cleared: self.cleared })
     }
 }
 
@@ -146,7 +146,7 @@ impl CheckpointBatch {
                 self.conflicts += samples::add_later(series.entry(*id).or_default(), points);
             }
             self.conflicts += head_batch.conflicts;
-            for new in head_batch.noted.iter().filter(|entry| entry.is_new) {
+            for new in head_batch.pending_index.iter().filter(|entry| entry.is_new) {
                 let value = Definition::value(new.definition);
                 self.batch.put(family::DICTIONARY, new.series_ref.key(tenant), value);
             }

@@ -132,7 +132,7 @@ impl Writer {
                 rows.iter().for_each(|(key, _)| batch.delete(family::RECENT, key.to_vec()));
                 continue;
             }
-            let added = CounterSum::of(&block);
+            let added = block.sum();
             batch.put(family::TOTALS, month, sum_with(&added, of_month, layout)?.value());
             if TimePartition::Month.end(month_ms) > cutoffs.minutes_ms {
                 let sum = sum_with(&added, partition, layout)?;
@@ -301,7 +301,7 @@ pub(super) fn by_tier(
     block: Block,
     cutoffs: RetentionCutoffs,
 ) -> impl Iterator<Item = (Tier, WindowEnd, Block)> {
-    let block = block.kept(cutoffs);
+    let block = block.retained(cutoffs);
     let is_retained = |last: WindowEnd| {
         TimePartition::Month.end(TimePartition::Month.start(last.0)) > cutoffs.hours_ms
     };

@@ -41,7 +41,7 @@ use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::tombstones::TombstoneSet;
 use crate::shard::model::view::{Layouts, View};
 use crate::shard::storage::database::Database;
-use crate::shard::storage::load::Loaded;
+use crate::shard::storage::load::LoadedShard;
 use crate::shard::writer::job::{CompactionEffort, Job, JobKey};
 
 /// Writes checkpoints and compacts rows, one step at a time.
@@ -76,9 +76,9 @@ const POSTPONED_CHECKPOINTS: u64 = 32;
 impl Writer {
     pub(crate) fn new(
         database: Database,
-        Loaded { written, cleared, view, deletes }: &Loaded,
+        LoadedShard { written, cleared, view, deletes }: &LoadedShard,
     ) -> Self {
-        let View { catalogue, cutoffs, layouts, taken: ingested, .. } = view.clone();
+        let View { catalogue, cutoffs, layouts, ingested, .. } = view.clone();
         let (written, cleared, postponed) = (*written, *cleared, BTreeMap::new());
         Writer {
             database,

@@ -4,24 +4,24 @@
 use super::Writer;
 use crate::family::{after_key, check};
 use crate::shard::model::error::ShardError;
-use crate::shard::model::scrub_page::{Cursor, Page};
+use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 
 /// Number of rows in a page.
 const PAGE_ROWS: usize = 256;
 
 impl Writer {
     /// Checks one page of a family. The log is read elsewhere.
-    pub(crate) async fn scrub(&mut self, cursor: Cursor) -> Result<Page, ShardError> {
-        let Cursor { family, from } = cursor;
+    pub(crate) async fn scrub(&mut self, cursor: ScrubCursor) -> Result<ScrubPage, ShardError> {
+        let ScrubCursor { family, from } = cursor;
         let snapshot = self.database.snapshot();
         let rows = snapshot.page(family, (from, vec![0xff]), PAGE_ROWS).await?;
         for (key, value) in &rows {
             check(family, key, value)?;
         }
         let next = match rows.last() {
-            Some((last, _)) => Some(Cursor { family, from: after_key(last) }),
-            None => Some(Cursor { family: family + 1, from: Vec::new() }),
+            Some((last, _)) => Some(ScrubCursor { family, from: after_key(last) }),
+            None => Some(ScrubCursor { family: family + 1, from: Vec::new() }),
         };
-        Ok(Page { rows: rows.len() as u64, next })
+        Ok(ScrubPage { rows: rows.len() as u64, next })
     }
 }

@@ -24,7 +24,7 @@ const CAREFUL: usize = 2;
 
 /// An entry, and what it says in plain integers.
 #[derive(Clone, Debug)]
-pub(crate) struct Offer {
+pub(crate) struct Proposal {
     pub(crate) shard: usize,
     pub(crate) entry: ShardCommand,
     pub(crate) says: Arc<Plain>,
@@ -46,14 +46,19 @@ struct Edge {
     boot: u64,
     is_closed: bool,
     /// Every batch of this boot.
-    made: Vec<Offer>,
+    made: Vec<Proposal>,
     /// How many of them were answered, and how many were sent in this step.
     answered: usize,
     sent: usize,
 }
 
 impl Edges {
-    pub(crate) fn resolve(&mut self, said: &Said, names: &Names, is_careful: bool) -> Vec<Offer> {
+    pub(crate) fn resolve(
+        &mut self,
+        said: &Said,
+        names: &Names,
+        is_careful: bool,
+    ) -> Vec<Proposal> {
         let edge = self.all.entry((said.shard, said.edge)).or_default();
         if edge.is_closed && matches!(said.word, Word::DeltaBatch { .. } | Word::Promise { .. }) {
             *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
@@ -70,12 +75,12 @@ impl Edges {
     }
 
     /// What every edge still has to be answered.
-    pub(crate) fn rest(&mut self, is_careful: bool) -> Vec<Offer> {
+    pub(crate) fn rest(&mut self, is_careful: bool) -> Vec<Proposal> {
         let most = if is_careful { CAREFUL } else { usize::MAX };
         self.all.values_mut().flat_map(|edge| edge.waiting(most)).collect()
     }
 
-    pub(crate) fn heard(&mut self, proposal: &Offer, answer: &Result<Ack, ProposeError>) {
+    pub(crate) fn heard(&mut self, proposal: &Proposal, answer: &Result<Ack, ProposeError>) {
         let Some(said_by) = proposal.entry.producer() else { return };
         let number = usize::from(said_by.edge.0[0]);
         let Some(edge) = self.all.get_mut(&(proposal.shard, number)) else { return };
@@ -101,14 +106,14 @@ impl Edges {
 }
 
 impl Edge {
-    fn waiting(&mut self, most: usize) -> Vec<Offer> {
+    fn waiting(&mut self, most: usize) -> Vec<Proposal> {
         let from = self.sent.max(self.answered);
         let waiting: Vec<_> = self.made[from..].iter().take(most).cloned().collect();
         self.sent = from + waiting.len();
         waiting
     }
 
-    fn heard(&mut self, proposal: &Offer, answer: Ack) {
+    fn heard(&mut self, proposal: &Proposal, answer: Ack) {
         let is_done = matches!(answer, Ack::Applied | Ack::Duplicate);
         let ShardCommand::FromEdge(entry) = &proposal.entry else { return };
         match entry {
@@ -123,11 +128,11 @@ impl Edge {
         }
     }
 
-    fn speak(&mut self, said: &Said, names: &Names) -> Option<Offer> {
+    fn speak(&mut self, said: &Said, names: &Names) -> Option<Proposal> {
         let producer = producer(said.edge, self.boot);
         let made = self.made.len() as u64;
         let counted = |back: &u64| (self.answered as u64).checked_sub(*back).filter(|seq| *seq > 0);
-        let batch = |seq, says: &Plain| Offer::batch(producer, said.shard, seq, says, names);
+        let batch = |seq, says: &Plain| Proposal::batch(producer, said.shard, seq, says, names);
         let entry = match &said.word {
             Word::DeltaBatch { says, promise_ms } => {
                 let mut proposal = batch(made + 1, says);
@@ -168,41 +173,43 @@ impl Edge {
             Word::EarlyPromise { ahead, promise_ms } => sealed(producer, made + ahead, *promise_ms),
             Word::Exemplars { says } => {
                 let payload = wire::exemplars(names, said.shard, says).into();
-                let proposal =
-                    Offer::of(said.shard, ProducerMessage::Exemplars { producer, payload }.into());
-                return Some(Offer { says: Arc::new(says.clone()), ..proposal });
+                let proposal = Proposal::of(
+                    said.shard,
+                    ProducerMessage::Exemplars { producer, payload }.into(),
+                );
+                return Some(Proposal { says: Arc::new(says.clone()), ..proposal });
             }
             Word::Cut { tenant, cuts_ms } => {
                 let tenant = names.tenants[*tenant].as_str().to_owned();
                 let [raw_ms, minutes_ms, hours_ms, exemplars_ms] = *cuts_ms;
                 let kept = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms };
                 let entry = SetRetention { tenant, cutoffs: kept }.into();
-                return Some(Offer::of(said.shard, entry));
+                return Some(Proposal::of(said.shard, entry));
             }
             Word::DeleteCommand { number, deletes } => {
-                return Some(Offer::delete(said.shard, *number, deletes, names));
+                return Some(Proposal::delete(said.shard, *number, deletes, names));
             }
             Word::ExpireSeries { forgets } => {
-                return Some(Offer::forget(said.shard, forgets, names));
+                return Some(Proposal::forget(said.shard, forgets, names));
             }
             Word::ForgetSources { until_ms } => {
                 let forget = ShardCommand::ExpireProducers { until_ms: *until_ms };
-                return Some(Offer::of(said.shard, forget));
+                return Some(Proposal::of(said.shard, forget));
             }
             Word::Close => ProducerMessage::Close { producer },
         };
-        Some(Offer::of(said.shard, entry.into()))
+        Some(Proposal::of(said.shard, entry.into()))
     }
 }
 
-impl Offer {
+impl Proposal {
     fn of(shard: usize, entry: ShardCommand) -> Self {
         let (says, deletes) = (Arc::default(), Arc::default());
-        Offer { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
+        Proposal { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
     }
 
     pub(crate) fn replaced(shard: usize) -> Self {
-        Offer::of(shard, ShardCommand::DataReplaced)
+        Proposal::of(shard, ShardCommand::DataReplaced)
     }
 
     fn delete(shard: usize, number: u128, deletes: &Deletion, names: &Names) -> Self {
@@ -215,7 +222,7 @@ impl Offer {
             series: deletes.series.iter().map(|series_of| series[*series_of].0).collect(),
             range: TimeRange { from_ms: deletes.from, to_ms: deletes.to },
         };
-        Offer { deletes: Arc::new(deletes.clone()), ..Offer::of(shard, delete.into()) }
+        Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::of(shard, delete.into()) }
     }
 
     fn forget(shard: usize, forgets: &Deletion, names: &Names) -> Self {
@@ -228,7 +235,7 @@ impl Offer {
             until_ms: forgets.to,
             after: None,
         };
-        Offer { deletes: Arc::new(forgets.clone()), ..Offer::of(shard, forget.into()) }
+        Proposal { deletes: Arc::new(forgets.clone()), ..Proposal::of(shard, forget.into()) }
     }
 
     pub(crate) fn batch(
@@ -252,7 +259,7 @@ impl Offer {
         let first_ms = says.points.keys().map(|(.., time_ms)| *time_ms).min();
         let first_ms = first_ms.filter(|_| content.digest() % 8 == 0);
         let came_ms = first_ms.map_or(i64::MAX, |first_ms| first_ms.saturating_sub(10 * MINUTE_MS));
-        Offer { says: Arc::new(says.clone()), came_ms, ..Offer::of(shard, entry.into()) }
+        Proposal { says: Arc::new(says.clone()), came_ms, ..Proposal::of(shard, entry.into()) }
     }
 
     fn change(&mut self, change: impl FnOnce(&mut DeltaBatch)) {
@@ -264,7 +271,7 @@ impl Offer {
     /// Nothing of it may ever count.
     fn spoiled(mut self, spoil: impl FnOnce(&mut DeltaBatch)) -> Self {
         self.change(spoil);
-        Offer { is_sound: false, says: Arc::default(), ..self }
+        Proposal { is_sound: false, says: Arc::default(), ..self }
     }
 }
 
@@ -272,7 +279,7 @@ fn sealed(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessag
     ProducerMessage::Watermark { producer, after: Seq(after), watermark_ms }
 }
 
-impl fmt::Display for Offer {
+impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match &self.entry {
             ShardCommand::SetRetention(cut) => return write!(f, "{cut:?} to shard {}", self.shard),

@@ -118,7 +118,7 @@ impl Plain {
         told
     }
 
-    /// DeltaColumns in the range fall silent. Those that came as they are, and not wider, count from where their hour
+    /// Windows in the range fall silent. Those that came as they are, and not wider, count from where their hour
     /// begins, or the range.
     pub(crate) fn delete(&mut self, deletion: &Deletion, cuts: &Cuts) {
         let Deletion { tenant, groups, series, from, to } = deletion;

@@ -8,7 +8,7 @@ use tributary_store::{DeleteId, RetentionCutoffs, SetRetention, ShardCommand};
 
 use super::plain::{Cuts, Deletion, Plain};
 use crate::calendar::start_of_month;
-use crate::history::edges::Offer;
+use crate::history::edges::Proposal;
 use crate::names::TENANTS;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) enum Expected {
 pub(crate) type Completeness = (Option<i64>, Vec<(ProducerId, i64)>);
 
 impl State {
-    pub(crate) fn expect(&self, proposal: &Offer) -> Expected {
+    pub(crate) fn expect(&self, proposal: &Proposal) -> Expected {
         use Ack::{DigestMismatch, Duplicate, OutOfSequence, ProducerClosed};
         let unheard = Source::default();
         let entry = match &proposal.entry {
@@ -95,7 +95,7 @@ impl State {
     }
 
     /// Only what is expected to be taken.
-    pub(crate) fn take(&mut self, proposal: &Offer) {
+    pub(crate) fn take(&mut self, proposal: &Proposal) {
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
             ShardCommand::SetRetention(cut) => {
@@ -165,7 +165,7 @@ impl State {
         self.plain.kept(|tenant| self.cuts(tenant))
     }
 
-    /// The tenant of a cut, and what he has with it.
+    /// The tenant of the command, and its cutoffs afterwards.
     fn moved(&self, cut: &SetRetention) -> (usize, Cuts) {
         let tenant = TENANTS.iter().position(|name| *name == cut.tenant).expect("one of them");
         let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } = cut.cutoffs;

@@ -7,7 +7,7 @@
 use tributary_proto::{Ack, ProposeError};
 
 use super::state::{Expected, State};
-use crate::history::edges::Offer;
+use crate::history::edges::Proposal;
 
 /// More possible states than this are a bug of the test.
 const MAX_STATES: usize = 2000;
@@ -61,7 +61,7 @@ impl Worlds {
 
     pub(crate) fn answered(
         &mut self,
-        proposal: &Offer,
+        proposal: &Proposal,
         answer: Result<Ack, ProposeError>,
     ) -> Result<(), String> {
         match answer {
@@ -74,7 +74,7 @@ impl Worlds {
     }
 
     /// The shard crashed before it answered. If it has lost this proposal, it has lost all later ones too.
-    pub(crate) fn cut_off(&mut self, proposal: &Offer) {
+    pub(crate) fn cut_off(&mut self, proposal: &Proposal) {
         for state in &mut self.states {
             if state.expect(proposal) == Expected::Taken {
                 self.before_cut.push(state.clone());
@@ -90,7 +90,7 @@ impl Worlds {
         self.deduplicate()
     }
 
-    fn doubt(&mut self, proposal: &Offer) {
+    fn doubt(&mut self, proposal: &Proposal) {
         let accepting = self.states().filter(|state| state.expect(proposal) == Expected::Taken);
         for mut state in accepting.cloned().collect::<Vec<_>>() {
             state.take(proposal);
@@ -99,7 +99,7 @@ impl Worlds {
         self.has_unanswered = true;
     }
 
-    fn believe(&mut self, proposal: &Offer, seen: Expected) -> Result<(), String> {
+    fn believe(&mut self, proposal: &Proposal, seen: Expected) -> Result<(), String> {
         self.has_unanswered = false;
         if !self.keep(|state| state.expect(proposal) == seen) {
             let expected: Vec<_> = self.states().map(|state| state.expect(proposal)).collect();

@@ -37,7 +37,7 @@ pub(crate) struct TenantBatch {
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
     /// Number of samples that were dropped, since another value already existed for their time.
     pub(crate) conflicts: u64,
-    pub(crate) noted: PendingIndex,
+    pub(crate) pending_index: PendingIndex,
     pub(crate) ingested: SamplesByDay,
 }
 
@@ -81,9 +81,12 @@ impl HeadBatch {
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
                     let days = days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
-                    of_tenant
-                        .noted
-                        .insert(SeriesRef::Group(id), days, active_series, || definition.into());
+                    of_tenant.pending_index.insert(
+                        SeriesRef::Group(id),
+                        days,
+                        active_series,
+                        || definition.into(),
+                    );
                     of_layout.push(id, deltas.bytes());
                 }
                 Section::Series { id, labels, mut points } => {
@@ -95,7 +98,12 @@ impl HeadBatch {
                     let days: Vec<_> = points.keys().map(|time_ms| Day::of(*time_ms)).collect();
                     days.iter().for_each(|day| of_tenant.ingested.add(*day, 1));
                     let definition = || encode_labels(&labels);
-                    of_tenant.noted.insert(SeriesRef::Series(id), days, active_series, definition);
+                    of_tenant.pending_index.insert(
+                        SeriesRef::Series(id),
+                        days,
+                        active_series,
+                        definition,
+                    );
                     of_tenant.samples.insert(id, points);
                 }
             }
@@ -219,7 +227,7 @@ impl TenantBatch {
             self.exemplars.entry(*id).or_default().merge(exemplars);
         }
         self.conflicts += later.conflicts;
-        self.noted.add(&later.noted);
+        self.pending_index.add(&later.pending_index);
     }
 
     fn shrink(&mut self) {
@@ -234,7 +242,9 @@ impl TenantBatch {
         let points = self.samples.values().map(|points| NODE_BYTES * (1 + points.len()));
         let exemplars = self.exemplars.values().map(|all| NODE_BYTES * (1 + all.len()));
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
-        NODE_BYTES + deltas.chain(points).chain(exemplars).sum::<usize>() + self.noted.bytes()
+        NODE_BYTES
+            + deltas.chain(points).chain(exemplars).sum::<usize>()
+            + self.pending_index.bytes()
     }
 }
 

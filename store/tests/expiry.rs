@@ -1,4 +1,4 @@
-//! Of groups whose months are gone nothing is left: no name, no sum. Those who have anything go on as they were.
+//! Groups and series without retained data lose their labels and sums. The others stay as they are.
 
 mod support;
 
@@ -92,7 +92,7 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
 }
 
 #[tokio::test]
-async fn who_has_nothing_left_is_forgotten_and_begins_anew() {
+async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
     running.say(batch(1, JANUARY, &[1, 2, 3])).await;
@@ -100,7 +100,7 @@ async fn who_has_nothing_left_is_forgotten_and_begins_anew() {
     running.say(batch(2, MARCH, &[1])).await;
     // February is over, and January with it.
     running.cut(MARCH - 14).await;
-    assert_eq!(running.store.metrics().forgotten.get(), 4);
+    assert_eq!(running.store.metrics().series_expired.get(), 4);
     assert_eq!([running.total(1).await, running.total(2).await], [2, 0], "before a checkpoint");
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (1, 1));
@@ -114,12 +114,12 @@ async fn who_has_nothing_left_is_forgotten_and_begins_anew() {
     assert_eq!([running.total(1).await, running.total(2).await], [2, 1], "after a start");
     // There is nothing more to look through.
     running.store.expire_series(&Tenant::default()).await.expect("the shard answers");
-    assert_eq!(running.store.metrics().forgotten.get(), 0);
+    assert_eq!(running.store.metrics().series_expired.get(), 0);
     running.end().await;
 }
 
 #[tokio::test]
-async fn a_series_that_was_deleted_and_forgotten_is_in_nobodys_way() {
+async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
     running.say(batch(1, JANUARY, &[1])).await;
@@ -146,7 +146,7 @@ async fn a_series_that_was_deleted_and_forgotten_is_in_nobodys_way() {
 }
 
 #[tokio::test]
-async fn a_producer_that_was_closed_long_ago_is_closed_though_nobody_knows_it() {
+async fn an_expired_producer_stays_closed() {
     let disk = MemoryDisk::new();
     let running = Running::open(&disk).await;
     let producer = |boot| ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) };

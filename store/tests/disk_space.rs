@@ -1,4 +1,4 @@
-//! What is no longer kept gives its room back: the folder on disk gets smaller, with no restart and nobody who asks.
+//! The disk space of expired data is freed without a restart or a request.
 
 #![cfg(feature = "rocksdb")]
 
