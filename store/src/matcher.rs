@@ -72,7 +72,9 @@ impl Matcher {
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (name, op, value) = (r.str()?, r.u8()?, r.str()?);
+        let name = r.str()?;
+        let op = r.u8()?;
+        let value = r.str()?;
         let op = MATCH_OPS.get(usize::from(op)).ok_or(DecodeError::Bad("matcher"))?;
         Matcher::new(name, *op, value).map_err(|_| DecodeError::Bad("matcher"))
     }
@@ -261,9 +263,12 @@ mod tests {
             for op in [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex] {
                 let m = matcher(op, pattern);
                 let asked = |value: &str| {
-                    m.candidates.prefixes.iter().any(|prefix| match prefix.is_exact {
-                        true => value.as_bytes() == prefix.start,
-                        false => value.as_bytes().starts_with(&prefix.start),
+                    m.candidates.prefixes.iter().any(|prefix| {
+                        if prefix.is_exact {
+                            value.as_bytes() == prefix.start
+                        } else {
+                            value.as_bytes().starts_with(&prefix.start)
+                        }
                     })
                 };
                 for value in values.into_iter().filter(|value| !asked(value)) {

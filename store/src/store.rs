@@ -97,7 +97,6 @@ impl Store {
         let exports = Arc::new(Exports::open(disk.clone()).await);
         let held = || (0..options.shards).map(ShardId).filter(|shard| is_held(*shard));
         let opening = held().map(|shard| {
-            let (disk, permits, metrics) = (disk.clone(), permits.clone(), metrics.clone());
             let part = options.log.max_bytes / (4 * u64::from(options.shards));
             let options = ShardOptions {
                 shard,
@@ -105,7 +104,7 @@ impl Store {
                 head_bytes: options.head_bytes / usize::from(options.shards),
                 log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
             };
-            Shard::open(disk, streams.clone(), options, permits, metrics)
+            Shard::open(disk.clone(), streams.clone(), options, permits.clone(), metrics.clone())
         });
         // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
         // it crashes.
@@ -118,7 +117,9 @@ impl Store {
         {
             return Err(first.error);
         }
-        let (mut handles, mut proposers, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
+        let mut handles = Vec::new();
+        let mut proposers = Vec::new();
+        let mut replicas = Vec::new();
         let mut channels: BTreeMap<_, _> = held().zip(channels).collect();
         for shard in (0..options.shards).map(ShardId) {
             let channels =
@@ -446,10 +447,10 @@ impl StoreHandle {
         import: Option<ImportSource>,
         mode: ReplaceMode,
     ) -> Result<(), ExportError> {
-        match self.has_replicas {
-            true => Err(ExportError::HasReplicas { shard }),
-            false => self.shard(shard)?.replace_data(import, mode).await,
+        if self.has_replicas {
+            return Err(ExportError::HasReplicas { shard });
         }
+        self.shard(shard)?.replace_data(import, mode).await
     }
 
     fn shard(&self, shard: ShardId) -> Result<&ShardHandle, ProposeError> {

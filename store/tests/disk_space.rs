@@ -49,9 +49,10 @@ fn table_bytes(folder: &Path) -> u64 {
             // A table may go at any moment.
             let Ok(found) = entry.metadata() else { return 0 };
             let is_table = entry.path().extension().is_some_and(|end| end == "sst");
-            match found.is_dir() {
-                true => table_bytes(&entry.path()),
-                false => found.len() * u64::from(is_table),
+            if found.is_dir() {
+                table_bytes(&entry.path())
+            } else {
+                found.len() * u64::from(is_table)
             }
         })
         .sum()

@@ -15,7 +15,7 @@ use tributary_store::{
     TimeRange,
 };
 
-use crate::support::{RunningStore, batch_of, producer};
+use crate::support::{RunningStore, batch_of};
 
 /// In days since 1970: the fifteenth of months.
 const JANUARY: i64 = 14;
@@ -43,8 +43,12 @@ impl Running {
     /// Everything before a day goes.
     async fn cut(&self, day: i64) {
         let until_ms = day * DAY_MS;
-        let (raw_ms, minutes_ms, hours_ms, exemplars_ms) = (until_ms, until_ms, until_ms, until_ms);
-        let kept = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms };
+        let kept = RetentionCutoffs {
+            raw_ms: until_ms,
+            minutes_ms: until_ms,
+            hours_ms: until_ms,
+            exemplars_ms: until_ms,
+        };
         self.say(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
         self.store.expire_series(&Tenant::default()).await.expect("the shard answers");
     }
@@ -74,7 +78,9 @@ fn group(number: u8) -> Group {
 
 /// A span of some groups at noon of a day, and a sample of the series with the same numbers.
 fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
-    let (tenant, layout, noon) = (Tenant::default(), Layout::default(), day * DAY_MS + DAY_MS / 2);
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let noon = day * DAY_MS + DAY_MS / 2;
     let mut content = DeltaSet::default();
     for number in groups {
         let mut delta = Delta::empty(&layout);

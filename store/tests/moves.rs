@@ -252,7 +252,9 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
     speak(&store, 1).await.expect("it is well");
     speak(&store, 2).await.expect("it is well");
     store.export("one", &[SHARD]).await.expect("it is well");
-    let (mut turns, mut whole, mut seen) = (0, 0, BTreeSet::new());
+    let mut turns = 0;
+    let mut whole = 0;
+    let mut seen = BTreeSet::new();
     while whole < ENOUGH {
         let disk = MemoryDisk::new();
         let store = open(&disk, 1).await;
@@ -286,7 +288,9 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_turn_leaves_a_whole_export_or_none() {
-    let (mut turns, mut whole, mut torn) = (0, 0, 0);
+    let mut turns = 0;
+    let mut whole = 0;
+    let mut torn = 0;
     while whole < ENOUGH {
         let disk = MemoryDisk::new();
         let store = open(&disk, 1).await;

@@ -213,7 +213,8 @@ pub(crate) fn read_from(disk: Arc<dyn Files>, dir: &str, shard: ShardId) -> Read
 pub(crate) async fn copy(
     read: &ReadExported,
     part: &Part,
-    (disk, to): (&dyn Disk, &str),
+    disk: &dyn Disk,
+    to: &str,
 ) -> Result<()> {
     disk.create_dir(to).await?;
     for file in &part.files {

@@ -265,8 +265,9 @@ mod tests {
                 series: vec![SeriesId(3)],
                 range: TimeRange { from_ms: -1, to_ms: 300 },
             };
-            let (delete, cutoffs, commit) =
-                (Arc::new(delete), RetentionCutoffs::default(), Some(4));
+            let delete = Arc::new(delete);
+            let cutoffs = RetentionCutoffs::default();
+            let commit = Some(4);
             StateRow::Tombstone(Tombstone { delete, is_expired_series, cutoffs, at, commit })
         };
         let state_rows = [

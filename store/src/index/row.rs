@@ -19,9 +19,12 @@ pub(super) fn open<'a, T>(
     row: &'a [u8],
     read: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<T, Damaged> {
-    family::open(ROW_V1, row, |r| match r.varint()? == u64::from(number) {
-        true => read(r),
-        false => Err(DecodeError::Bad("index: another row")),
+    family::open(ROW_V1, row, |r| {
+        if r.varint()? == u64::from(number) {
+            read(r)
+        } else {
+            Err(DecodeError::Bad("index: another row"))
+        }
     })
 }
 
@@ -30,8 +33,9 @@ pub(super) fn numbered<R: AsRef<[u8]>>(
     numbers: impl ExactSizeIterator<Item = u32>,
     rows: &[R],
 ) -> Result<impl Iterator<Item = (u32, &[u8])>, Damaged> {
-    match numbers.len() == rows.len() {
-        true => Ok(numbers.zip(rows.iter().map(AsRef::as_ref))),
-        false => Err(MISSING),
+    if numbers.len() == rows.len() {
+        Ok(numbers.zip(rows.iter().map(AsRef::as_ref)))
+    } else {
+        Err(MISSING)
     }
 }

@@ -44,7 +44,7 @@ impl Run<'_> {
         let likely: Vec<_> = self.worlds.iter().map(|worlds| worlds.likely().clone()).collect();
         let (subject, progress) = (&self.subject, Progress::default());
         let sending =
-            send(subject, &mut self.edges, self.names, said, (Pace::AtOnce, is_careful), &progress);
+            send(subject, &mut self.edges, self.names, said, Pace::AtOnce, is_careful, &progress);
         let exporting = async {
             turns(after_yields).await;
             subject.export(&name).await

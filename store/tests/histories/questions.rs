@@ -125,8 +125,9 @@ impl Question {
             }
             Question::Find { tenant, matchers, from, to } => {
                 let matchers: Vec<_> = matchers.iter().map(matcher).collect();
-                let known = (names.groups(shard, *tenant), &names.tenants[*tenant]);
-                let found = find(view, known, &matchers, (*from, *to)).await;
+                let known = names.groups(shard, *tenant);
+                let found =
+                    find(view, known, &names.tenants[*tenant], &matchers, (*from, *to)).await;
                 found.map_err(unreadable)?.map_or_else(Answer::Wrong, Answer::Found)
             }
             Question::Completeness => Answer::Completeness(completeness(view)),
@@ -211,7 +212,8 @@ fn matches(matchers: &[Matcher], group: &Group) -> bool {
 /// As a query does: who may match is looked at more closely.
 async fn find(
     view: &View,
-    (known, tenant): (&[(GroupId, Group)], &Tenant),
+    known: &[(GroupId, Group)],
+    tenant: &Tenant,
     matchers: &[Matcher],
     (from, to): (i64, i64),
 ) -> disk::Result<Result<BTreeSet<usize>, String>> {

@@ -61,10 +61,18 @@ pub(crate) async fn run(history: &History, ground: Ground, names: &Names) -> Res
     let head_bytes = HEADS[history.seed as usize % HEADS.len()];
     let subject = Subject::open(ground, head_bytes).await?;
     let worlds = (0..SHARDS).map(|_| Worlds::new()).collect();
-    let (edges, readers, tally) = (Edges::default(), Vec::new(), Tally::default());
-    let (troubles, exports, backup, released) = (Vec::new(), 0, None, BTreeSet::new());
-    let mut run =
-        Run { names, subject, worlds, edges, readers, troubles, tally, exports, backup, released };
+    let mut run = Run {
+        names,
+        subject,
+        worlds,
+        edges: Edges::default(),
+        readers: Vec::new(),
+        troubles: Vec::new(),
+        tally: Tally::default(),
+        exports: 0,
+        backup: None,
+        released: BTreeSet::new(),
+    };
     for (number, drawn) in (1..).zip(&history.steps) {
         let mut rng = StdRng::seed_from_u64(drawn.dice);
         let judged = async {
@@ -159,13 +167,15 @@ impl Run<'_> {
         let is_watched = is_watched && !is_careful && !self.worlds.iter().any(Worlds::is_doubtful);
         let progress = Progress::default();
         let states: Vec<_> = self.worlds.iter().map(|worlds| worlds.likely().clone()).collect();
-        let (subject, names, edges) = (&self.subject, self.names, &mut self.edges);
+        let subject = &self.subject;
+        let names = self.names;
+        let edges = &mut self.edges;
         let watching = async {
             if is_watched { watch(subject, names, &states, rng, &progress).await } else { vec![] }
         };
-        let sending = send(subject, edges, names, said, (pace, is_careful), &progress);
+        let sending = send(subject, edges, names, said, pace, is_careful, &progress);
         let (answered, glimpses) = futures::join!(sending, watching);
-        judge_glimpses(&glimpses, &answered, (&states, self.names), &mut self.tally)?;
+        judge_glimpses(&glimpses, &answered, &states, self.names, &mut self.tally)?;
         self.believe(&answered)
     }
 
@@ -220,9 +230,11 @@ impl Run<'_> {
 
     async fn crash_during(&mut self, said: &[Said], after_yields: usize, crash: Crash) -> Verdict {
         let is_careful = self.is_careful();
-        let (subject, names, progress) = (&self.subject, self.names, Progress::default());
+        let subject = &self.subject;
+        let names = self.names;
+        let progress = Progress::default();
         let sending =
-            send(subject, &mut self.edges, names, said, (Pace::AtOnce, is_careful), &progress);
+            send(subject, &mut self.edges, names, said, Pace::AtOnce, is_careful, &progress);
         let crashing = async {
             for _ in 0..after_yields {
                 yield_now().await;
@@ -398,7 +410,8 @@ impl Run<'_> {
 fn judge_glimpses(
     glimpses: &[Glimpse],
     answered: &[Answered],
-    (states, names): (&[State], &Names),
+    states: &[State],
+    names: &Names,
     tally: &mut Tally,
 ) -> Verdict {
     for (shard, state) in states.iter().enumerate() {

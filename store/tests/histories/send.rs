@@ -41,7 +41,8 @@ pub(crate) async fn send(
     edges: &mut Edges,
     names: &Names,
     said: &[Said],
-    (pace, is_careful): (Pace, bool),
+    pace: Pace,
+    is_careful: bool,
     progress: &Progress,
 ) -> Vec<Answered> {
     let said = if is_careful { &said[..said.len().min(CAREFUL)] } else { said };

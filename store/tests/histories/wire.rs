@@ -55,7 +55,7 @@ pub(crate) fn read(content: &DeltaSet, names: &Names, shard: usize) -> Result<Pl
     for (tenant, content) in &content.tenants {
         let number = names.tenant_number(tenant);
         let tenant = number.ok_or_else(|| format!("tenant {tenant} is unheard of"))?;
-        read_tenant(content, names, (shard, tenant), &mut plain)?;
+        read_tenant(content, names, shard, tenant, &mut plain)?;
     }
     Ok(plain)
 }
@@ -63,7 +63,8 @@ pub(crate) fn read(content: &DeltaSet, names: &Names, shard: usize) -> Result<Pl
 fn read_tenant(
     content: &TenantContent,
     names: &Names,
-    (shard, tenant): (usize, usize),
+    shard: usize,
+    tenant: usize,
     plain: &mut Plain,
 ) -> Result<(), String> {
     for (id, of_layout) in &content.layouts {

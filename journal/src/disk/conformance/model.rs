@@ -41,7 +41,9 @@ async fn random_operations_agree_with_plain_maps(rig: &mut dyn Rig) {
                 }
                 2..=9 => {
                     let family = rng.gen_range(0..3);
-                    let (from, to, limit) = (key(&mut rng), key(&mut rng), rng.gen_range(0..5));
+                    let from = key(&mut rng);
+                    let to = key(&mut rng);
+                    let limit = rng.gen_range(0..5);
                     let expected: Vec<_> = now[family]
                         .iter()
                         .filter(|(key, _)| **key >= from && **key < to)

@@ -129,7 +129,9 @@ impl Tree {
             Some(node) => inner.now.insert(name.to_owned(), node.clone()),
             None => inner.now.remove(name),
         };
-        let (folder, name, id) = (Arc::clone(folder), name.to_owned(), self.changes);
+        let folder = Arc::clone(folder);
+        let name = name.to_owned();
+        let id = self.changes;
         let change = ChangeRef { folder: Arc::clone(&folder), name: name.clone(), id };
         self.pending.push(Change { id, folder, name, to, needs });
         change

@@ -88,7 +88,9 @@ impl BatchEnd {
         let mut end = BatchEnd::new(take.position()?);
         while !take.0.is_empty() {
             let kind = RecordKind::parse(take.u8()?)?;
-            let (stream, index, records) = (take.stream()?, take.index()?, take.u32()?);
+            let stream = take.stream()?;
+            let index = take.index()?;
+            let records = take.u32()?;
             end.runs.push(Run { kind, stream, index, records });
         }
         Some(end)

@@ -161,7 +161,9 @@ async fn read_all(reader: &StreamReader) -> Seen {
 /// Checks that the reported damage is what cannot be read. Returns whether any stream may have lost
 /// records.
 fn check_reported(seen: &Seen, recovered: &Recovered, when: &str) -> bool {
-    let (mut lost, mut lost_metadata, mut any) = (BTreeSet::new(), BTreeSet::new(), false);
+    let mut lost = BTreeSet::new();
+    let mut lost_metadata = BTreeSet::new();
+    let mut any = false;
     for damage in &recovered.damaged {
         match damage {
             Damage::Records { stream, from, to } => {

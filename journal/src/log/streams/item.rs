@@ -124,7 +124,9 @@ impl Item {
         let kind = RecordKind::parse(take.u8()?)?;
         let item = match kind {
             RecordKind::Data | RecordKind::Copied => {
-                let (stream, index, epoch) = (take.stream()?, take.index()?, take.position()?);
+                let stream = take.stream()?;
+                let index = take.index()?;
+                let epoch = take.position()?;
                 return Some(match kind {
                     RecordKind::Data => Item::Data { stream, index, epoch },
                     _ => Item::Copied { stream, index, epoch },

@@ -67,7 +67,9 @@ impl Table {
         let (unknown, count) = (take.u64()?, take.u32()?);
         let mut rows = Vec::new();
         for _ in 0..count {
-            let (stream, first, next) = (take.stream()?, take.index()?, take.index()?);
+            let stream = take.stream()?;
+            let first = take.index()?;
+            let next = take.index()?;
             let epoch = take.position()?;
             (first <= next).then_some(())?;
             rows.push(TableRow { stream, first, next, epoch, metadata: parse_metadata(take)? });
@@ -127,7 +129,9 @@ mod tests {
     #[test]
     fn a_table_has_space_for_all_metadata_of_a_stream() {
         let metadata: Metadata = (0..=255).map(|n| (MetadataKey(n), Some(Bytes::new()))).collect();
-        let (stream, first, epoch) = (StreamId(0), Index(0), Position(0));
+        let stream = StreamId(0);
+        let first = Index(0);
+        let epoch = Position(0);
         let row = TableRow { stream, first, next: first, epoch, metadata };
         let table = Table { unknown: 0, rows: vec![row] };
         let mut out = Vec::new();

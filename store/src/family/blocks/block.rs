@@ -87,9 +87,9 @@ impl Block {
             r.varint()?;
             let mut block = Block::new(layout.buckets());
             block.hidden = DeltaColumns::new(layout.buckets());
-            read(r, layout, (1, MAX_HIDDEN), Projection::Sums, &mut block.hidden)?;
+            read(r, layout, 1, MAX_HIDDEN, Projection::Sums, &mut block.hidden)?;
             if !r.is_empty() {
-                read(r, layout, (width_ms, MAX_WINDOWS), Projection::Sums, &mut block.visible)?;
+                read(r, layout, width_ms, MAX_WINDOWS, Projection::Sums, &mut block.visible)?;
             }
             Ok(block)
         })

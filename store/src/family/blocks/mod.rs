@@ -101,7 +101,7 @@ pub(crate) fn read_behind(
     projection: Projection,
     windows: &mut DeltaColumns,
 ) -> Result<(), Damaged> {
-    super::open(BLOCK_V2, value, |r| read(r, layout, (width_ms, MAX_WINDOWS), projection, windows))
+    super::open(BLOCK_V2, value, |r| read(r, layout, width_ms, MAX_WINDOWS, projection, windows))
 }
 
 /// Number of windows in a block, read from its first bytes only.
@@ -126,20 +126,22 @@ fn write(windows: &DeltaColumns, layout: &Layout, width_ms: i64, w: &mut Writer)
 fn read(
     r: &mut Reader<'_>,
     layout: &Layout,
-    (width_ms, max_rows): (i64, u64),
+    width_ms: i64,
+    max_rows: u64,
     projection: Projection,
     windows: &mut DeltaColumns,
 ) -> Result<(), DecodeError> {
     let before = windows.len();
     let read = rows(r, max_rows)
-        .and_then(|rows| read_columns(r, layout, (width_ms, rows), projection, windows));
+        .and_then(|rows| read_columns(r, layout, width_ms, rows, projection, windows));
     read.inspect_err(|_| windows.truncate(before))
 }
 
 fn read_columns(
     r: &mut Reader<'_>,
     layout: &Layout,
-    (width_ms, rows): (i64, usize),
+    width_ms: i64,
+    rows: usize,
     projection: Projection,
     windows: &mut DeltaColumns,
 ) -> Result<(), DecodeError> {

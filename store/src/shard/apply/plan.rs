@@ -296,7 +296,9 @@ impl StateChange {
         }
         // Series are assigned to shards in the same way as groups.
         let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
-        let (mut expired, mut ahead, latest_ms) = (0, 0, received_ms.saturating_add(MAX_AHEAD_MS));
+        let mut expired = 0;
+        let mut ahead = 0;
+        let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
         let drop_unwanted = |tenant: &Tenant, points: &mut Points| {
             expired += samples::remove_expired(points, self.cutoffs_of(context, tenant));
             ahead += samples::forget_behind(points, latest_ms);

@@ -101,13 +101,15 @@ pub(crate) fn decide(
     let fresh = ProducerState { watermark_ms: i64::MIN, ..ProducerState::default() };
     let state = known.unwrap_or(&fresh);
     // The producer's state once it has sent every batch up to `before`. `None` if batches are missing.
-    let state_after = |before: Seq| match before > state.last {
-        false => Some(ProducerState { closed: false, ..state.clone() }),
-        true if was_replaced => {
+    let state_after = |before: Seq| {
+        if before <= state.last {
+            Some(ProducerState { closed: false, ..state.clone() })
+        } else if was_replaced {
             let digests = Default::default();
             Some(ProducerState { last: before, closed: false, digests, ..state.clone() })
+        } else {
+            None
         }
-        true => None,
     };
     let out_of_sequence = Decision::Ack(Ack::OutOfSequence(state.last.next()));
     match message {

@@ -210,7 +210,9 @@ impl HistoryReader<'_> {
     }
 
     async fn scan_blocks(&self) -> disk::Result<Vec<ScannedRows>> {
-        let (view, tenant, range) = (self.view, self.tenant, self.range);
+        let view = self.view;
+        let tenant = self.tenant;
+        let range = self.range;
         let HistoryRange { totals_to_ms, .. } = range;
         // Windows before the range belong to the opening sum, so they are read even if the range is empty.
         let last = range.to_ms.max(range.from_ms);
@@ -296,7 +298,7 @@ impl HistoryReader<'_> {
                 if tier.partition(&of_layout.layout).end(key.partition_ms) <= range.totals_to_ms {
                     return Ok(());
                 }
-                of_layout.add_row(value, tier, (WriteVersion::Row(version), tombstones), range)
+                of_layout.add_row(value, tier, WriteVersion::Row(version), tombstones, range)
             }
             RowContent::RecentWindows => {
                 let (recent, _, version) = RecentRows::decode(key).ok_or(BAD_KEY)?;
@@ -305,7 +307,8 @@ impl HistoryReader<'_> {
                 self.layout_of(history, layout, windows)?.add_row(
                     value,
                     Tier::Raw,
-                    (version, tombstones),
+                    version,
+                    tombstones,
                     range,
                 )
             }
@@ -324,7 +327,8 @@ impl LayoutHistory {
         &mut self,
         value: &[u8],
         tier: Tier,
-        (version, tombstones): (WriteVersion, &SeriesTombstones<'_>),
+        version: WriteVersion,
+        tombstones: &SeriesTombstones<'_>,
         range: &HistoryRange,
     ) -> Result<(), Damaged> {
         let width_ms = tier.width_ms(&self.layout);

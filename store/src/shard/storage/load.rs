@@ -39,8 +39,9 @@ pub(crate) async fn load(
     let snapshot = database.snapshot();
     let (mut written, mut cleared) = (CheckpointRow::default(), 0);
     let mut deletes = TombstoneSet::default();
-    let (mut producers, mut cutoffs, mut layouts) =
-        (Producers::default(), CutoffsByTenant::new(), Layouts::new());
+    let mut producers = Producers::default();
+    let mut cutoffs = CutoffsByTenant::new();
+    let mut layouts = Layouts::new();
     let mut ingested = IngestedSamples::new();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
     for (key, value) in rows.concat() {

@@ -100,7 +100,9 @@ impl Proposer {
 
     /// Proposes a command together with others that wait. Returns a request that does not fit into the entry.
     async fn propose_waiting(&mut self, first: Proposal) -> Option<ProposerRequest> {
-        let (mut w, mut waiting, mut next) = (Writer::new(), Vec::new(), None);
+        let mut w = Writer::new();
+        let mut waiting = Vec::new();
+        let mut next = None;
         let mut is_full = is_alone(&first.command.command);
         push_command(&first.command, &mut w);
         waiting.push((first.answer, first._queue_permit));

@@ -103,7 +103,7 @@ impl ShardStorage {
         let (row, metadata) = match import {
             None => (CheckpointRow::default(), Vec::new()),
             Some(ImportSource { read, part, metadata }) => {
-                export::copy(&read, &part, (&*self.disk, &next.dir())).await?;
+                export::copy(&read, &part, &*self.disk, &next.dir()).await?;
                 let Part { commit, entries, leader, .. } = part;
                 (CheckpointRow { id: commit, applied: entries, leader }, metadata)
             }

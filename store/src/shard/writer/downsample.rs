@@ -109,7 +109,7 @@ impl Writer {
                 continue;
             };
             let tombstones = self.deletes.of(&key.tenant, SeriesRef::Group(key.group));
-            let block = read_block(row, (layout, &tombstones), key.tier.width_ms(layout))?;
+            let block = read_block(row, layout, &tombstones, key.tier.width_ms(layout))?;
             for (tier, first, block) in by_tier(block, cutoffs) {
                 let partition_ms = tier.partition(layout).start(first.0);
                 let key = BlockKey { tier, partition_ms, ..key.clone() };
@@ -127,7 +127,7 @@ impl Writer {
                 self.database.snapshot().scan(key.tier.family(), existing).await?.concat();
             let tombstones = self.deletes.of(&key.tenant, SeriesRef::Group(key.group));
             let row_version = self.row_version();
-            add_to_partition(batch, &key, (&layout, &tombstones), row_version, block, &existing)?;
+            add_to_partition(batch, &key, &layout, &tombstones, row_version, block, &existing)?;
             let month_ms = TimePartition::Month.start(key.partition_ms.saturating_add(1));
             self.add_month(&key, month_ms);
         }

@@ -36,7 +36,9 @@ impl MergePolicy {
 /// Returns the index of the first row to merge: this one and all later ones become one row. `windows` is the number of
 /// windows in each row, the oldest first.
 pub(super) fn first_to_merge(windows: &[u64], policy: MergePolicy) -> usize {
-    let (mut sum, mut largest, mut from) = (0, 0, windows.len());
+    let mut sum = 0;
+    let mut largest = 0;
+    let mut from = windows.len();
     for (at, &held) in windows.iter().enumerate().rev() {
         sum += held;
         largest = held.max(largest);
@@ -52,7 +54,8 @@ pub(super) fn first_to_merge(windows: &[u64], policy: MergePolicy) -> usize {
 pub(super) fn add_to_partition(
     batch: &mut Batch,
     key: &BlockKey,
-    (layout, tombstones): (&Layout, &SeriesTombstones<'_>),
+    layout: &Layout,
+    tombstones: &SeriesTombstones<'_>,
     row_version: u64,
     mut block: Block,
     existing: &[KeyValue],
@@ -61,7 +64,7 @@ pub(super) fn add_to_partition(
     let window_counts = existing.iter().map(|(_, value)| blocks::windows_of(value));
     let window_counts: Vec<u64> = window_counts.chain([block.len() as u64]).collect();
     let from = first_to_merge(&window_counts, MergePolicy::Ended).min(existing.len());
-    block.add(merge_blocks(&existing[from..], (layout, tombstones), width_ms)?);
+    block.add(merge_blocks(&existing[from..], layout, tombstones, width_ms)?);
     existing[from..].iter().for_each(|(key, _)| batch.delete(family, key.to_vec()));
     // The last row may have the same version: several partitions of a finer tier can be moved to this one between two
     // checkpoints.
@@ -75,12 +78,13 @@ pub(super) fn add_to_partition(
 /// Merges rows into one block, without deleted data.
 pub(super) fn merge_blocks(
     rows: &[KeyValue],
-    (layout, tombstones): (&Layout, &SeriesTombstones<'_>),
+    layout: &Layout,
+    tombstones: &SeriesTombstones<'_>,
     width_ms: i64,
 ) -> Result<Block, Damaged> {
     let mut merged = Block::new(layout.buckets());
     for row in rows {
-        merged.add(read_block(row, (layout, tombstones), width_ms)?);
+        merged.add(read_block(row, layout, tombstones, width_ms)?);
     }
     Ok(merged)
 }
@@ -89,7 +93,8 @@ pub(super) fn merge_blocks(
 /// tombstones do not apply to it any more.
 pub(super) fn read_block(
     (key, value): &KeyValue,
-    (layout, tombstones): (&Layout, &SeriesTombstones<'_>),
+    layout: &Layout,
+    tombstones: &SeriesTombstones<'_>,
     width_ms: i64,
 ) -> Result<Block, Damaged> {
     let mut block = Block::decode(value, layout, width_ms)?;

@@ -126,7 +126,7 @@ impl Writer {
             keys.iter().zip(months).zip(&series).zip(existing)
         {
             let tombstones = deletes.of(&key.tenant, SeriesRef::Group(key.group));
-            let block = merge_blocks(rows, (layout, &tombstones), Tier::Raw.width_ms(layout))?;
+            let block = merge_blocks(rows, layout, &tombstones, Tier::Raw.width_ms(layout))?;
             if block.is_empty() {
                 // All of the group's data has expired.
                 rows.iter().for_each(|(key, _)| batch.delete(family::RECENT, key.to_vec()));
@@ -150,7 +150,7 @@ impl Writer {
                         snapshot.scan(tier.family(), vec![all_of(key.prefix().done())]).await?;
                     &of_tier[0]
                 };
-                add_to_partition(batch, &key, (layout, &tombstones), row_version, block, existing)?;
+                add_to_partition(batch, &key, layout, &tombstones, row_version, block, existing)?;
                 self.add_month(&key, month_ms);
             }
             rows.iter().for_each(|(key, _)| batch.delete(family::RECENT, key.to_vec()));
@@ -228,7 +228,7 @@ impl Writer {
             let tombstones =
                 self.deletes.of(&job.recent.tenant, SeriesRef::Group(GroupId(id_of(&prefix))));
             if merged.len() > 1 {
-                let block = merge_blocks(merged, (layout, &tombstones), width_ms)?;
+                let block = merge_blocks(merged, layout, &tombstones, width_ms)?;
                 let row = (!block.is_empty()).then(|| block.encode(layout, width_ms));
                 self.replace(batch, &prefix, merged, row);
                 yield_now().await;

@@ -79,21 +79,20 @@ impl Writer {
         LoadedShard { written, cleared, view, deletes }: &LoadedShard,
     ) -> Self {
         let View { catalogue, cutoffs, layouts, ingested, .. } = view.clone();
-        let (written, cleared, postponed) = (*written, *cleared, BTreeMap::new());
         Writer {
             database,
-            written,
+            written: *written,
             catalogue,
             cutoffs,
             layouts,
             deletes: deletes.clone(),
             ingested,
-            cleared,
+            cleared: *cleared,
             conflicts: 0,
             job: None,
             unreclaimed: Vec::new(),
             last_reclaim: Instant::now(),
-            postponed,
+            postponed: BTreeMap::new(),
         }
     }
 

@@ -112,9 +112,10 @@ impl Writer {
             PurgeTarget::DayOfExemplars(_) => {
                 let mut exemplars = exemplars::decode(value)?;
                 if tombstones.hide_exemplars(version, &mut exemplars) {
-                    match exemplars.is_empty() {
-                        true => batch.delete(family, key.to_vec()),
-                        false => batch.put(family, key.to_vec(), exemplars::encode(&exemplars)),
+                    if exemplars.is_empty() {
+                        batch.delete(family, key.to_vec());
+                    } else {
+                        batch.put(family, key.to_vec(), exemplars::encode(&exemplars));
                     }
                 }
                 return Ok(());
@@ -126,9 +127,10 @@ impl Writer {
             let width_ms = tier.width_ms(layout);
             let mut block = Block::decode(value, layout, width_ms)?;
             if tombstones.hide(version, &mut block, layout) {
-                match block.is_empty() {
-                    true => batch.delete(family, key.to_vec()),
-                    false => batch.put(family, key.to_vec(), block.encode(layout, width_ms)),
+                if block.is_empty() {
+                    batch.delete(family, key.to_vec());
+                } else {
+                    batch.put(family, key.to_vec(), block.encode(layout, width_ms));
                 }
             }
             return Ok(());

@@ -68,7 +68,9 @@ impl Writer {
 
     fn months_to_downsample(&self) -> impl Iterator<Item = DownsampleJob> {
         self.catalogue.months_gone(&self.cutoffs).map(|(tenant, tier, month_ms)| {
-            let (tenant, tier, month_ms) = (tenant.clone(), *tier, *month_ms);
+            let tenant = tenant.clone();
+            let tier = *tier;
+            let month_ms = *month_ms;
             DownsampleJob { tenant, tier, month_ms, cursor: Vec::new() }
         })
     }
