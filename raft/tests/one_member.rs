@@ -4,13 +4,14 @@ mod support;
 
 use std::sync::Arc;
 
-use support::batch;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
-use tributary_raft::{EdgeMember, GroupNode, Meta, MetaAnswer, MetaCommand, ReplicatedStore};
+use tributary_raft::{EdgeMember, Meta, MetaAnswer, MetaCommand, RaftNode, ReplicatedStore};
 use tributary_store::{Options, StoreHandle};
+
+use support::batch;
 
 const SHARDS: u16 = 4;
 const NODE: u64 = 77;
@@ -28,14 +29,13 @@ impl Node {
         // A checkpoint after each entry, so that the log is purged.
         let options = Options { shards: SHARDS, head_bytes: 0, ..Options::default() };
         let (opened, store) =
-            ReplicatedStore::open(&disk, options, GroupNode::alone(NODE)).await.expect("opens");
+            ReplicatedStore::open(&disk, options, RaftNode::alone(NODE)).await.expect("opens");
         let (groups, log) = (opened.groups().clone(), opened.log());
         let (stop, stopped) = Shutdown::channel();
         let running = tokio::spawn(opened.run(stopped));
         groups.ready().await;
-        let meta = Meta::start(Arc::new(disk.clone()), log, &GroupNode::alone(NODE))
-            .await
-            .expect("starts");
+        let meta =
+            Meta::start(Arc::new(disk.clone()), log, &RaftNode::alone(NODE)).await.expect("starts");
         Node { disk, store, meta, stop, running }
     }
 

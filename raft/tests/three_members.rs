@@ -20,8 +20,8 @@ use tributary_link::{Identity, LinkServer};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, ShardId, Shutdown};
 use tributary_raft::{
-    Cluster, CoreService, EdgeReports, GroupNode, Groups, Meta, MetaCommand, Peer, PeerLinks,
-    Peers, ReplicatedStore, ShardReader,
+    Cluster, CoreLinks, CoreService, EdgeReports, Meta, MetaCommand, Peer, Peers, RaftGroups,
+    RaftNode, ReplicatedStore, ShardReader,
 };
 use tributary_store::{Options, StoreHandle};
 
@@ -48,7 +48,7 @@ impl ShardReader for NoReader {
 struct Node {
     disk: MemoryDisk,
     store: StoreHandle,
-    groups: Arc<Groups>,
+    groups: Arc<RaftGroups>,
     meta: Arc<Meta>,
     stop: watch::Sender<bool>,
     running: Vec<JoinHandle<()>>,
@@ -65,7 +65,7 @@ impl Certified {
             let peer = Peer { address: address(&socket), name: id.to_string(), ..Peer::default() };
             (id, peer)
         });
-        Certified { authority, peers: peers.into(), entries_kept: GroupNode::ENTRIES_KEPT }
+        Certified { authority, peers: peers.into(), entries_kept: RaftNode::ENTRIES_KEPT }
     }
 
     async fn start(&self, id: u64, disk: MemoryDisk) -> Node {
@@ -82,9 +82,9 @@ impl Certified {
             }
             sleep(Duration::from_millis(20)).await;
         };
-        let links = Some(PeerLinks::new(endpoint.clone(), identity));
+        let links = Some(CoreLinks::new(endpoint.clone(), identity));
         let (cores, entries_kept) = (self.peers.clone(), self.entries_kept);
-        let member = GroupNode { id, cores, links, entries_kept };
+        let member = RaftNode { id, cores, links, entries_kept };
         let options = Options { shards: SHARDS, ..Options::default() };
         let opened = ReplicatedStore::open(&disk, options, member.clone()).await;
         let (replicated, store) = opened.expect("opens");

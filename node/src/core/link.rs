@@ -10,7 +10,7 @@ use tributary_link::quinn::Endpoint;
 use tributary_link::{Identity, LinkServer};
 use tributary_proto::EdgeId;
 use tributary_raft::{
-    CoreService, CoreWatch, EdgeMember, GroupNode, LinkedCore, MetaCommand, PeerLinks,
+    CoreLinks, CoreService, CoreWatch, EdgeMember, LinkedCore, MetaCommand, RaftNode,
 };
 
 use super::running::Core;
@@ -55,7 +55,7 @@ impl CoreLink {
         self,
         folder: &DataFolder,
         shards: u16,
-    ) -> Result<(GroupNode, RunningLink)> {
+    ) -> Result<(RaftNode, RunningLink)> {
         let CoreLink { identity, endpoint, initial_members, zone } = self;
         let PeerName::Core(short_name) = identity.name() else {
             unreachable!("`listen` checks it")
@@ -66,12 +66,12 @@ impl CoreLink {
         let server = LinkServer::new(endpoint.clone(), core.clone());
         stage.spawn("the link", |shutdown| server.run(shutdown));
         let name = identity.name().clone();
-        let links = PeerLinks::new(endpoint, identity);
+        let links = CoreLinks::new(endpoint, identity);
         let cores = core.first_members(&*folder.disk, &links, &initial_members).await?;
         info!(%name, cores = cores.len(), "this core belongs to a cluster");
         let links = Some(links).filter(|_| cores.len() > 1);
-        let entries_kept = GroupNode::ENTRIES_KEPT;
-        let member = GroupNode { id, cores, links, entries_kept };
+        let entries_kept = RaftNode::ENTRIES_KEPT;
+        let member = RaftNode { id, cores, links, entries_kept };
         Ok((member, RunningLink { name: name.to_string(), core, stage }))
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use rand::Rng;
 use tributary_edge::ClusterId;
 use tributary_query::span_series::{self, SpanSeries};
-use tributary_raft::{Cluster, EdgeReports, GroupNode, Meta, ReplicatedStore, has_peers};
+use tributary_raft::{Cluster, EdgeReports, Meta, RaftNode, ReplicatedStore, has_peers};
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::clock::SystemClock;
@@ -38,7 +38,7 @@ impl Core {
         ports: Ports,
         folder: DataFolder,
     ) -> Result<Core> {
-        let member = GroupNode::alone(folder.core_id().await?);
+        let member = RaftNode::alone(folder.core_id().await?);
         if has_peers(&*folder.disk).await? {
             bail!(
                 "the data folder {} belongs to a cluster of several cores: start it with 'tributary core'",
@@ -52,7 +52,7 @@ impl Core {
         options: Options,
         ports: Ports,
         folder: DataFolder,
-        member: GroupNode,
+        member: RaftNode,
     ) -> Result<Core> {
         let mut store_stage = Stage::new();
         let cluster = open_cluster(&options, &folder, &member, &mut store_stage).await?;
@@ -140,7 +140,7 @@ impl Core {
 async fn open_cluster(
     options: &Options,
     folder: &DataFolder,
-    member: &GroupNode,
+    member: &RaftNode,
     stage: &mut Stage,
 ) -> Result<Cluster> {
     let (disk, has_peers) = (&folder.disk, member.links.is_some());

@@ -16,7 +16,7 @@ use tributary_proto::{
 };
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
-    Cluster, CoreService, EdgeReports, GroupNode, LinkedCore, Meta, PeerLinks, ReplicatedStore,
+    Cluster, CoreLinks, CoreService, EdgeReports, LinkedCore, Meta, RaftNode, ReplicatedStore,
     ShardReader, ShardReads, node_id,
 };
 use tributary_store::{Options, StoreHandle};
@@ -133,7 +133,7 @@ impl Setting {
         *stop.lock().expect("nothing panics while it is held") = Some(sender);
         let (stop_server, server_stops) = Shutdown::channel();
         let serving = tokio::spawn(server.run(server_stops));
-        let links = PeerLinks::new(endpoint, identity);
+        let links = CoreLinks::new(endpoint, identity);
         let addresses: Vec<_> = (1..=cores).map(|core| core_address(core).to_string()).collect();
         let members = tokio::select! {
             members = core.first_members(&disk, &links, &addresses) => members,
@@ -141,9 +141,9 @@ impl Setting {
         };
         let links = Some(links).filter(|_| cores > 1);
         let entries_kept =
-            *[0, 20, GroupNode::ENTRIES_KEPT].choose(&mut thread_rng()).expect("some");
+            *[0, 20, RaftNode::ENTRIES_KEPT].choose(&mut thread_rng()).expect("some");
         let member =
-            GroupNode { id, cores: members.expect("the disk is sound"), links, entries_kept };
+            RaftNode { id, cores: members.expect("the disk is sound"), links, entries_kept };
         // A small head, so that a life has many checkpoints.
         let head_bytes = usize::from(shards) * HEAD_BYTES;
         let options = Options { shards, head_bytes, ..Options::default() };

@@ -25,10 +25,12 @@ use tributary_proto::{ShardId, Shutdown};
 use tributary_store::export::{Manifest, ReadExported};
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
-use crate::group_log::{MEMBERS, VOTE};
-use crate::metrics::GroupMetrics;
-use crate::network::PeerLinks;
-use crate::types::{Peer, StoredMembers, decode_vote, encode_members, encode_vote, last_of};
+use crate::adapter::log::{MEMBERS, VOTE};
+use crate::adapter::network::CoreLinks;
+use crate::adapter::types::{
+    Peer, StoredMembers, decode_vote, encode_members, encode_vote, last_of,
+};
+use crate::cluster::metrics::ReplicationMetrics;
 
 /// The beginning of the names of exports for other members. The shard and the member follow.
 const PREFIX: &str = "replica-";
@@ -39,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Exports the shards of this node for other members.
-pub(crate) struct SnapshotSource {
+pub(crate) struct ShardExports {
     store: StoreHandle,
     exports: Exports,
     /// Held while a shard is exported. A member that gave up meanwhile gets that export when it asks again.
@@ -55,7 +57,7 @@ struct Export {
     unread: Option<Exported>,
 }
 
-impl SnapshotSource {
+impl ShardExports {
     /// Also deletes the exports of an earlier process.
     pub(crate) async fn open(store: StoreHandle) -> Self {
         for (name, _) in store.exports().await.unwrap_or_default() {
@@ -63,7 +65,7 @@ impl SnapshotSource {
                 release(&store, &name).await;
             }
         }
-        SnapshotSource { store, exports: Arc::default(), exporting: Arc::default() }
+        ShardExports { store, exports: Arc::default(), exporting: Arc::default() }
     }
 
     pub(crate) fn store(&self) -> &StoreHandle {
@@ -173,8 +175,8 @@ impl Member<'_> {
     /// Replaces the replica by a copy of another member's.
     pub(crate) async fn copy(
         &self,
-        (links, from): (&Arc<PeerLinks>, &Peer),
-        metrics: &GroupMetrics,
+        (links, from): (&Arc<CoreLinks>, &Peer),
+        metrics: &ReplicationMetrics,
         shutdown: &Shutdown,
     ) -> Result<(), String> {
         let Member { replica, stream, last, node } = *self;
@@ -249,7 +251,7 @@ impl Member<'_> {
 
 /// Reads a file of an export. A link that breaks for a while does no harm.
 async fn read_file(
-    links: &PeerLinks,
+    links: &CoreLinks,
     from: &Peer,
     group: u32,
     file: ReadFile,

@@ -14,10 +14,10 @@ use tributary_proto::link::{
 };
 use tributary_proto::{EdgeId, ShardId};
 
-use crate::cluster::Cluster;
-use crate::edge_reports::EdgeReport;
-use crate::meta::{EdgeMember, META_GROUP, MetaAnswer, MetaCommand, MetaError};
-use crate::shard_reads::ShardReader;
+use crate::cluster::edge_reports::EdgeReport;
+use crate::cluster::meta::{EdgeMember, META_GROUP, MetaAnswer, MetaCommand, MetaError};
+use crate::cluster::shard_reads::ShardReader;
+use crate::cluster::status::Cluster;
 
 pub struct CoreService {
     pub cluster: Cluster,

@@ -6,28 +6,28 @@ use std::sync::Arc;
 use tributary_proto::ShardId;
 use tributary_ring::{Member, REPLICAS, Ring};
 
-use crate::network::{GroupNetwork, PeerLinks};
-use crate::types::{Peer, Peers, StoredMembers, first_members};
+use crate::adapter::network::{CoreLinks, Network};
+use crate::adapter::types::{Peer, Peers, StoredMembers, first_members};
 
 #[derive(Clone)]
-pub struct GroupNode {
+pub struct RaftNode {
     /// The node's id, which it keeps as long as its data.
     pub id: u64,
     /// The cores of the cluster, this one among them.
     pub cores: Peers,
     /// The way to the others. `None` if there are none.
-    pub links: Option<Arc<PeerLinks>>,
+    pub links: Option<Arc<CoreLinks>>,
     /// The number of entries of each log that are kept for members that are away, although a checkpoint contains them.
     pub entries_kept: u64,
 }
 
-impl GroupNode {
+impl RaftNode {
     /// The usual `entries_kept`.
     pub const ENTRIES_KEPT: u64 = 10_000;
 
     /// A node that is the only member of its groups.
     pub fn alone(id: u64) -> Self {
-        GroupNode {
+        RaftNode {
             id,
             cores: [(id, Peer::default())].into(),
             links: None,
@@ -35,9 +35,9 @@ impl GroupNode {
         }
     }
 
-    pub(crate) fn network(&self, group: u32) -> GroupNetwork {
+    pub(crate) fn network(&self, group: u32) -> Network {
         let (copying, contact) = (Arc::default(), Arc::default());
-        GroupNetwork { group, links: self.links.clone(), copying, contact }
+        Network { group, links: self.links.clone(), copying, contact }
     }
 
     /// For each shard, the cores that hold a replica.
@@ -77,12 +77,12 @@ impl GroupNode {
 mod tests {
     use super::*;
 
-    fn node(zones: &[&str]) -> GroupNode {
+    fn node(zones: &[&str]) -> RaftNode {
         let core = |(index, zone): (usize, &&str)| {
             let (id, name) = (9 - index as u64, format!("core-{index}"));
             (id, Peer { address: String::new(), name, zone: (*zone).into() })
         };
-        GroupNode { cores: zones.iter().enumerate().map(core).collect(), ..GroupNode::alone(9) }
+        RaftNode { cores: zones.iter().enumerate().map(core).collect(), ..RaftNode::alone(9) }
     }
 
     #[test]

@@ -12,14 +12,14 @@ use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamId;
 use tributary_store::{LogPosition, Replica};
 
-use crate::group_log::GroupLog;
-use crate::types::{Peer, Response, StorageError, StoredMembers, TypeConfig, last_of};
+use crate::adapter::log::RaftLog;
+use crate::adapter::types::{Peer, Response, StorageError, StoredMembers, TypeConfig, last_of};
 
 #[derive(Clone)]
 pub(crate) struct ShardMachine {
     pub(crate) replica: Arc<Replica>,
     pub(crate) stream: StreamId,
-    pub(crate) log: GroupLog,
+    pub(crate) log: RaftLog,
     pub(crate) members: StoredMembers,
 }
 

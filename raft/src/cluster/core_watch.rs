@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use tributary_proto::{Metric, MetricValue, Shutdown};
 
-use crate::cluster::Cluster;
-use crate::types::Peer;
+use crate::adapter::types::Peer;
+use crate::cluster::status::Cluster;
 
 pub struct CoreWatch {
     cluster: Cluster,

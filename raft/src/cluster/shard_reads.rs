@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use tributary_proto::link::{AnswerKind, ReadShards, RequestKind};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 
-use crate::cluster::Cluster;
+use crate::cluster::status::Cluster;
 
 /// Answers other cores' requests for the data of this one's shards.
 #[async_trait]

@@ -24,15 +24,15 @@ use tributary_proto::EdgeId;
 use tributary_proto::link::{Proposed, RaftAnswerKind, RaftRequest, RaftRequestKind};
 use tributary_store::LogPosition;
 
-use crate::group_log::GroupLog;
-use crate::group_node::GroupNode;
-use crate::group_runner::ended;
-use crate::groups::{STOP_TIMEOUT, config};
-use crate::network::{self, PeerLinks, of_vote, to_vote};
-use crate::types::{
+use crate::adapter::log::RaftLog;
+use crate::adapter::network::{self, CoreLinks, of_vote, to_vote};
+use crate::adapter::types::{
     Peer, Proposal, Response, StorageError, StoredMembers, TypeConfig, decode_members,
     encode_members, leader_of,
 };
+use crate::cluster::raft_groups::{STOP_TIMEOUT, config};
+use crate::cluster::raft_node::RaftNode;
+use crate::cluster::shard_runner::ended;
 
 /// No shard has this number.
 pub(crate) const META_GROUP: u32 = 0xffff;
@@ -143,7 +143,7 @@ impl MetaState {
 pub struct Meta {
     raft: Raft<TypeConfig>,
     state: watch::Receiver<Arc<MetaState>>,
-    links: Option<Arc<PeerLinks>>,
+    links: Option<Arc<CoreLinks>>,
 }
 
 /// What became of a change that this node has proposed.
@@ -161,7 +161,7 @@ impl Meta {
     pub async fn start(
         files: Arc<dyn Files>,
         log: StreamsHandle,
-        node: &GroupNode,
+        node: &RaftNode,
     ) -> Result<Self, MetaError> {
         let failed = |error: String| MetaError(error);
         let stored = files.read(FILE).await.map_err(|error| failed(error.to_string()))?;
@@ -172,7 +172,7 @@ impl Meta {
             None => None,
         };
         let position = saved.as_ref().map(|saved| saved.position).unwrap_or_default();
-        let log = GroupLog::open(log, STREAM, (&node.members_of_meta(), position), None)
+        let log = RaftLog::open(log, STREAM, (&node.members_of_meta(), position), None)
             .await
             .map_err(|error| failed(error.to_string()))?;
         let members = log.members().map_err(|error| failed(error.to_string()))?;
@@ -320,7 +320,7 @@ impl Meta {
 #[derive(Clone)]
 struct MetaMachine {
     files: Arc<dyn Files>,
-    log: GroupLog,
+    log: RaftLog,
     inner: Arc<Mutex<Applied>>,
     published: watch::Sender<Arc<MetaState>>,
     /// The number of applied entries.
@@ -410,7 +410,7 @@ fn storage_error(error: impl std::error::Error + 'static) -> StorageError {
 
 fn snapshot_of(bytes: &Bytes) -> Option<Snapshot<TypeConfig>> {
     let saved = Saved::decode(bytes)?;
-    let last_log_id = crate::types::last_of(saved.position);
+    let last_log_id = crate::adapter::types::last_of(saved.position);
     let snapshot_id = last_log_id.map_or_else(String::new, |id| id.to_string());
     let meta = SnapshotMeta { last_log_id, last_membership: saved.members, snapshot_id };
     Some(Snapshot { meta, snapshot: Box::new(bytes.to_vec()) })
@@ -421,7 +421,7 @@ impl RaftStateMachine<TypeConfig> for MetaMachine {
 
     async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembers), StorageError> {
         let inner = self.lock();
-        Ok((crate::types::last_of(inner.position), inner.members.clone()))
+        Ok((crate::adapter::types::last_of(inner.position), inner.members.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>

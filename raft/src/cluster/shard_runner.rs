@@ -12,11 +12,11 @@ use tributary_journal::log::streams::{StreamError, StreamId};
 use tributary_proto::Shutdown;
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
-use crate::group_log::{GroupLog, Kept};
-use crate::groups::{Groups, STOP_TIMEOUT, Slot, config};
-use crate::shard_machine::ShardMachine;
-use crate::snapshots::Member;
-use crate::types::{Peer, TypeConfig, last_of};
+use crate::adapter::log::{Kept, RaftLog};
+use crate::adapter::shard_machine::ShardMachine;
+use crate::adapter::types::{Peer, TypeConfig, last_of};
+use crate::cluster::raft_groups::{RaftGroups, STOP_TIMEOUT, Slot, config};
+use crate::cluster::shard_copy::Member;
 
 /// The pause before a group is started again after an error. It doubles with each attempt, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ const KEPT_FOR_COPIES: u64 = 8;
 /// A group that has started.
 struct Started {
     raft: Raft<TypeConfig>,
-    log: GroupLog,
+    log: RaftLog,
     /// The number of entries that the shard has to apply before it is used.
     end: u64,
     /// The number of members that copy the shard.
@@ -41,13 +41,13 @@ struct Started {
 }
 
 /// Starts the group of a shard whenever the shard is open, and stops it when the shard fails or its data is replaced.
-pub(crate) struct GroupRunner {
+pub(crate) struct ShardRunner {
     pub(crate) replica: Arc<Replica>,
-    pub(crate) groups: Arc<Groups>,
+    pub(crate) groups: Arc<RaftGroups>,
     pub(crate) shutdown: Shutdown,
 }
 
-impl GroupRunner {
+impl ShardRunner {
     pub(crate) async fn run(self) {
         let slot = &self.groups.slots[usize::from(self.replica.shard.0)];
         let mut state = self.replica.state.clone();
@@ -138,7 +138,7 @@ impl GroupRunner {
     }
 
     /// Replaces the replica by a copy of that of another core, and returns whether it has. The group must have ended.
-    async fn copy(&self, from: u64, stream: StreamId, log: &GroupLog) -> bool {
+    async fn copy(&self, from: u64, stream: StreamId, log: &RaftLog) -> bool {
         let (node, shard) = (&self.groups.node, self.replica.shard.0);
         let copied = async {
             let links = node.links.as_ref().ok_or("there are no links")?;
@@ -165,7 +165,7 @@ impl GroupRunner {
         let first_members = node.members_of(self.groups.holders(self.replica.shard));
         let position = (&first_members, state.checkpoint);
         let replica = Some(self.replica.clone());
-        let opened = GroupLog::open(self.replica.log.clone(), stream, position, replica).await;
+        let opened = RaftLog::open(self.replica.log.clone(), stream, position, replica).await;
         let log = match opened {
             Ok(log) => log,
             Err(error) => {
@@ -195,7 +195,7 @@ impl GroupRunner {
     async fn watch(
         &self,
         raft: &Raft<TypeConfig>,
-        log: &GroupLog,
+        log: &RaftLog,
         copying: &AtomicUsize,
         opened: ReplicaState,
         copy_at: Instant,
@@ -257,7 +257,7 @@ impl GroupRunner {
     async fn purge(
         &self,
         raft: &Raft<TypeConfig>,
-        log: &GroupLog,
+        log: &RaftLog,
         copying: &AtomicUsize,
         checkpoint: LogPosition,
     ) {

@@ -7,8 +7,8 @@ use openraft::{CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
 use tributary_store::{Answer, Leader, LogPosition};
 
-use crate::meta::MetaAnswer;
-use crate::runtime::Runtime;
+use crate::adapter::runtime::Runtime;
+use crate::cluster::meta::MetaAnswer;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:

@@ -2,10 +2,10 @@
 
 use tributary_proto::{Counter, Gauge, Metric, MetricValue, ShardId};
 
-use crate::groups::{Groups, Slot};
+use crate::cluster::raft_groups::{RaftGroups, Slot};
 
 #[derive(Debug, Default)]
-pub(crate) struct GroupMetrics {
+pub(crate) struct ReplicationMetrics {
     pub(crate) leader_changes: Counter,
     /// Shards that were copied from another core.
     pub(crate) copies: Counter,
@@ -14,7 +14,7 @@ pub(crate) struct GroupMetrics {
     pub(crate) bytes_to_copy: Gauge,
 }
 
-impl Groups {
+impl RaftGroups {
     pub fn collect(&self) -> Vec<Metric> {
         let gauge = |name, help, value: u64| Metric {
             name,
@@ -35,7 +35,8 @@ impl Groups {
             }
             Slot::Starting | Slot::Elsewhere | Slot::Closed => 0,
         });
-        let GroupMetrics { leader_changes, copies, copied_bytes, bytes_to_copy } = &self.metrics;
+        let ReplicationMetrics { leader_changes, copies, copied_bytes, bytes_to_copy } =
+            &self.metrics;
         vec![
             leader_changes.metric(
                 "tributary_raft_leader_changes_total",

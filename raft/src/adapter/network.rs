@@ -23,12 +23,12 @@ use tributary_proto::link::{
     RaftAnswerKind, RaftRequest, RaftRequestKind, RequestKind, RequestVote, Voted,
 };
 
-use crate::group_log::{decode_entry, encode_entry};
-use crate::meta::META_GROUP;
-use crate::types::{Peer, TypeConfig, log_id};
+use crate::adapter::log::{decode_entry, encode_entry};
+use crate::adapter::types::{Peer, TypeConfig, log_id};
+use crate::cluster::meta::META_GROUP;
 
 /// The links to other nodes, which all groups share.
-pub struct PeerLinks {
+pub struct CoreLinks {
     endpoint: Endpoint,
     identity: Identity,
     /// By address, and by how long an answer may take.
@@ -41,9 +41,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// own, so that they do not hold up heartbeats. A node that is gone is noticed earlier.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-impl PeerLinks {
+impl CoreLinks {
     pub fn new(endpoint: Endpoint, identity: Identity) -> Arc<Self> {
-        Arc::new(PeerLinks { endpoint, identity, links: Mutex::default() })
+        Arc::new(CoreLinks { endpoint, identity, links: Mutex::default() })
     }
 
     pub(crate) fn link(&self, address: &str) -> Arc<Link> {
@@ -87,7 +87,7 @@ impl PeerLinks {
         member: &Peer,
         (group, kind, bulk): (u32, RaftRequestKind, Bytes),
     ) -> Result<RaftAnswerKind, String> {
-        let peer = GroupPeer::new(group, Some(self.link_with(&member.address, limit)));
+        let peer = MemberClient::new(group, Some(self.link_with(&member.address, limit)));
         peer.ask(kind, bulk, limit).await.map_err(|error| error.to_string())
     }
 
@@ -123,15 +123,15 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
 
 /// The network of a group. `links`: `None` for a node without peers.
 #[derive(Clone)]
-pub(crate) struct GroupNetwork {
+pub(crate) struct Network {
     pub(crate) group: u32,
-    pub(crate) links: Option<Arc<PeerLinks>>,
+    pub(crate) links: Option<Arc<CoreLinks>>,
     /// The number of members that copy the shard now. Afterwards they need the entries behind the snapshot.
     pub(crate) copying: Arc<AtomicUsize>,
     pub(crate) contact: Arc<Contact>,
 }
 
-pub(crate) struct GroupPeer {
+pub(crate) struct MemberClient {
     group: u32,
     link: Option<Arc<Link>>,
     copying: Arc<AtomicUsize>,
@@ -174,19 +174,19 @@ impl Drop for Copying {
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
-    type Network = GroupPeer;
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = MemberClient;
 
-    async fn new_client(&mut self, _: u64, peer: &Peer) -> GroupPeer {
+    async fn new_client(&mut self, _: u64, peer: &Peer) -> MemberClient {
         let link = self.links.as_ref().map(|links| links.link(&peer.address));
         let (copying, contact) = (self.copying.clone(), self.contact.clone());
-        GroupPeer { group: self.group, link, copying, contact }
+        MemberClient { group: self.group, link, copying, contact }
     }
 }
 
-impl GroupPeer {
+impl MemberClient {
     fn new(group: u32, link: Option<Arc<Link>>) -> Self {
-        GroupPeer { group, link, copying: Arc::default(), contact: Arc::default() }
+        MemberClient { group, link, copying: Arc::default(), contact: Arc::default() }
     }
 
     async fn ask(
@@ -216,7 +216,7 @@ fn unexpected() -> RpcError {
     RPCError::Network(NetworkError::new(&io::Error::other("an answer to another question")))
 }
 
-impl RaftNetwork<TypeConfig> for GroupPeer {
+impl RaftNetwork<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,

@@ -8,11 +8,11 @@ use tributary_proto::link::{
 };
 use tributary_store::DeleteRequest;
 
-use crate::groups::{Groups, Slot, Written};
-use crate::network::{self, of_vote, to_vote};
-use crate::types::StoredMembers;
+use crate::adapter::network::{self, of_vote, to_vote};
+use crate::adapter::types::StoredMembers;
+use crate::cluster::raft_groups::{RaftGroups, Slot, Written};
 
-impl Groups {
+impl RaftGroups {
     pub async fn answer(
         &self,
         request: RaftRequest,
@@ -110,7 +110,7 @@ impl Groups {
         }
     }
 
-    fn snapshots(&self) -> &crate::snapshots::SnapshotSource {
+    fn snapshots(&self) -> &crate::cluster::shard_copy::ShardExports {
         self.snapshots.get().expect("it is set before the groups run")
     }
 }

@@ -18,9 +18,9 @@ use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{AnswerKind, CoreIdentity, CoreMember, RequestKind};
 
-use crate::core_service::CoreService;
-use crate::network::PeerLinks;
-use crate::types::{Peer, Peers};
+use crate::adapter::network::CoreLinks;
+use crate::adapter::types::{Peer, Peers};
+use crate::cluster::core_service::CoreService;
 
 /// The first members of the cluster, as JSON.
 const FILE: &str = "MEMBERS";
@@ -102,7 +102,7 @@ impl LinkedCore {
     pub async fn first_members(
         &self,
         files: &dyn Files,
-        links: &PeerLinks,
+        links: &CoreLinks,
         addresses: &[String],
     ) -> Result<Peers, FormError> {
         let members = match stored_members(files).await? {
@@ -149,7 +149,7 @@ impl LinkedCore {
 
     async fn find_others(
         &self,
-        links: &PeerLinks,
+        links: &CoreLinks,
         addresses: &[String],
     ) -> Result<Peers, FormError> {
         let mut log_next = Instant::now() + ASK_EVERY * 4;

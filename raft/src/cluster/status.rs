@@ -14,16 +14,16 @@ use tributary_proto::link::{AnswerKind, CloseEdges, ClosedEdges, RequestKind};
 use tributary_proto::{EdgeId, ShardId};
 use tributary_store::StoreHandle;
 
-use crate::edge_reports::EdgeReports;
-use crate::groups::Groups;
-use crate::meta::Meta;
-use crate::types::Peer;
+use crate::adapter::types::Peer;
+use crate::cluster::edge_reports::EdgeReports;
+use crate::cluster::meta::Meta;
+use crate::cluster::raft_groups::RaftGroups;
 
 #[derive(Clone)]
 pub struct Cluster {
     pub store: StoreHandle,
     pub meta: Arc<Meta>,
-    pub groups: Arc<Groups>,
+    pub groups: Arc<RaftGroups>,
     pub reports: Arc<EdgeReports>,
 }
 

@@ -22,18 +22,18 @@ use tributary_proto::link::{
 use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
 use tributary_store::{Answer, Consensus, DeleteRequest, Options, Replica, Store, StoreHandle};
 
-use crate::group_log::Kept;
-use crate::group_node::GroupNode;
-use crate::group_runner::GroupRunner;
-use crate::metrics::GroupMetrics;
-use crate::network::Contact;
-use crate::snapshots::SnapshotSource;
-use crate::types::{Peer, Proposal, Response, TypeConfig};
+use crate::adapter::log::Kept;
+use crate::adapter::network::Contact;
+use crate::adapter::types::{Peer, Proposal, Response, TypeConfig};
+use crate::cluster::metrics::ReplicationMetrics;
+use crate::cluster::raft_node::RaftNode;
+use crate::cluster::shard_copy::ShardExports;
+use crate::cluster::shard_runner::ShardRunner;
 
 /// A store whose shards are groups.
 pub struct ReplicatedStore {
     store: Store,
-    groups: Arc<Groups>,
+    groups: Arc<RaftGroups>,
     replicas: Vec<Replica>,
     log: StreamsHandle,
 }
@@ -44,26 +44,18 @@ impl ReplicatedStore {
     pub async fn open(
         disk: &(impl Disk + Clone),
         options: Options,
-        node: GroupNode,
+        node: RaftNode,
     ) -> disk::Result<(Self, StoreHandle)> {
-        let groups = Groups::new(&options, node);
+        let groups = RaftGroups::new(&options, node);
         let is_held = |shard| groups.holds(shard);
         let opened = Store::open_replicated(disk, options, groups.clone(), &is_held).await?;
         let (store, handle, log, replicas) = opened;
-        let source = SnapshotSource::open(handle.clone()).await;
+        let source = ShardExports::open(handle.clone()).await;
         assert!(groups.snapshots.set(source).is_ok(), "the groups have one store");
         Ok((ReplicatedStore { store, groups, replicas, log }, handle))
     }
 
-    /// Opens a store whose Raft groups have one member with a fixed id, for tests and benchmarks.
-    pub async fn open_alone(
-        disk: &(impl Disk + Clone),
-        options: Options,
-    ) -> disk::Result<(Self, StoreHandle)> {
-        Self::open(disk, options, GroupNode::alone(1)).await
-    }
-
-    pub fn groups(&self) -> &Arc<Groups> {
+    pub fn groups(&self) -> &Arc<RaftGroups> {
         &self.groups
     }
 
@@ -94,8 +86,8 @@ impl ReplicatedStore {
     }
 }
 
-pub struct Groups {
-    pub(crate) node: GroupNode,
+pub struct RaftGroups {
+    pub(crate) node: RaftNode,
     /// For each shard, the cores that hold a replica.
     placement: Vec<Vec<u64>>,
     /// By shard.
@@ -111,9 +103,9 @@ pub struct Groups {
     pub(crate) copy_from: Vec<watch::Sender<Option<u64>>>,
     /// One permit, so that a node copies one shard at a time.
     pub(crate) copying: Semaphore,
-    pub(crate) snapshots: OnceLock<SnapshotSource>,
+    pub(crate) snapshots: OnceLock<ShardExports>,
     pub(crate) kept: Kept,
-    pub(crate) metrics: GroupMetrics,
+    pub(crate) metrics: ReplicationMetrics,
     /// By shard: one permit, for the entry that is under way. openraft's queue has no limit.
     proposals: Vec<Arc<Semaphore>>,
     /// The size of the largest entry that the log takes, in bytes.
@@ -178,9 +170,9 @@ pub(crate) fn config(
     Arc::new(config.validate().expect("the configuration is valid"))
 }
 
-impl Groups {
+impl RaftGroups {
     /// Proposals wait until `run` has started their group.
-    fn new(options: &Options, node: GroupNode) -> Arc<Self> {
+    fn new(options: &Options, node: RaftNode) -> Arc<Self> {
         let placement = node.placement(options.shards);
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
         let slot = |holders: &Vec<u64>| match holders.contains(&node.id) {
@@ -190,7 +182,7 @@ impl Groups {
         // A quarter of the log for what no checkpoint contains yet, and a quarter for members that are away.
         let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
         let permit = |_: &Vec<u64>| Arc::new(Semaphore::new(1));
-        Arc::new(Groups {
+        Arc::new(RaftGroups {
             slots: placement.iter().map(slot).collect(),
             follows: placement.iter().map(|_| AtomicBool::new(false)).collect(),
             contacts: placement.iter().map(|_| Arc::default()).collect(),
@@ -199,7 +191,7 @@ impl Groups {
             copying: Semaphore::new(1),
             snapshots: OnceLock::new(),
             kept: Kept { entries: node.entries_kept, bytes },
-            metrics: GroupMetrics::default(),
+            metrics: ReplicationMetrics::default(),
             proposals: placement.iter().map(permit).collect(),
             appends: placement.iter().map(permit).collect(),
             max_bytes: segment_bytes.min(MAX_RECORD_BYTES) - ENTRY_OVERHEAD_BYTES,
@@ -444,7 +436,7 @@ impl Groups {
         let run = |replica: Replica| {
             let (groups, shutdown) = (self.clone(), shutdown.clone());
             tokio::spawn(async move {
-                GroupRunner { replica: Arc::new(replica), groups, shutdown }.run().await;
+                ShardRunner { replica: Arc::new(replica), groups, shutdown }.run().await;
             })
         };
         for ended in join_all(replicas.into_iter().map(run)).await {
@@ -454,7 +446,7 @@ impl Groups {
 }
 
 #[async_trait]
-impl Consensus for Groups {
+impl Consensus for RaftGroups {
     async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError> {
         let unavailable = |reason: String| ProposeError::Unavailable { shard, reason };
         if commands.len() > self.max_bytes {

@@ -21,7 +21,7 @@ use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamError, StreamId, StreamsHandle};
 use tributary_store::{EntryContent, Leader, LogEntry, LogPosition, Replica};
 
-use crate::types::{
+use crate::adapter::types::{
     Members, Proposal, StorageError, StoredMembers, TypeConfig, decode_members, decode_vote,
     encode_members, encode_vote, last_of, leader_of, log_id, sole_vote,
 };
@@ -35,7 +35,7 @@ const READ_BYTES: usize = 1 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
-pub(crate) struct GroupLog {
+pub(crate) struct RaftLog {
     streams: StreamsHandle,
     stream: StreamId,
     /// Whether entries are read with their contents.
@@ -110,7 +110,7 @@ impl LogIndex {
     }
 }
 
-impl GroupLog {
+impl RaftLog {
     /// Opens the log of a group. `first`: the members of a new group. `checkpoint`: the entries that the state machine
     /// contains in any case.
     pub(crate) async fn open(
@@ -159,7 +159,7 @@ impl GroupLog {
         let with_contents = replica.is_none();
         let durable = watch::Sender::new(checkpoint.entries);
         let portion = Portion { from: u64::MAX, bytes: READ_BYTES };
-        Ok(GroupLog { streams, stream, with_contents, replica, index, durable, portion })
+        Ok(RaftLog { streams, stream, with_contents, replica, index, durable, portion })
     }
 
     /// The state machine has these entries also after a crash.
@@ -284,7 +284,7 @@ fn write_error(error: impl std::error::Error + 'static) -> StorageError {
     StorageIOError::write_logs(AnyError::error(error)).into()
 }
 
-impl RaftLogReader<TypeConfig> for GroupLog {
+impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<R>(
         &mut self,
         range: R,
@@ -346,7 +346,7 @@ impl RaftLogReader<TypeConfig> for GroupLog {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for GroupLog {
+impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
@@ -356,7 +356,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
 
     /// For other replicas, which need the contents.
     async fn get_log_reader(&mut self) -> Self {
-        GroupLog { with_contents: true, ..self.clone() }
+        RaftLog { with_contents: true, ..self.clone() }
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError> {
