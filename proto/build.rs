@@ -2,7 +2,11 @@
 
 use std::error::Error;
 
-const FILES: &[&str] = &["tributary/admin/v1/admin.proto", "tributary/query/v1/query.proto"];
+const FILES: &[&str] = &[
+    "tributary/admin/v1/admin.proto",
+    "tributary/link/v1/link.proto",
+    "tributary/query/v1/query.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=tributary");
@@ -10,6 +14,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut messages = prost_build::Config::new();
     // A decoded field of bytes then shares the buffer in which it arrived.
     messages.bytes(["."]);
+    messages.btree_map(["."]);
+    // The data folder of a core lists the members of its cluster as JSON.
+    messages.type_attribute("CoreMember", "#[derive(serde::Serialize, serde::Deserialize)]");
     let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
         .build_client(has_grpc)

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
-use tributary_link::Link;
-use tributary_proto::link::{AnswerKind, Hello, LINK_VERSION, Propose, RequestKind};
+use tributary_link::{Link, LinkError};
+use tributary_proto::link::{Hello, LINK_VERSION, Propose};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
 use crate::membership::{ClusterId, Membership};
@@ -41,7 +41,7 @@ impl RemoteShards {
             let hello = Hello {
                 version: LINK_VERSION,
                 region: self.region.clone(),
-                edge: edge.0.to_vec(),
+                edge: edge.0.to_vec().into(),
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
             };
@@ -81,23 +81,11 @@ impl RemoteShards {
     async fn join(&self, hello: Hello) -> Membership {
         let mut log_next = Instant::now();
         loop {
-            let problem = match self.link.ask(RequestKind::Hello(hello.clone()), Bytes::new()).await
-            {
-                Ok(AnswerKind::Hello(answer)) => {
-                    let cluster = answer.cluster.try_into().map(ClusterId);
-                    if let (Ok(cluster), Ok(shards @ 1..)) = (cluster, u16::try_from(answer.shards))
-                    {
-                        self.problem.send_replace(None);
-                        return Membership { cluster, shards };
-                    }
-                    "the core sent an invalid answer".to_owned()
+            let problem = match self.link.ask(hello.clone(), Bytes::new()).await {
+                Ok((cluster, shards)) => {
+                    self.problem.send_replace(None);
+                    return Membership { cluster: ClusterId(cluster), shards };
                 }
-                Ok(
-                    AnswerKind::Rejected(reason)
-                    | AnswerKind::Unavailable(reason)
-                    | AnswerKind::Elsewhere(reason),
-                ) => reason,
-                Ok(_) => "the core sent an invalid answer".to_owned(),
                 Err(error) => error.to_string(),
             };
             if Instant::now() >= log_next {
@@ -122,10 +110,11 @@ impl Shards for RemoteShards {
         let unavailable = |reason: String| ProposeError::Unavailable { shard, reason };
         let membership = *self.membership.borrow();
         let cluster = membership.ok_or_else(|| unavailable("no core was reached yet".into()))?;
-        let cluster = cluster.cluster.0.to_vec();
-        let request = RequestKind::Propose(Propose { cluster, shard: shard.0.into() });
+        let cluster = cluster.cluster.0.to_vec().into();
+        let request = Propose { cluster, shard: shard.0.into() };
         match self.link.ask(request, encode_message(&message)).await {
-            Ok(answer) => answer.into_propose(shard),
+            Ok(answer) => answer.into_ack(shard),
+            Err(LinkError::Rejected(reason)) => Err(ProposeError::Malformed { shard, reason }),
             Err(error) => Err(unavailable(error.to_string())),
         }
     }

@@ -1,4 +1,4 @@
-//! The side that asks.
+//! The client of the link: it sends requests to cores, and checks their answers.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,10 +9,13 @@ use bytes::Bytes;
 use quinn::{Connection, ConnectionError, Endpoint};
 use thiserror::Error;
 use tokio::time::{Instant, timeout};
-use tributary_proto::link::{AnswerKind, LinkAnswer, LinkRequest, MAX_ANSWER_BYTES, RequestKind};
+use tributary_proto::link::{
+    AnswerKind, LinkAnswer, LinkRequest, MAX_ANSWER_BYTES, Request, RequestKind,
+};
 
 use crate::frame;
 use crate::pki::CORE_DNS_NAME;
+use crate::protocol_errors::ProtocolErrors;
 use crate::tls::Identity;
 
 /// Connects to one of several cores, and to the next one when it does not answer.
@@ -30,6 +33,7 @@ pub struct Link {
     patience: Patience,
     /// How long the next answer may take, in milliseconds.
     timeout_ms: AtomicU64,
+    protocol_errors: ProtocolErrors,
 }
 
 /// How long an answer may take. The link adapts between the two: a core that does not answer is left soon, and one that is
@@ -58,6 +62,14 @@ pub enum LinkError {
     Timeout { address: String, timeout: Duration },
     #[error("the connection to {address} broke: {reason}")]
     Broken { address: String, reason: String },
+    #[error("the core at {address} violated the protocol: {what}")]
+    Protocol { address: String, what: String },
+    /// The core has refused the request, which may succeed later or at another core.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The core has refused the request, and sending it again does not help.
+    #[error("{0}")]
+    Rejected(String),
 }
 
 /// How long a connection may take to be made.
@@ -70,6 +82,7 @@ impl Link {
         identity: Identity,
         addresses: Vec<String>,
         patience: impl Into<Patience>,
+        protocol_errors: ProtocolErrors,
     ) -> Self {
         let patience = patience.into();
         assert!(!addresses.is_empty(), "a link needs an address");
@@ -82,6 +95,7 @@ impl Link {
             connecting: Arc::default(),
             timeout_ms: AtomicU64::new(patience.least.as_millis() as u64),
             patience,
+            protocol_errors,
         }
     }
 
@@ -93,27 +107,44 @@ impl Link {
         let _ = self.timeout_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, bounded);
     }
 
-    /// Sends a request and waits for the answer. After an error the request may or may not have been carried out, and the
-    /// next request goes to the next core.
-    pub async fn ask(&self, kind: RequestKind, bulk: Bytes) -> Result<AnswerKind, LinkError> {
+    /// Sends a request and waits for the answer. After an error the request may or may not have been carried out. The next
+    /// request goes to the next core if this core gave no valid answer, or pointed to the others.
+    pub async fn ask<R: Request>(&self, request: R, bulk: Bytes) -> Result<R::Answer, LinkError> {
         let index = self.current.load(Ordering::Relaxed) % self.addresses.len();
         let connection = self.connection(index).await.inspect_err(|_| self.leave(index, None))?;
-        let answer_timeout = Duration::from_millis(self.timeout_ms.load(Ordering::Relaxed));
-        let outcome = self.ask_at(index, &connection, (kind, bulk), answer_timeout).await;
-        if matches!(outcome, Err(_) | Ok(AnswerKind::Elsewhere(_))) {
-            self.leave(index, Some(&connection));
-        }
-        outcome
+        let kind: RequestKind = request.clone().into();
+        let asked = kind.name();
+        let outcome = match self.exchange(index, &connection, kind, bulk).await {
+            Ok(AnswerKind::Unavailable(reason)) => return Err(LinkError::Unavailable(reason)),
+            Ok(AnswerKind::Rejected(reason)) => return Err(LinkError::Rejected(reason)),
+            Ok(AnswerKind::Elsewhere(reason)) => Err(LinkError::Unavailable(reason)),
+            Ok(answer) => {
+                let got = answer.name();
+                let what =
+                    || format!("an answer of the kind {got} is not valid for the request {asked}");
+                request.check(answer).ok_or_else(|| self.protocol_error(index, what()))
+            }
+            Err(error) => Err(error),
+        };
+        outcome.inspect_err(|_| self.leave(index, Some(&connection)))
     }
 
-    async fn ask_at(
+    fn protocol_error(&self, index: usize, what: String) -> LinkError {
+        let address = self.addresses[index].clone();
+        self.protocol_errors.report(&address, &what);
+        LinkError::Protocol { address, what }
+    }
+
+    async fn exchange(
         &self,
         index: usize,
         connection: &Connection,
-        (kind, bulk): (RequestKind, Bytes),
-        answer_timeout: Duration,
+        kind: RequestKind,
+        bulk: Bytes,
     ) -> Result<AnswerKind, LinkError> {
         let address = self.addresses[index].clone();
+        let asked = kind.name();
+        let answer_timeout = Duration::from_millis(self.timeout_ms.load(Ordering::Relaxed));
         let exchange = async {
             let (mut send, mut receive) = connection.open_bi().await?;
             frame::write(&mut send, &LinkRequest { kind: Some(kind) }, bulk).await?;
@@ -129,7 +160,12 @@ impl Link {
         match exchange.await {
             Ok((LinkAnswer { kind: Some(kind) }, _)) => Ok(kind),
             Ok(_) => {
-                Err(LinkError::Broken { address, reason: "an answer of another version".into() })
+                Err(self
+                    .protocol_error(index, format!("the answer to {asked} is of an unknown kind")))
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                let what = format!("the answer to {asked} cannot be read: {error}");
+                Err(self.protocol_error(index, what))
             }
             Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
                 Err(LinkError::Timeout { address, timeout: answer_timeout })
@@ -237,10 +273,10 @@ async fn look_up(address: &str) -> std::io::Result<Vec<SocketAddr>> {
 fn explain(error: &ConnectionError) -> String {
     let error = error.to_string();
     let is_of_certificate = ["certificate", "UnknownIssuer", "CertificateUnknown"];
-    match is_of_certificate.iter().any(|sign| error.contains(sign)) {
-        true => format!(
-            "{error}. Both nodes need valid certificates of the same authority: see 'tributary ctl ca'"
-        ),
-        false => error,
+    if !is_of_certificate.iter().any(|sign| error.contains(sign)) {
+        return error;
     }
+    format!(
+        "{error}. Both nodes need valid certificates of the same authority: see 'tributary ctl ca'"
+    )
 }

@@ -25,7 +25,8 @@ pub(crate) async fn write(
     stream.finish().map_err(io::Error::other)
 }
 
-/// Reads a message of up to `most` bytes, and the length of the bulk data behind it.
+/// Reads a message of up to `most` bytes, and the length of the bulk data behind it. An error of the kind `InvalidData`
+/// means that the peer has violated the protocol.
 pub(crate) async fn read_message<M: Message + Default>(
     stream: &mut RecvStream,
     most: usize,
@@ -34,11 +35,17 @@ pub(crate) async fn read_message<M: Message + Default>(
     stream.read_exact(lengths.as_flattened_mut()).await.map_err(io::Error::other)?;
     let [message, bulk] = lengths.map(|length| u32::from_be_bytes(length) as usize);
     if message > most || bulk > MAX_BULK_BYTES {
-        return Err(io::Error::other(format!("{message} and {bulk} bytes are too long")));
+        return Err(invalid(format!(
+            "a message of {message} bytes with {bulk} bytes of bulk data is too long"
+        )));
     }
     let mut encoded = vec![0; message];
     stream.read_exact(&mut encoded).await.map_err(io::Error::other)?;
-    Ok((M::decode(Bytes::from(encoded)).map_err(io::Error::other)?, bulk))
+    Ok((M::decode(Bytes::from(encoded)).map_err(invalid)?, bulk))
+}
+
+fn invalid(reason: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
 pub(crate) async fn read_bulk(stream: &mut RecvStream, length: usize) -> io::Result<Bytes> {

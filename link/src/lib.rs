@@ -15,11 +15,13 @@
 mod client;
 mod frame;
 pub mod pki;
+mod protocol_errors;
 mod server;
 mod tasks;
 mod tls;
 
 pub use client::{Link, LinkError, Patience};
+pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService};
 pub use tls::{Identity, IdentityError};

@@ -130,7 +130,9 @@ impl Shared {
                 // The peer no longer waits for the answer.
                 _ = send.stopped() => return Ok(()),
             },
-            None => AnswerKind::Rejected("this version does not know the request".into()),
+            None => AnswerKind::Rejected(
+                "this core does not know the request: run the same release on all nodes".into(),
+            ),
         };
         frame::write(&mut send, &LinkAnswer { kind: Some(kind) }, Bytes::new()).await?;
         // The stream is open until the peer has the whole answer.

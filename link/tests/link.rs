@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,19 +10,17 @@ use time::OffsetDateTime;
 use tokio::sync::watch;
 use tributary_link::pki::{KeyedCertificate, PeerName, create_authority, issue};
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, LinkError, LinkServer, LinkService};
-use tributary_proto::Shutdown;
-use tributary_proto::link::{AnswerKind, Hello, RequestKind};
+use tributary_link::{Identity, Link, LinkError, LinkServer, LinkService, ProtocolErrors};
+use tributary_proto::link::{AnswerKind, Identify, ReadFile, RequestKind};
+use tributary_proto::{MetricValue, Shutdown};
 
-/// Answers with the peer's name, the region and the length of the bulk data.
-struct Echo(AtomicUsize);
+/// Answers every request with a file that holds the peer's name, the name of the request and the length of the bulk data.
+struct Echo;
 
 #[async_trait]
 impl LinkService for Echo {
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        let RequestKind::Hello(Hello { region, .. }) = request else { panic!("unexpected") };
-        AnswerKind::Rejected(format!("{peer} {region} {}", bulk.len()))
+        AnswerKind::ReadFile(format!("{peer} {} {}", request.name(), bulk.len()).into())
     }
 }
 
@@ -42,7 +39,7 @@ const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let endpoint = Endpoint::server(identity.server_config(), at).expect("binds");
     let (address, (stop, shutdown)) = (endpoint.local_addr().expect("bound"), Shutdown::channel());
-    let server = LinkServer::new(endpoint, Arc::new(Echo(AtomicUsize::new(0))));
+    let server = LinkServer::new(endpoint, Arc::new(Echo));
     tokio::spawn(server.run(shutdown));
     (address, stop)
 }
@@ -50,14 +47,27 @@ fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool
 fn link(identity: Identity, addresses: &[SocketAddr]) -> Link {
     let addresses = addresses.iter().map(ToString::to_string).collect();
     let endpoint = Endpoint::client(ANYWHERE).expect("binds");
-    Link::new(endpoint, identity, addresses, Duration::from_secs(2))
+    Link::new(endpoint, identity, addresses, Duration::from_secs(2), ProtocolErrors::default())
 }
 
 async fn ask(link: &Link, bulk: usize) -> Result<String, LinkError> {
-    let hello = Hello { region: "eu".into(), ..Hello::default() };
-    let answer = link.ask(RequestKind::Hello(hello), vec![7; bulk].into()).await?;
-    let AnswerKind::Rejected(text) = answer else { panic!("{answer:?}") };
-    Ok(text)
+    let answer = link.ask(ReadFile::default(), vec![7; bulk].into()).await?;
+    Ok(String::from_utf8_lossy(&answer).into())
+}
+
+#[tokio::test]
+async fn an_answer_to_another_request_is_an_error_that_is_counted() {
+    let authority = authority();
+    let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
+    let endpoint = Endpoint::client(ANYWHERE).expect("binds");
+    let own = identity(&authority, "core/b");
+    let errors = ProtocolErrors::default();
+    let timeout = Duration::from_secs(10);
+    let link = Link::new(endpoint, own, vec![address.to_string()], timeout, errors.clone());
+    let answer = link.ask(Identify {}, Bytes::new()).await;
+    assert!(matches!(answer, Err(LinkError::Protocol { .. })), "{answer:?}");
+    ask(&link, 0).await.expect("the link goes on");
+    assert_eq!(errors.collect()[0].value, MetricValue::Counter(1.0));
 }
 
 #[tokio::test]
@@ -65,10 +75,10 @@ async fn requests_are_answered_with_the_name_in_the_certificate() {
     let authority = authority();
     let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
     let link = link(identity(&authority, "edge/b"), &[address]);
-    assert_eq!(ask(&link, 0).await.expect("answers"), "edge/b eu 0");
+    assert_eq!(ask(&link, 0).await.expect("answers"), "edge/b ReadFile 0");
     let both = tokio::join!(ask(&link, 3 << 20), ask(&link, 5));
-    assert_eq!(both.0.expect("answers"), "edge/b eu 3145728");
-    assert_eq!(both.1.expect("answers"), "edge/b eu 5");
+    assert_eq!(both.0.expect("answers"), "edge/b ReadFile 3145728");
+    assert_eq!(both.1.expect("answers"), "edge/b ReadFile 5");
 }
 
 #[tokio::test]

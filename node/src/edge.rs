@@ -25,7 +25,7 @@ use tracing::info;
 use tributary_edge::{EdgeHandle, Membership, RemoteShards};
 use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, Patience};
+use tributary_link::{Identity, Link, Patience, ProtocolErrors};
 use tributary_spanmetrics::Labels;
 
 use crate::health::ComponentHealth;
@@ -86,7 +86,9 @@ async fn link_to_cores(process: &Process, identity: Identity) -> Result<Arc<Remo
     let endpoint = Endpoint::client((Ipv6Addr::UNSPECIFIED, 0).into())
         .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
         .context("cannot open a UDP port")?;
-    let link = Link::new(endpoint, identity, config.link.cores.clone(), PATIENCE);
+    let errors = ProtocolErrors::default();
+    let link = Link::new(endpoint, identity, config.link.cores.clone(), PATIENCE, errors.clone());
+    process.registry.add(&[], move || errors.collect());
     let region = config.edge.external_labels.get("region").cloned().unwrap_or_default();
     let shards = RemoteShards::load(link, region, process.folder.disk.clone()).await?;
     let problem = shards.problem();

@@ -18,6 +18,7 @@
 
 pub mod admin;
 mod clock;
+mod generated;
 mod histogram;
 mod ids;
 pub mod link;

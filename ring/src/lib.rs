@@ -9,47 +9,43 @@ use std::hash::{Hash, Hasher};
 
 use consistent_hash::{Node, RingHash, StaticHashRing};
 use tributary_proto::ShardId;
+use tributary_proto::link::Cores;
 use xxhash_rust::xxh3::Xxh3;
-
-/// A node of the cluster that may hold shards.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Member {
-    /// The ring hashes names: a node whose disk was lost comes back to the same place.
-    pub name: String,
-    /// Nodes in one zone may fail together.
-    pub zone: String,
-}
 
 /// The number of replicas of each shard.
 pub const REPLICAS: usize = 3;
 /// The number of places of each node. With more of them, nodes hold more equal numbers of shards.
 const PLACES: usize = 128;
 
-pub struct Ring {
-    ring: StaticHashRing<'static, Name, Member, Bytes>,
+pub struct Ring<'a> {
+    cores: &'a Cores,
+    /// The ids of the cores, placed by their names: a core whose disk was lost gets a new id, but the same shards.
+    ring: StaticHashRing<'static, Name, u64, Bytes>,
 }
 
-impl Ring {
-    pub fn new(members: impl IntoIterator<Item = Member>) -> Self {
-        let node =
-            |member: Member| Node::new(Name(member.name.clone())).value(member).quantity(PLACES);
-        Ring { ring: StaticHashRing::new(Bytes, members.into_iter().map(node)) }
+impl<'a> Ring<'a> {
+    pub fn new(cores: &'a Cores) -> Self {
+        let nodes = cores
+            .iter()
+            .map(|(id, core)| Node::new(Name(core.name.clone())).value(*id).quantity(PLACES));
+        Ring { cores, ring: StaticHashRing::new(Bytes, nodes) }
     }
 
-    /// The nodes that hold a shard, in the order in which they should lead it. Fewer than [`REPLICAS`] if there are fewer
-    /// members.
-    pub fn replicas(&self, shard: ShardId) -> Vec<&Member> {
-        let order: Vec<&Member> =
-            self.ring.calc_candidates(&Place(shard)).map(|node| &node.value).collect();
-        let mut chosen: Vec<&Member> = Vec::with_capacity(REPLICAS);
-        for member in &order {
-            if chosen.len() < REPLICAS && chosen.iter().all(|other| other.zone != member.zone) {
-                chosen.push(member);
+    /// The ids of the cores that hold a shard, in the order in which they should lead it. They are fewer than [`REPLICAS`] if
+    /// the cluster has fewer cores.
+    pub fn replicas(&self, shard: ShardId) -> Vec<u64> {
+        let order: Vec<u64> =
+            self.ring.calc_candidates(&Place(shard)).map(|node| node.value).collect();
+        let zone = |id: u64| &self.cores[&id].zone;
+        let mut chosen = Vec::with_capacity(REPLICAS);
+        for &id in &order {
+            if chosen.len() < REPLICAS && chosen.iter().all(|other| zone(*other) != zone(id)) {
+                chosen.push(id);
             }
         }
-        for member in order {
-            if chosen.len() < REPLICAS && !chosen.contains(&member) {
-                chosen.push(member);
+        for id in order {
+            if chosen.len() < REPLICAS && !chosen.contains(&id) {
+                chosen.push(id);
             }
         }
         chosen
@@ -96,32 +92,32 @@ impl RingHash for Bytes {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use tributary_proto::link::CoreMember;
+
     use super::*;
 
     const SHARDS: u16 = 64;
 
     /// Nodes in zones a, b and c, in turn.
-    fn members(count: usize) -> Vec<Member> {
-        let zones = ["a", "b", "c"];
-        let member = |number: usize| Member {
-            name: format!("core-{number}"),
-            zone: zones[number % zones.len()].into(),
+    fn cores(count: u64) -> Cores {
+        let core = |id: u64| CoreMember {
+            name: format!("core-{id}"),
+            zone: ["a", "b", "c"][id as usize % 3].into(),
+            address: String::new(),
         };
-        (0..count).map(member).collect()
+        (0..count).map(|id| (id, core(id))).collect()
     }
 
-    fn names(ring: &Ring, shard: u16) -> Vec<&str> {
-        ring.replicas(ShardId(shard)).iter().map(|member| &*member.name).collect()
+    fn names(cores: &Cores, shard: u16) -> Vec<&str> {
+        Ring::new(cores).replicas(ShardId(shard)).iter().map(|id| &*cores[id].name).collect()
     }
 
     #[test]
-    fn the_places_are_pinned() {
-        let ring = Ring::new(members(6));
-        assert_eq!([0, 1, 2].map(|shard| names(&ring, shard).join(" ")), PINNED);
-        let mut turned = members(6);
-        turned.reverse();
-        let same = Ring::new(turned);
-        assert!((0..SHARDS).all(|shard| names(&ring, shard) == names(&same, shard)));
+    fn the_places_are_pinned_and_do_not_depend_on_ids() {
+        let six = cores(6);
+        assert_eq!([0, 1, 2].map(|shard| names(&six, shard).join(" ")), PINNED);
+        let renumbered = cores(6).into_iter().map(|(id, core)| (99 - id, core)).collect();
+        assert!((0..SHARDS).all(|shard| names(&six, shard) == names(&renumbered, shard)));
     }
 
     const PINNED: [&str; 3] =
@@ -129,25 +125,25 @@ mod tests {
 
     #[test]
     fn replicas_are_in_distinct_zones_and_spread_over_the_nodes() {
-        let ring = Ring::new(members(6));
+        let six = cores(6);
+        let ring = Ring::new(&six);
         let mut held = BTreeMap::<&str, usize>::new();
         for shard in 0..SHARDS {
             let replicas = ring.replicas(ShardId(shard));
-            let zones: BTreeSet<_> = replicas.iter().map(|member| &member.zone).collect();
+            let zones: BTreeSet<_> = replicas.iter().map(|id| &six[id].zone).collect();
             assert_eq!(zones.len(), REPLICAS, "shard {shard}");
-            names(&ring, shard).into_iter().for_each(|name| *held.entry(name).or_default() += 1);
+            names(&six, shard).into_iter().for_each(|name| *held.entry(name).or_default() += 1);
         }
         assert!(held.values().all(|held| (16..=48).contains(held)), "{held:?}");
-        let few = Ring::new(members(2));
-        assert!((0..SHARDS).all(|shard| few.replicas(ShardId(shard)).len() == 2));
-        let one_zone = members(5).into_iter().map(|member| Member { zone: "a".into(), ..member });
-        let one_zone = Ring::new(one_zone);
-        assert!((0..SHARDS).all(|shard| one_zone.replicas(ShardId(shard)).len() == REPLICAS));
+        assert!((0..SHARDS).all(|shard| names(&cores(2), shard).len() == 2));
+        let mut one_zone = cores(5);
+        one_zone.values_mut().for_each(|core| core.zone.clear());
+        assert!((0..SHARDS).all(|shard| names(&one_zone, shard).len() == REPLICAS));
     }
 
     #[test]
     fn a_new_node_takes_its_share_and_moves_nothing_else() {
-        let (before, after) = (Ring::new(members(5)), Ring::new(members(6)));
+        let (before, after) = (cores(5), cores(6));
         let mut moved = 0;
         for shard in 0..SHARDS {
             let (old, new) = (names(&before, shard), names(&after, shard));

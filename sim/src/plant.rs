@@ -12,6 +12,7 @@
 //! | waiter acked early | the front answers a repeat while the first is still on its way |
 //! | refused after written | the front refuses now and then what the edge has counted |
 //! | answered anew | the front answers a repeat by the clock of now |
+//! | wrong answer | the core's front answers a report of an edge now and then as if it were another request |
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
@@ -23,6 +24,7 @@ pub enum Plant {
     WaiterAckedEarly,
     RefusedAfterWritten,
     AnsweredAnew,
+    WrongAnswer,
 }
 
 /// The settings of a run other than its seed.
@@ -44,7 +46,7 @@ impl Course {
 }
 
 impl Plant {
-    pub const ALL: [Plant; 8] = [
+    pub const ALL: [Plant; 9] = [
         Plant::AckBeforeSync,
         Plant::WatermarkApart,
         Plant::DuplicateApplied,
@@ -53,6 +55,7 @@ impl Plant {
         Plant::WaiterAckedEarly,
         Plant::RefusedAfterWritten,
         Plant::AnsweredAnew,
+        Plant::WrongAnswer,
     ];
 
     pub fn name(self) -> &'static str {
@@ -65,6 +68,7 @@ impl Plant {
             Plant::WaiterAckedEarly => "waiter-acked-early",
             Plant::RefusedAfterWritten => "refused-after-written",
             Plant::AnsweredAnew => "answered-anew",
+            Plant::WrongAnswer => "wrong-answer",
         }
     }
 }

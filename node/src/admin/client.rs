@@ -223,7 +223,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             (false, None) => "away".to_owned(),
             (false, reported_ms) => format!("away, heard {}", age(reported_ms)),
         };
-        let (name, region, id) = (edge.name.clone(), edge.region.clone(), edge.id.clone());
+        let EdgeStatus { name, region, id, .. } = edge.clone();
         let waiting = format!("{} KiB", edge.waiting_bytes.div_ceil(1024));
         [name, region, state, age(edge.complete_to_ms), waiting, id]
     };

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use tracing::info;
 use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, LinkServer};
+use tributary_link::{Identity, LinkServer, ProtocolErrors};
 use tributary_proto::EdgeId;
 use tributary_raft::{
     CoreLinks, CoreService, CoreWatch, EdgeMember, LinkedCore, MetaCommand, RaftNode,
@@ -32,6 +32,7 @@ pub(super) struct RunningLink {
     /// The core's name in its certificate.
     name: String,
     core: Arc<LinkedCore>,
+    protocol_errors: ProtocolErrors,
     stage: Stage,
 }
 
@@ -61,18 +62,19 @@ impl CoreLink {
             unreachable!("`listen` checks it")
         };
         let id = folder.core_id().await?;
-        let core = LinkedCore::new(id, (short_name, &zone), shards);
+        let core = LinkedCore::new(id, short_name, &zone, shards);
         let mut stage = Stage::new();
         let server = LinkServer::new(endpoint.clone(), core.clone());
         stage.spawn("the link", |shutdown| server.run(shutdown));
         let name = identity.name().clone();
-        let links = CoreLinks::new(endpoint, identity);
+        let protocol_errors = ProtocolErrors::default();
+        let links = CoreLinks::new(endpoint, identity, protocol_errors.clone());
         let cores = core.first_members(&*folder.disk, &links, &initial_members).await?;
         info!(%name, cores = cores.len(), "this core belongs to a cluster");
         let links = Some(links).filter(|_| cores.len() > 1);
         let entries_kept = RaftNode::ENTRIES_KEPT;
         let member = RaftNode { id, cores, links, entries_kept };
-        Ok((member, RunningLink { name: name.to_string(), core, stage }))
+        Ok((member, RunningLink { name: name.to_string(), core, protocol_errors, stage }))
     }
 }
 
@@ -80,7 +82,8 @@ impl Core {
     /// Accepts the requests of edges and of other cores.
     pub(super) fn accept_links(&mut self, link: RunningLink, own_edge: EdgeId) {
         let reader = Arc::new(Reader(self.local_series()));
-        link.core.serve(CoreService { cluster: self.cluster.clone(), reader });
+        link.core.serve(CoreService::new(self.cluster.clone(), reader));
+        self.process.registry.add(&[], move || link.protocol_errors.collect());
         self.link_stage = link.stage;
         let stage = &mut self.process.input_stage;
         // The process ends with this Raft group, since its copy of the cluster's state would grow stale.

@@ -1,4 +1,4 @@
-//! The log of a group: one stream of the node's log, with the vote and the membership as its metadata.
+//! The log of a Raft group: one stream of the node's log, with the vote and the membership as its metadata.
 //!
 //! An entry that a checkpoint contains is not needed here any more. It is kept for a while for members that are away.
 
@@ -31,7 +31,7 @@ pub(crate) const MEMBERS: MetadataKey = MetadataKey(1);
 
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 1 << 20;
-/// How long to wait before a failed write is tried again. Meanwhile the group commits nothing.
+/// How long to wait before a failed write is tried again. Meanwhile the Raft group commits nothing.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
@@ -66,9 +66,9 @@ impl Portion {
     }
 }
 
-/// Which entries are kept for members that are away.
+/// How much of the log is kept for members that are away, although a checkpoint contains it. The lower limit counts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct LogRetention {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
 }
@@ -76,8 +76,10 @@ pub(crate) struct Kept {
 /// All entries that were not purged, without their contents.
 #[derive(Debug, Default)]
 struct LogIndex {
-    /// The last entry before them.
+    /// The last entry that was purged.
     purged: Option<LogId<u64>>,
+    /// The last entry that may be purged.
+    released: Option<LogId<u64>>,
     entries: VecDeque<Logged>,
 }
 
@@ -111,15 +113,16 @@ impl LogIndex {
 }
 
 impl RaftLog {
-    /// Opens the log of a group. `first`: the members of a new group. `checkpoint`: the entries that the state machine
-    /// contains in any case.
+    /// Opens the log of a Raft group. `first_members` counts only if the Raft group is new. `checkpoint` is the position up to
+    /// which the state machine has the entries on disk.
     pub(crate) async fn open(
         streams: StreamsHandle,
         stream: StreamId,
-        (first, checkpoint): (&StoredMembers, LogPosition),
+        first_members: &StoredMembers,
+        checkpoint: LogPosition,
         replica: Option<Arc<Replica>>,
     ) -> Result<Self, StreamError> {
-        let mut index = LogIndex { purged: last_of(checkpoint), entries: VecDeque::new() };
+        let mut index = LogIndex { purged: last_of(checkpoint), ..LogIndex::default() };
         let Range { start, end } = streams.reader().bounds(stream).unwrap_or_default();
         if start.0 < checkpoint.entries.min(end.0) {
             let members = streams.reader().metadata(stream, MEMBERS)?;
@@ -146,8 +149,8 @@ impl RaftLog {
             }
         }
         if streams.reader().metadata(stream, VOTE)?.is_none() {
-            streams.put_metadata(stream, MEMBERS, encode_members(first)).await?;
-            let mut nodes = first.membership().nodes();
+            streams.put_metadata(stream, MEMBERS, encode_members(first_members)).await?;
+            let mut nodes = first_members.membership().nodes();
             if let (Some((node, _)), None) = (nodes.next(), nodes.next()) {
                 let last_term = index.last().map_or(0, |id| id.leader_id.term);
                 let vote = encode_vote(&sole_vote(*node, last_term));
@@ -162,8 +165,8 @@ impl RaftLog {
         Ok(RaftLog { streams, stream, with_contents, replica, index, durable, portion })
     }
 
-    /// The state machine has these entries also after a crash.
-    pub(crate) fn are_durable(&self, entries: u64) {
+    /// Records that the state machine has this number of entries on disk.
+    pub(crate) fn set_durable(&self, entries: u64) {
         self.durable.send_replace(entries);
     }
 
@@ -171,9 +174,10 @@ impl RaftLog {
         self.lock().last()
     }
 
-    /// The last entry that is neither needed after a crash nor kept for others.
-    pub(crate) fn last_expendable(&self, kept: Kept) -> Option<u64> {
-        let (index, durable) = (self.lock(), *self.durable.borrow());
+    /// Allows the purge of the entries that are neither needed after a crash nor kept for other members.
+    pub(crate) fn release(&self, kept: LogRetention) {
+        let durable = *self.durable.borrow();
+        let mut index = self.lock();
         let held = durable.saturating_sub(index.first()).min(index.entries.len() as u64);
         let (mut entries, mut bytes) = (0, 0);
         for entry in index.entries.range(..held as usize).rev() {
@@ -183,7 +187,22 @@ impl RaftLog {
             }
             entries += 1;
         }
-        (held > entries).then(|| index.first() + held - entries - 1)
+        if let Some(offset) = (held - entries).checked_sub(1) {
+            let last = log_id(index.entries[offset as usize].leader, index.first() + offset);
+            index.released = index.released.max(Some(last));
+        }
+    }
+
+    /// The last entry that was purged, or may be.
+    pub(crate) fn last_released(&self) -> Option<LogId<u64>> {
+        let index = self.lock();
+        index.released.max(index.purged)
+    }
+
+    pub(crate) fn vote(&self) -> Result<Option<Vote<u64>>, StreamError> {
+        let encoded = self.streams.reader().metadata(self.stream, VOTE)?;
+        let damaged = StreamError::Unfit { what: "the vote of a Raft group is damaged" };
+        encoded.map(|encoded| decode_vote(&encoded).ok_or(damaged)).transpose()
     }
 
     /// The number of entries, including those that were purged.
@@ -194,7 +213,7 @@ impl RaftLog {
     pub(crate) fn members(&self) -> Result<StoredMembers, StreamError> {
         let encoded = self.streams.reader().metadata(self.stream, MEMBERS)?;
         let members = encoded.and_then(|encoded| decode_members(&encoded));
-        members.ok_or(StreamError::Unfit { what: "the membership of a group is damaged" })
+        members.ok_or(StreamError::Unfit { what: "the membership of a Raft group is damaged" })
     }
 
     pub(crate) async fn save_members(&self, members: &StoredMembers) -> Result<(), StorageError> {
@@ -206,7 +225,7 @@ impl RaftLog {
         self.index.lock().expect("nothing panics while it is held")
     }
 
-    /// Writes until it succeeds, unless trying again does not help: openraft ends a group after any error.
+    /// Writes until it succeeds, unless trying again does not help: openraft ends after any error.
     async fn persist<W>(&self, write: impl Fn() -> W) -> Result<(), StorageError>
     where
         W: Future<Output = Result<(), StreamError>>,
@@ -330,7 +349,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         Ok(entries)
     }
 
-    /// For another member: as many entries as arrive within a heartbeat.
+    /// Reads entries for another member, no more than can reach it within the time of a heartbeat.
     async fn limited_get_log_entries(
         &mut self,
         from: u64,
@@ -354,7 +373,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.last() })
     }
 
-    /// For other replicas, which need the contents.
+    /// Returns the reader for replication. Other members need the contents of the entries.
     async fn get_log_reader(&mut self) -> Self {
         RaftLog { with_contents: true, ..self.clone() }
     }
@@ -365,10 +384,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError> {
-        let encoded = self.streams.reader().metadata(self.stream, VOTE).map_err(read_error)?;
-        let Some(encoded) = encoded else { return Ok(None) };
-        let vote = decode_vote(&encoded);
-        vote.map(Some).ok_or_else(|| read_error(io::Error::other("the vote is damaged")))
+        self.vote().map_err(read_error)
     }
 
     async fn append<I>(

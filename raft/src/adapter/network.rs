@@ -1,9 +1,7 @@
-//! The way to the other members of a group, over links, and the answers to them.
+//! openraft's network: its requests to the other members of a Raft group as messages of the link, and the answers to them.
 
-use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -14,207 +12,50 @@ use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{LogId, OptionalSend, Raft, RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
-use tokio::time::{Instant, sleep, timeout};
-use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link};
+use openraft::{
+    LogId, LogIdOptionExt, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
+};
+use tokio::time::{sleep, timeout};
+use tributary_link::Link;
 use tributary_proto::link::{
-    self, AnswerKind, AppendEntries, CatchUp, CoreIdentity, EntryId, Identify, RaftAnswer,
-    RaftAnswerKind, RaftRequest, RaftRequestKind, RequestKind, RequestVote, Voted,
+    self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, CoreMember, Empty,
+    EntryId, InstallState, Request, RequestVote, VoteAnswer,
 };
 
+use crate::adapter::activity::Activity;
 use crate::adapter::log::{decode_entry, encode_entry};
-use crate::adapter::types::{Peer, TypeConfig, log_id};
-use crate::cluster::meta::META_GROUP;
+use crate::adapter::types::{Raft, RaftGroupId, TypeConfig, log_id};
+use crate::core_links::{CoreLinks, QUICK_TIMEOUT};
 
-/// The links to other nodes, which all groups share.
-pub struct CoreLinks {
-    endpoint: Endpoint,
-    identity: Identity,
-    /// By address, and by how long an answer may take.
-    links: Mutex<HashMap<(String, Duration), Arc<Link>>>,
-}
-
-/// How long a node may take to answer. openraft has shorter limits for most messages.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the answer to a large request may take, such as an export or a query. These requests have connections of their
-/// own, so that they do not hold up heartbeats. A node that is gone is noticed earlier.
-const PATIENCE: Duration = Duration::from_secs(600);
-
-impl CoreLinks {
-    pub fn new(endpoint: Endpoint, identity: Identity) -> Arc<Self> {
-        Arc::new(CoreLinks { endpoint, identity, links: Mutex::default() })
-    }
-
-    pub(crate) fn link(&self, address: &str) -> Arc<Link> {
-        self.link_with(address, ANSWER_TIMEOUT)
-    }
-
-    fn link_with(&self, address: &str, answer_timeout: Duration) -> Arc<Link> {
-        let mut links = self.links.lock().expect("nothing panics while it is held");
-        let known = links.entry((address.to_owned(), answer_timeout)).or_insert_with(|| {
-            let (endpoint, identity) = (self.endpoint.clone(), self.identity.clone());
-            Arc::new(Link::new(endpoint, identity, vec![address.to_owned()], answer_timeout))
-        });
-        known.clone()
-    }
-
-    /// Sends a message about a group to a member.
-    pub(crate) async fn ask_group(
-        &self,
-        member: &Peer,
-        group: u32,
-        kind: RaftRequestKind,
-        bulk: Bytes,
-    ) -> Result<RaftAnswerKind, String> {
-        self.ask_within(ANSWER_TIMEOUT, member, (group, kind, bulk)).await
-    }
-
-    /// Sends a message whose answer may take long, or be large.
-    pub(crate) async fn ask_patiently(
-        &self,
-        member: &Peer,
-        group: u32,
-        kind: RaftRequestKind,
-        bulk: Bytes,
-    ) -> Result<RaftAnswerKind, String> {
-        self.ask_within(PATIENCE, member, (group, kind, bulk)).await
-    }
-
-    async fn ask_within(
-        &self,
-        limit: Duration,
-        member: &Peer,
-        (group, kind, bulk): (u32, RaftRequestKind, Bytes),
-    ) -> Result<RaftAnswerKind, String> {
-        let peer = MemberClient::new(group, Some(self.link_with(&member.address, limit)));
-        peer.ask(kind, bulk, limit).await.map_err(|error| error.to_string())
-    }
-
-    /// Sends a request to another core. The answer may take long, or be large.
-    pub async fn ask(
-        &self,
-        core: &Peer,
-        request: RequestKind,
-        bulk: Bytes,
-    ) -> Result<AnswerKind, String> {
-        let answer = self.link_with(&core.address, PATIENCE).ask(request, bulk).await;
-        match answer.map_err(|error| error.to_string())? {
-            AnswerKind::Unavailable(reason)
-            | AnswerKind::Rejected(reason)
-            | AnswerKind::Elsewhere(reason) => Err(reason),
-            answer => Ok(answer),
-        }
-    }
-
-    /// Asks the core at an address who it is.
-    pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, String> {
-        let asked = self.link(address).ask(RequestKind::Identify(Identify {}), Bytes::new()).await;
-        match asked.map_err(|error| error.to_string())? {
-            AnswerKind::Identity(identity) => Ok(identity),
-            AnswerKind::Rejected(reason) => Err(reason),
-            _ => Err("it runs another release".into()),
-        }
-    }
-}
-
-/// The time between two questions whether a member has caught up. Soon after that, it needs to hear the leader.
+/// The time between two questions whether a member has caught up. It is short, because a member that has restarted behind its
+/// copy calls an election unless it hears the leader soon.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
 
-/// The network of a group. `links`: `None` for a node without peers.
-#[derive(Clone)]
+/// The network of one Raft group.
 pub(crate) struct Network {
-    pub(crate) group: u32,
+    pub(crate) id: RaftGroupId,
+    /// `None` in a cluster of one core.
     pub(crate) links: Option<Arc<CoreLinks>>,
-    /// The number of members that copy the shard now. Afterwards they need the entries behind the snapshot.
-    pub(crate) copying: Arc<AtomicUsize>,
-    pub(crate) contact: Arc<Contact>,
+    pub(crate) activity: Arc<Activity>,
 }
 
+/// Sends the requests of a Raft group to one of its members.
 pub(crate) struct MemberClient {
-    group: u32,
+    id: RaftGroupId,
     link: Option<Arc<Link>>,
-    copying: Arc<AtomicUsize>,
-    contact: Arc<Contact>,
-}
-
-/// When this node and another member of a group last agreed on the log: as the follower of a leader, or as the leader. With
-/// three members, these two are the majority.
-#[derive(Debug, Default)]
-pub(crate) struct Contact(Mutex<Option<Instant>>);
-
-/// Members agree several times a second, also if there are no new entries.
-const CONTACT_LOST_AFTER: Duration = Duration::from_secs(5);
-
-impl Contact {
-    pub(crate) fn note(&self) {
-        *self.0.lock().expect("nothing panics while it is held") = Some(Instant::now());
-    }
-
-    /// Otherwise this node may lack entries that the others have.
-    pub(crate) fn is_recent(&self) -> bool {
-        let latest = *self.0.lock().expect("nothing panics while it is held");
-        latest.is_some_and(|latest| latest.elapsed() < CONTACT_LOST_AFTER)
-    }
-}
-
-/// Counts a member while it copies the shard.
-struct Copying(Arc<AtomicUsize>);
-
-impl Copying {
-    fn begin(count: &Arc<AtomicUsize>) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Copying(count.clone())
-    }
-}
-
-impl Drop for Copying {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
+    activity: Arc<Activity>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
-    async fn new_client(&mut self, _: u64, peer: &Peer) -> MemberClient {
-        let link = self.links.as_ref().map(|links| links.link(&peer.address));
-        let (copying, contact) = (self.copying.clone(), self.contact.clone());
-        MemberClient { group: self.group, link, copying, contact }
+    async fn new_client(&mut self, _: u64, member: &CoreMember) -> MemberClient {
+        let link = self.links.as_ref().map(|links| links.quick(&member.address));
+        MemberClient { id: self.id, link, activity: self.activity.clone() }
     }
 }
 
-impl MemberClient {
-    fn new(group: u32, link: Option<Arc<Link>>) -> Self {
-        MemberClient { group, link, copying: Arc::default(), contact: Arc::default() }
-    }
-
-    async fn ask(
-        &self,
-        kind: RaftRequestKind,
-        bulk: Bytes,
-        limit: Duration,
-    ) -> Result<RaftAnswerKind, Unreachable> {
-        let failed = |reason: String| Unreachable::new(&io::Error::other(reason));
-        let link = self.link.as_ref().ok_or_else(|| failed("this node has no peers".into()))?;
-        let request = RequestKind::Raft(RaftRequest { group: self.group, kind: Some(kind) });
-        let answer = timeout(limit, link.ask(request, bulk)).await;
-        match answer.map_err(|_| failed("no answer in time".into()))? {
-            Ok(AnswerKind::Raft(RaftAnswer { kind: Some(kind) })) => Ok(kind),
-            Ok(AnswerKind::Unavailable(reason) | AnswerKind::Rejected(reason)) => {
-                Err(failed(reason))
-            }
-            Ok(_) => Err(failed("an answer of another version".into())),
-            Err(error) => Err(failed(error.to_string())),
-        }
-    }
-}
-
-type RpcError = RPCError<u64, Peer, RaftError<u64>>;
-
-fn unexpected() -> RpcError {
-    RPCError::Network(NetworkError::new(&io::Error::other("an answer to another question")))
-}
+type RpcError = RPCError<u64, CoreMember, RaftError<u64>>;
 
 impl RaftNetwork<TypeConfig> for MemberClient {
     async fn append_entries(
@@ -222,35 +63,35 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-        let (mut bulk, mut lengths) = (BytesMut::new(), Vec::with_capacity(request.entries.len()));
+        let mut bulk = BytesMut::new();
+        let mut lengths = Vec::with_capacity(request.entries.len());
         for entry in request.entries {
-            let record = encode_entry(entry);
-            let record = record.map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
+            let record = encode_entry(entry).map_err(|error| NetworkError::new(&error))?;
             lengths.push(record.len() as u32);
             bulk.extend_from_slice(&record);
         }
         let append = AppendEntries {
-            vote: to_vote(&request.vote),
-            before: request.prev_log_id.as_ref().map(to_id),
-            committed: request.leader_commit.as_ref().map(to_id),
+            raft_group: self.id.0,
+            vote: Some(vote_to_wire(&request.vote)),
+            before: request.prev_log_id.map(id_to_wire),
+            committed: request.leader_commit.map(id_to_wire),
             lengths,
         };
-        let kind = RaftRequestKind::Append(append);
-        match self.ask(kind, bulk.freeze(), option.hard_ttl()).await? {
-            RaftAnswerKind::Appended(_) => {
-                self.contact.note();
-                Ok(AppendEntriesResponse::Success)
+        let is_behind = !reaches_commit(&append);
+        Ok(match self.ask(append, bulk.freeze(), option.hard_ttl()).await? {
+            AppendOutcome::Appended(_) => {
+                self.activity.agreement.record();
+                // A copy is not over until the member also has the entries that came meanwhile.
+                if is_behind && self.activity.copy.is_recent() {
+                    self.activity.copy.record();
+                }
+                AppendEntriesResponse::Success
             }
-            RaftAnswerKind::AppendedTo(last) => {
-                self.contact.note();
-                Ok(AppendEntriesResponse::PartialSuccess(Some(of_id(last))))
+            AppendOutcome::Conflict(_) => AppendEntriesResponse::Conflict,
+            AppendOutcome::HigherVote(vote) => {
+                AppendEntriesResponse::HigherVote(vote_from_wire(vote))
             }
-            RaftAnswerKind::Conflict(_) => Ok(AppendEntriesResponse::Conflict),
-            RaftAnswerKind::HigherVote(vote) => {
-                Ok(AppendEntriesResponse::HigherVote(of_vote(vote)))
-            }
-            _ => Err(unexpected()),
-        }
+        })
     }
 
     async fn vote(
@@ -258,18 +99,18 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         request: VoteRequest<u64>,
         option: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcError> {
-        let last = request.last_log_id.as_ref().map(to_id);
-        let kind = RaftRequestKind::Vote(RequestVote { vote: to_vote(&request.vote), last });
-        match self.ask(kind, Bytes::new(), option.hard_ttl()).await? {
-            RaftAnswerKind::Voted(Voted { vote, is_granted, last }) => {
-                Ok(VoteResponse::new(of_vote(vote), last.map(of_id), is_granted))
-            }
-            _ => Err(unexpected()),
-        }
+        let request = RequestVote {
+            raft_group: self.id.0,
+            vote: Some(vote_to_wire(&request.vote)),
+            last: request.last_log_id.map(id_to_wire),
+        };
+        let answer = self.ask(request, Bytes::new(), option.hard_ttl()).await?;
+        let vote = vote_from_wire(answer.vote.expect("the link has checked the answer"));
+        Ok(VoteResponse::new(vote, answer.last.map(id_from_wire), answer.is_granted))
     }
 
-    /// Has a member catch up that lacks entries which were purged. The cluster's state is sent at once; a shard is copied
-    /// by the member itself.
+    /// Brings a member up to date that lacks purged entries. The cluster's state is small and is sent in one piece, whereas
+    /// the member copies a shard by itself.
     async fn full_snapshot(
         &mut self,
         vote: Vote<u64>,
@@ -277,77 +118,98 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         cancelled: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let mut copying = None;
-        let entries = snapshot.meta.last_log_id.map_or(0, |last| last.index + 1);
-        let (kind, bulk) = match self.group {
-            META_GROUP => {
-                (RaftRequestKind::Install(to_vote(&vote)), Bytes::from(*snapshot.snapshot))
-            }
-            _ => {
-                let catch_up = CatchUp { vote: to_vote(&vote), entries };
-                (RaftRequestKind::CatchUp(catch_up), Bytes::new())
-            }
-        };
-        let caught_up = async {
-            loop {
-                match self.ask(kind.clone(), bulk.clone(), ANSWER_TIMEOUT).await? {
-                    RaftAnswerKind::CaughtUp(true) => return Ok(SnapshotResponse::new(vote)),
-                    RaftAnswerKind::CaughtUp(false) => sleep(CATCH_UP_PAUSE).await,
-                    RaftAnswerKind::Copying(_) => {
-                        copying.get_or_insert_with(|| Copying::begin(&self.copying));
-                        sleep(CATCH_UP_PAUSE).await;
-                    }
-                    RaftAnswerKind::HigherVote(higher) => {
-                        return Ok(SnapshotResponse::new(of_vote(higher)));
-                    }
-                    _ => {
-                        let error = io::Error::other("an answer to another question");
-                        return Err(StreamingError::Unreachable(Unreachable::new(&error)));
-                    }
-                }
+        let vote = vote_to_wire(&vote);
+        let members_vote = async {
+            if self.id == RaftGroupId::META {
+                let state = Bytes::from(*snapshot.snapshot);
+                self.ask(InstallState { vote: Some(vote) }, state, QUICK_TIMEOUT).await
+            } else {
+                self.await_copy(vote, snapshot.meta.last_log_id.next_index()).await
             }
         };
         tokio::select! {
-            caught_up = caught_up => caught_up,
+            vote = members_vote => Ok(SnapshotResponse::new(vote_from_wire(vote?))),
             closed = cancelled => Err(StreamingError::Closed(closed)),
         }
     }
 }
 
-/// Answers a message of another member.
-pub(crate) async fn answer(
-    raft: &Raft<TypeConfig>,
-    request: RaftRequestKind,
-    bulk: Bytes,
-) -> Result<RaftAnswerKind, String> {
-    Ok(match request {
-        RaftRequestKind::Append(append) => {
-            let request = read_append(append, bulk).ok_or("malformed entries")?;
-            let answered = raft.append_entries(request).await;
-            match answered.map_err(|error| error.to_string())? {
-                AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(None) => {
-                    RaftAnswerKind::Appended(true)
-                }
-                AppendEntriesResponse::PartialSuccess(Some(last)) => {
-                    RaftAnswerKind::AppendedTo(to_id(&last))
-                }
-                AppendEntriesResponse::Conflict => RaftAnswerKind::Conflict(true),
-                AppendEntriesResponse::HigherVote(vote) => {
-                    RaftAnswerKind::HigherVote(to_vote(&vote))
-                }
+impl MemberClient {
+    /// Waits until the member has this number of entries, and returns `vote`. A member that knows a higher vote ends the wait
+    /// with that vote.
+    async fn await_copy(&self, vote: link::Vote, entries: u64) -> Result<link::Vote, Unreachable> {
+        let catch_up = CatchUp { shard: self.id.0, vote: Some(vote), entries };
+        loop {
+            match self.ask(catch_up, Bytes::new(), QUICK_TIMEOUT).await? {
+                CatchUpOutcome::CaughtUp(_) => return Ok(vote),
+                CatchUpOutcome::HigherVote(higher) => return Ok(higher),
+                CatchUpOutcome::Copying(_) => self.activity.copy.record(),
+                CatchUpOutcome::Waiting(_) => {}
             }
+            sleep(CATCH_UP_PAUSE).await;
         }
-        RaftRequestKind::Vote(RequestVote { vote, last }) => {
-            let answered = raft.vote(VoteRequest::new(of_vote(vote), last.map(of_id))).await;
-            let voted = answered.map_err(|error| error.to_string())?;
-            let (vote, last) = (to_vote(&voted.vote), voted.last_log_id.as_ref().map(to_id));
-            RaftAnswerKind::Voted(Voted { vote, is_granted: voted.vote_granted, last })
+    }
+
+    async fn ask<R: Request>(
+        &self,
+        request: R,
+        bulk: Bytes,
+        limit: Duration,
+    ) -> Result<R::Answer, Unreachable> {
+        let failed = |reason| Unreachable::new(&io::Error::other(reason));
+        let link = self.link.as_ref().ok_or_else(|| failed("this core has no links"))?;
+        let answer = timeout(limit, link.ask(request, bulk)).await;
+        let answer = answer.map_err(|_| failed("the member did not answer in time"))?;
+        answer.map_err(|error| Unreachable::new(&error))
+    }
+}
+
+/// Hands the entries of a leader to openraft.
+pub(crate) async fn answer_append(
+    raft: &Raft,
+    activity: &Activity,
+    append: AppendEntries,
+    bulk: Bytes,
+) -> Result<AppendAnswer, String> {
+    let request = read_append(&append, bulk).ok_or("the entries are malformed")?;
+    let outcome = match raft.append_entries(request).await.map_err(|error| error.to_string())? {
+        AppendEntriesResponse::Success => {
+            if reaches_commit(&append) {
+                activity.agreement.record();
+            }
+            AppendOutcome::Appended(Empty {})
         }
-        _ => return Err("this group has no answer to that".into()),
+        AppendEntriesResponse::Conflict => AppendOutcome::Conflict(Empty {}),
+        AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote_to_wire(&vote)),
+        // openraft has this answer for networks that divide a request, and never gives it itself.
+        AppendEntriesResponse::PartialSuccess(_) => {
+            return Err("the member took only some entries".into());
+        }
+    };
+    Ok(AppendAnswer { outcome: Some(outcome) })
+}
+
+/// Hands the request of a candidate to openraft.
+pub(crate) async fn answer_vote(raft: &Raft, request: RequestVote) -> Result<VoteAnswer, String> {
+    let request = VoteRequest::new(required_vote(request.vote)?, request.last.map(id_from_wire));
+    let voted = raft.vote(request).await.map_err(|error| error.to_string())?;
+    Ok(VoteAnswer {
+        vote: Some(vote_to_wire(&voted.vote)),
+        is_granted: voted.vote_granted,
+        last: voted.last_log_id.map(id_to_wire),
     })
 }
 
-fn read_append(append: AppendEntries, mut bulk: Bytes) -> Option<AppendEntriesRequest<TypeConfig>> {
+/// Whether a member has all committed entries once it has taken those of this request.
+fn reaches_commit(append: &AppendEntries) -> bool {
+    let entries = |last: Option<EntryId>| last.map_or(0, |last| last.index + 1);
+    entries(append.before) + append.lengths.len() as u64 >= entries(append.committed)
+}
+
+fn read_append(
+    append: &AppendEntries,
+    mut bulk: Bytes,
+) -> Option<AppendEntriesRequest<TypeConfig>> {
     let first = append.before.map_or(0, |before| before.index + 1);
     let mut entries = Vec::with_capacity(append.lengths.len());
     for (index, length) in (first..).zip(&append.lengths) {
@@ -358,26 +220,30 @@ fn read_append(append: AppendEntries, mut bulk: Bytes) -> Option<AppendEntriesRe
         entries.push(decode_entry(index, &bulk.split_to(length))?);
     }
     Some(AppendEntriesRequest {
-        vote: of_vote(append.vote),
-        prev_log_id: append.before.map(of_id),
+        vote: vote_from_wire(append.vote?),
+        prev_log_id: append.before.map(id_from_wire),
         entries,
-        leader_commit: append.committed.map(of_id),
+        leader_commit: append.committed.map(id_from_wire),
     })
 }
 
-pub(crate) fn to_vote(vote: &Vote<u64>) -> link::Vote {
+pub(crate) fn required_vote(vote: Option<link::Vote>) -> Result<Vote<u64>, &'static str> {
+    vote.map(vote_from_wire).ok_or("the request lacks the sender's vote")
+}
+
+pub(crate) fn vote_to_wire(vote: &Vote<u64>) -> link::Vote {
     let leader = vote.leader_id;
     link::Vote { term: leader.term, node: leader.node_id, committed: vote.committed }
 }
 
-pub(crate) fn of_vote(vote: link::Vote) -> Vote<u64> {
+fn vote_from_wire(vote: link::Vote) -> Vote<u64> {
     Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) }
 }
 
-fn to_id(id: &LogId<u64>) -> EntryId {
+fn id_to_wire(id: LogId<u64>) -> EntryId {
     EntryId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-fn of_id(id: EntryId) -> LogId<u64> {
+fn id_from_wire(id: EntryId) -> LogId<u64> {
     log_id(tributary_store::Leader { term: id.term, node: id.node }, id.index)
 }

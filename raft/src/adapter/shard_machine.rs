@@ -1,4 +1,8 @@
-//! A shard as openraft's state machine. Its rows and checkpoints take the place of snapshots: see `snapshots`.
+//! A shard as openraft's state machine.
+//!
+//! A snapshot of a shard has no data: a member that needs it copies the shard's files. It only names the last entry that
+//! openraft may purge. That is usually earlier than the last checkpoint, on purpose: openraft waits until a member has all
+//! entries of the snapshot, and a copy of a busy shard is always older than the latest checkpoint.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +14,11 @@ use openraft::{
 };
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamId;
-use tributary_store::{LogPosition, Replica};
+use tributary_proto::link::CoreMember;
+use tributary_store::Replica;
 
 use crate::adapter::log::RaftLog;
-use crate::adapter::types::{Peer, Response, StorageError, StoredMembers, TypeConfig, last_of};
+use crate::adapter::types::{Response, StorageError, StoredMembers, TypeConfig, last_of};
 
 #[derive(Clone)]
 pub(crate) struct ShardMachine {
@@ -27,15 +32,8 @@ pub(crate) struct ShardMachine {
 const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 impl ShardMachine {
-    fn position(&self, of: impl Fn(&tributary_store::ReplicaState) -> LogPosition) -> LogPosition {
-        self.replica.state.borrow().as_ref().map(of).unwrap_or_default()
-    }
-
-    /// What the shard's last checkpoint contains. Its rows stay where they are.
-    fn checkpoint(&self) -> Snapshot<TypeConfig> {
-        let checkpoint = self.position(|state| state.checkpoint);
-        self.log.are_durable(checkpoint.entries);
-        let last_log_id = last_of(checkpoint);
+    fn snapshot(&self) -> Snapshot<TypeConfig> {
+        let last_log_id = self.log.last_released();
         let snapshot_id = last_log_id.map_or_else(String::new, |id| id.to_string());
         let last_membership = self.members.clone();
         let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
@@ -52,7 +50,8 @@ impl RaftStateMachine<TypeConfig> for ShardMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembers), StorageError> {
-        Ok((last_of(self.position(|state| state.applied)), self.members.clone()))
+        let applied = self.replica.state.borrow().and_then(|state| last_of(state.applied));
+        Ok((applied, self.members.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
@@ -60,24 +59,28 @@ impl RaftStateMachine<TypeConfig> for ShardMachine {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (mut responses, mut wanted, mut until) = (Vec::new(), 0, Index(0));
+        let mut wanted = 0;
+        let mut until = Index(0);
         for entry in entries {
             if let EntryPayload::Membership(members) = entry.payload {
                 self.members = StoredMembers::new(Some(entry.log_id), members);
                 self.log.save_members(&self.members).await?;
             }
-            (wanted, until) = (wanted + 1, Index(entry.log_id.index + 1));
+            wanted += 1;
+            until = Index(entry.log_id.index + 1);
         }
+        let response = |commands| Response { commands, ..Response::default() };
+        let mut responses = Vec::new();
         while responses.len() < wanted {
             match self.replica.apply(self.stream, until).await {
                 Ok(answers) if answers.is_empty() => {
                     return Err(self.error("the shard has applied later entries already"));
                 }
-                Ok(answers) => responses.extend(answers.into_iter().map(Response::Shard)),
+                Ok(answers) => responses.extend(answers.into_iter().map(response)),
                 Err(_) if self.replica.is_current(self.stream) => {
                     tokio::time::sleep(ROOM_PAUSE).await;
                 }
-                // The group starts again once the shard is open.
+                // openraft starts again once the shard is open.
                 Err(error) => return Err(self.error(&error.to_string())),
             }
         }
@@ -89,24 +92,24 @@ impl RaftStateMachine<TypeConfig> for ShardMachine {
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError> {
-        Err(self.error("a shard is copied while its group does not run"))
+        Err(self.error("a shard is copied while openraft does not run"))
     }
 
     async fn install_snapshot(
         &mut self,
-        _: &SnapshotMeta<u64, Peer>,
+        _: &SnapshotMeta<u64, CoreMember>,
         _: Box<Vec<u8>>,
     ) -> Result<(), StorageError> {
-        Err(self.error("a shard is copied while its group does not run"))
+        Err(self.error("a shard is copied while openraft does not run"))
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        Ok(Some(self.checkpoint()))
+        Ok(Some(self.snapshot()))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for ShardMachine {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        Ok(self.checkpoint())
+        Ok(self.snapshot())
     }
 }

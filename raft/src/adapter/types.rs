@@ -1,61 +1,73 @@
 //! The types with which openraft is used, and their encoding.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::fmt;
 
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
+use tributary_proto::ShardId;
+use tributary_proto::link::{CoreMember, Cores};
 use tributary_store::{Answer, Leader, LogPosition};
 
 use crate::adapter::runtime::Runtime;
-use crate::cluster::meta::MetaAnswer;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = Proposal,
         R = Response,
         NodeId = u64,
-        Node = Peer,
+        Node = CoreMember,
         Entry = openraft::Entry<TypeConfig>,
         SnapshotData = Vec<u8>,
         AsyncRuntime = Runtime,
 );
 
-/// A core, as the others know it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Peer {
-    /// Where it accepts links: a name or an address with a port.
-    pub address: String,
-    /// The name in its certificate, without `core/`.
-    pub name: String,
-    /// Cores in one zone may fail together.
-    pub zone: String,
+/// The number of a Raft group: that of its shard, or [`META`](Self::META).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RaftGroupId(pub(crate) u32);
+
+impl RaftGroupId {
+    /// The Raft group of the cluster's state. No shard has this number.
+    pub(crate) const META: Self = RaftGroupId(0xffff);
 }
 
-/// Cores by their ids.
-pub type Peers = BTreeMap<u64, Peer>;
+impl From<ShardId> for RaftGroupId {
+    fn from(shard: ShardId) -> Self {
+        RaftGroupId(shard.0.into())
+    }
+}
+
+impl fmt::Display for RaftGroupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::META => f.write_str("the cluster's state"),
+            RaftGroupId(shard) => write!(f, "shard {shard}"),
+        }
+    }
+}
 
 /// The content of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Proposal {
     Inline(Bytes),
-    /// It is in the log, from which a shard reads it itself. After a restart, openraft takes all entries that are to be
+    /// The content stays in the log, from which a shard reads it itself. After a restart, openraft takes all entries that are to be
     /// applied at once, and their contents would not fit into memory.
     Stored,
 }
 
 /// What a state machine answers to an entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Response {
-    #[default]
-    Nothing,
-    /// The answer to each command.
-    Shard(Vec<Answer>),
-    Meta(MetaAnswer),
+pub(crate) struct Response {
+    /// The answer of a shard to each command.
+    pub(crate) commands: Vec<Answer>,
+    /// The answer of the cluster's state, as JSON.
+    pub(crate) meta: Bytes,
 }
 
-pub(crate) type Members = Membership<u64, Peer>;
-pub(crate) type StoredMembers = StoredMembership<u64, Peer>;
+pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(crate) type Members = Membership<u64, CoreMember>;
+pub(crate) type StoredMembers = StoredMembership<u64, CoreMember>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 
 pub(crate) fn log_id(leader: Leader, index: u64) -> LogId<u64> {
@@ -66,19 +78,19 @@ pub(crate) fn leader_of(id: &LogId<u64>) -> Leader {
     Leader { term: id.leader_id.term, node: id.leader_id.node_id }
 }
 
-/// The id of the last entry that something contains.
+/// The id of the last entry in front of a position.
 pub(crate) fn last_of(position: LogPosition) -> Option<LogId<u64>> {
     position.entries.checked_sub(1).map(|index| log_id(position.leader, index))
 }
 
-/// The vote of a group that has only one member. It leads in a term that no entry has, so openraft commits them with a
-/// first entry of its own.
+/// The vote of the sole member of a Raft group. The member leads in a new term, so openraft appends a first entry of that
+/// term, and commits all earlier entries with it.
 pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote<u64> {
     Vote::new_committed(last_term + 1, node)
 }
 
-/// The members of a new group: those in `voters` vote, and the others only follow.
-pub(crate) fn first_members(voters: impl IntoIterator<Item = u64>, all: Peers) -> StoredMembers {
+/// The members of a new Raft group: those in `voters` vote, and the others only follow.
+pub(crate) fn first_members(voters: impl IntoIterator<Item = u64>, all: Cores) -> StoredMembers {
     StoredMembership::new(None, Membership::new(vec![voters.into_iter().collect()], all))
 }
 
@@ -104,7 +116,7 @@ pub(crate) fn decode_vote(encoded: &[u8]) -> Option<Vote<u64>> {
 
 /// A membership as it is stored: the entry that made it, the sets of voters, and all members.
 #[derive(Serialize, Deserialize)]
-struct EncodedMembers(Option<(u64, u64, u64)>, Vec<BTreeSet<u64>>, Peers);
+struct EncodedMembers(Option<(u64, u64, u64)>, Vec<BTreeSet<u64>>, Cores);
 
 pub(crate) fn encode_members(stored: &StoredMembers) -> Bytes {
     let id = stored.log_id().map(|id| (id.leader_id.term, id.leader_id.node_id, id.index));
@@ -132,13 +144,13 @@ mod tests {
         assert_eq!(decode_vote(&[0; 16]), None);
         let peer = |node: u64| {
             let address = format!("core-{node}:7443");
-            (node, Peer { address, name: format!("core-{node}"), zone: "a".into() })
+            (node, CoreMember { address, name: format!("core-{node}"), zone: "a".into() })
         };
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let id = log_id(Leader { term: 2, node: 3 }, 400);
         let changing = StoredMembership::new(
             Some(id),
-            Membership::new(joint, (1..=5).map(peer).collect::<Peers>()),
+            Membership::new(joint, (1..=5).map(peer).collect::<Cores>()),
         );
         for members in [changing, first_members([9], [peer(9), peer(3)].into())] {
             assert_eq!(decode_members(&encode_members(&members)), Some(members));

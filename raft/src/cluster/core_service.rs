@@ -1,73 +1,142 @@
 //! Answers the requests of edges and of other cores.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::time::timeout;
 use tracing::info;
 use tributary_journal::decode_message;
 use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{
-    AnswerKind, CloseEdges, ClosedEdges, Hello, HelloAnswer, LINK_VERSION, Propose, RaftAnswer,
-    ReadShards, RequestKind,
+    AnswerKind, Empty, Hello, HelloAnswer, LINK_VERSION, Propose, ReadAnswer, ReadOutcome,
+    ReadShards, RequestKind, ShardList,
 };
 use tributary_proto::{EdgeId, ShardId};
+use tributary_store::DeleteRequest;
 
+use crate::adapter::types::RaftGroupId;
 use crate::cluster::edge_reports::EdgeReport;
-use crate::cluster::meta::{EdgeMember, META_GROUP, MetaAnswer, MetaCommand, MetaError};
+use crate::cluster::raft_group::RaftGroup;
+use crate::cluster::shard_exports::ShardExports;
 use crate::cluster::shard_reads::ShardReader;
 use crate::cluster::status::Cluster;
+use crate::meta_state::{EdgeMember, MetaAnswer, MetaCommand};
 
 pub struct CoreService {
-    pub cluster: Cluster,
-    pub reader: Arc<dyn ShardReader>,
+    cluster: Cluster,
+    reader: Arc<dyn ShardReader>,
+    exports: ShardExports,
 }
 
-const NOT_FORMED: &str = "this core does not hear most of its cluster yet";
+const NO_MAJORITY: &str = "this core does not hear most of its cluster yet";
+/// How long a new edge waits for its entry in the cluster's state. Then it is told why, before its own timeout.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[async_trait]
 impl LinkService for CoreService {
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        match request {
-            RequestKind::Hello(hello) => self.hello(peer, hello).await,
-            RequestKind::Propose(propose) => self.propose(peer, &propose, &bulk).await,
-            _ if !matches!(peer, PeerName::Core(_)) => {
-                AnswerKind::Rejected(format!("{peer} is no core"))
-            }
-            RequestKind::Raft(request) => {
-                let answered = match request.group {
-                    META_GROUP => self.cluster.meta.answer(request, bulk).await,
-                    _ => self.cluster.groups.answer(request, bulk).await,
-                };
-                let answer = |kind| AnswerKind::Raft(RaftAnswer { kind: Some(kind) });
-                answered.map_or_else(AnswerKind::Unavailable, answer)
-            }
-            RequestKind::Read(ReadShards { shards }) => {
-                let id = |shard: &u32| ShardId(*shard as u16);
-                let lags = |shard: &u32| !self.cluster.groups.follows(id(shard));
-                let lagging: Vec<_> = shards.iter().copied().filter(lags).collect();
-                if !lagging.is_empty() {
-                    return AnswerKind::LagsIn(ReadShards { shards: lagging });
-                }
-                let read = self.reader.read(shards.iter().map(id).collect(), bulk).await;
-                read.map_or_else(AnswerKind::Unavailable, AnswerKind::Read)
-            }
-            RequestKind::CloseEdges(CloseEdges { ids }) => {
-                let closed = self.cluster.close_edges_here(&ids).await;
-                let answer = |shards| AnswerKind::ClosedEdges(ClosedEdges { shards });
-                closed.map_or_else(AnswerKind::Unavailable, answer)
-            }
-            RequestKind::Status(_) => AnswerKind::Status(self.cluster.own_status()),
-            // `LinkedCore` answers it.
-            RequestKind::Identify(_) => AnswerKind::Rejected("this node forms no cluster".into()),
-        }
+        self.dispatch(peer, request, bulk).await.unwrap_or_else(AnswerKind::Unavailable)
     }
 }
 
 impl CoreService {
+    pub fn new(cluster: Cluster, reader: Arc<dyn ShardReader>) -> Self {
+        CoreService { exports: ShardExports::new(cluster.store.clone()), cluster, reader }
+    }
+
+    /// Hands a request to the part that answers it. An error is the reason why that part is unavailable.
+    async fn dispatch(
+        &self,
+        peer: &PeerName,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> Result<AnswerKind, String> {
+        let Cluster { store, meta, groups, .. } = &self.cluster;
+        Ok(match request {
+            RequestKind::Hello(request) => self.hello(peer, request).await,
+            RequestKind::Propose(request) => self.propose(peer, &request, &bulk).await,
+            _ if !matches!(peer, PeerName::Core(_)) => {
+                AnswerKind::Rejected(format!("{peer} is no core"))
+            }
+            // `LinkedCore` answers this request before it gets here.
+            RequestKind::Identify(_) => AnswerKind::Rejected("this node forms no cluster".into()),
+            RequestKind::Status(_) => AnswerKind::Status(self.cluster.own_status()),
+            RequestKind::ReadShards(request) => {
+                let outcome = Some(self.read(&request, bulk).await?);
+                AnswerKind::ReadShards(ReadAnswer { outcome })
+            }
+            RequestKind::CloseEdges(request) => {
+                let shards = self.cluster.close_edges_here(&request.ids).await?;
+                AnswerKind::CloseEdges(ShardList { shards })
+            }
+            RequestKind::Delete(request) => {
+                let shard = self.shard(request.shard)?;
+                // Without a running replica, the store would pass the delete on once more.
+                groups.of(shard).raft()?;
+                let delete = DeleteRequest::decode(&bulk).map_err(|error| error.to_string())?;
+                AnswerKind::Delete(store.delete_in(shard, delete).await.into())
+            }
+            RequestKind::AppendEntries(request) => {
+                let raft_group = self.raft_group(request.raft_group)?;
+                AnswerKind::AppendEntries(raft_group.answer_append(request, bulk).await?)
+            }
+            RequestKind::RequestVote(request) => {
+                let raft_group = self.raft_group(request.raft_group)?;
+                AnswerKind::RequestVote(raft_group.answer_vote(request).await?)
+            }
+            RequestKind::Forward(request) => {
+                let raft_group = self.raft_group(request.raft_group)?;
+                AnswerKind::Forward(raft_group.answer_forward(bulk).await?)
+            }
+            RequestKind::InstallState(request) => {
+                AnswerKind::InstallState(meta.install(request, bulk).await?)
+            }
+            RequestKind::CatchUp(request) => {
+                AnswerKind::CatchUp(groups.of(self.shard(request.shard)?).answer_catch_up(request)?)
+            }
+            RequestKind::Export(request) => {
+                let shard = self.shard(request.shard)?;
+                let export = self.exports.export(shard, request.node, groups.of(shard));
+                AnswerKind::Export(export.await?)
+            }
+            RequestKind::ReadFile(request) => {
+                AnswerKind::ReadFile(self.exports.read(self.shard(request.shard)?, request).await?)
+            }
+            RequestKind::ReleaseExport(request) => {
+                self.exports.release(request.export);
+                AnswerKind::ReleaseExport(Empty {})
+            }
+        })
+    }
+
+    fn shard(&self, number: u32) -> Result<ShardId, String> {
+        let shard = u16::try_from(number).ok().filter(|shard| *shard < self.cluster.store.shards());
+        shard.map(ShardId).ok_or_else(|| format!("there is no shard {number}"))
+    }
+
+    fn raft_group(&self, number: u32) -> Result<&RaftGroup, String> {
+        match RaftGroupId(number) {
+            RaftGroupId::META => Ok(&self.cluster.meta.raft_group),
+            RaftGroupId(shard) => Ok(self.cluster.groups.of(self.shard(shard)?)),
+        }
+    }
+
+    async fn read(&self, request: &ReadShards, query: Bytes) -> Result<ReadOutcome, String> {
+        let shards = request.shards.iter().map(|shard| self.shard(*shard));
+        let shards = shards.collect::<Result<Vec<_>, _>>()?;
+        let lagging = shards.iter().filter(|shard| !self.cluster.groups.is_current(**shard));
+        let lagging: Vec<u32> = lagging.map(|shard| shard.0.into()).collect();
+        if !lagging.is_empty() {
+            return Ok(ReadOutcome::LagsIn(ShardList { shards: lagging }));
+        }
+        self.reader.read(shards, query).await.map(ReadOutcome::Data)
+    }
+
     /// The id of the cluster, as edges send it.
-    fn cluster(&self) -> [u8; 16] {
+    fn cluster_id(&self) -> [u8; 16] {
         u128::from_str_radix(&self.cluster.meta.state().cluster, 16)
             .unwrap_or_default()
             .to_be_bytes()
@@ -80,7 +149,7 @@ impl CoreService {
                 hello.version
             ));
         }
-        let Ok(id) = hello.edge.try_into().map(EdgeId) else {
+        let Ok(id) = hello.edge[..].try_into().map(EdgeId) else {
             return AnswerKind::Rejected("the edge's id is malformed".into());
         };
         let joined = self.join(id, peer, hello.region.clone()).await;
@@ -88,7 +157,7 @@ impl CoreService {
             return refused;
         }
         if self.cluster.meta.state().cluster.is_empty() {
-            return AnswerKind::Elsewhere(NOT_FORMED.into());
+            return AnswerKind::Elsewhere(NO_MAJORITY.into());
         }
         let Hello { waiting_messages, waiting_bytes, .. } = hello;
         if self.cluster.reports.add(id, EdgeReport { waiting_messages, waiting_bytes, at_ms: 0 }) {
@@ -96,25 +165,24 @@ impl CoreService {
         }
         AnswerKind::Hello(HelloAnswer {
             version: LINK_VERSION,
-            cluster: self.cluster().to_vec(),
+            cluster: self.cluster_id().to_vec().into(),
             shards: self.cluster.store.shards().into(),
         })
     }
 
     async fn propose(&self, peer: &PeerName, propose: &Propose, encoded: &Bytes) -> AnswerKind {
         if self.cluster.meta.state().cluster.is_empty() {
-            return AnswerKind::Elsewhere(NOT_FORMED.into());
+            return AnswerKind::Elsewhere(NO_MAJORITY.into());
         }
-        if propose.cluster != self.cluster() {
+        if propose.cluster[..] != self.cluster_id() {
             return AnswerKind::Elsewhere(format!(
                 "this core belongs to cluster {}, and the edge to another one: correct link.cores of the edge",
                 self.cluster.meta.state().cluster
             ));
         }
-        let Some(shard) =
-            u16::try_from(propose.shard).ok().filter(|shard| *shard < self.cluster.store.shards())
-        else {
-            return AnswerKind::Rejected(format!("there is no shard {}", propose.shard));
+        let shard = match self.shard(propose.shard) {
+            Ok(shard) => shard,
+            Err(reason) => return AnswerKind::Rejected(reason),
         };
         let message = match decode_message(encoded) {
             Ok(message) => message,
@@ -136,7 +204,7 @@ impl CoreService {
         if !is_known && let Err(refused) = self.join(edge, peer, String::new()).await {
             return refused;
         }
-        AnswerKind::of_propose(self.cluster.store.propose(ShardId(shard), message).await)
+        AnswerKind::Propose(self.cluster.store.propose(shard, message).await.into())
     }
 
     /// Enters an edge into the cluster's state. Fails if its id belongs to another name.
@@ -156,11 +224,11 @@ impl CoreService {
             Some(_) | None => {}
         }
         let join = MetaCommand::JoinEdge { id: id.to_string(), member };
-        match self.cluster.meta.propose(&join).await {
-            Ok(MetaAnswer::Owner(owner)) if owner == name => Ok(()),
-            Ok(MetaAnswer::Owner(owner)) => Err(copied(&owner)),
-            Ok(answer) => Err(AnswerKind::Unavailable(format!("unexpected answer {answer:?}"))),
-            Err(error @ MetaError { .. }) => Err(AnswerKind::Elsewhere(error.to_string())),
+        match timeout(JOIN_TIMEOUT, self.cluster.meta.propose(&join)).await {
+            Ok(Ok(MetaAnswer::Owner(owner))) if owner != name => Err(copied(&owner)),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(AnswerKind::Elsewhere(error.to_string())),
+            Err(_) => Err(AnswerKind::Elsewhere(NO_MAJORITY.into())),
         }
     }
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
+use tributary_proto::link::{CoreMember, Identify};
 use tributary_proto::{Metric, MetricValue, Shutdown};
 
-use crate::adapter::types::Peer;
 use crate::cluster::status::Cluster;
 
 pub struct CoreWatch {
@@ -41,11 +42,15 @@ impl CoreWatch {
 
     async fn ask(&self) {
         let Some(links) = &self.cluster.groups.node.links else { return };
-        let others: Vec<_> = self.cluster.others().map(|(_, peer)| peer.clone()).collect();
-        let ask = |peer: Peer| async move {
-            let answer = timeout(ANSWER_TIMEOUT, links.identify(&peer.address)).await;
-            let answer = answer.unwrap_or_else(|_| Err("no answer in time".into()));
-            (peer.name, answer.map(drop))
+        let others: Vec<_> =
+            self.cluster.groups.node.others().map(|(_, core)| core.clone()).collect();
+        let ask = |core: CoreMember| async move {
+            let link = links.quick(&core.address);
+            let answer = match timeout(ANSWER_TIMEOUT, link.ask(Identify {}, Bytes::new())).await {
+                Ok(answer) => answer.map(drop).map_err(|error| error.to_string()),
+                Err(_) => Err("no answer in time".into()),
+            };
+            (core.name, answer)
         };
         for (core, answer) in join_all(others.into_iter().map(ask)).await {
             let mut answers = self.answers.lock().expect("nothing panics while it is held");

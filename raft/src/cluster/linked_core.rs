@@ -16,11 +16,10 @@ use tracing::{info, warn};
 use tributary_journal::disk::{DiskError, Files};
 use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
-use tributary_proto::link::{AnswerKind, CoreIdentity, CoreMember, RequestKind};
+use tributary_proto::link::{AnswerKind, CoreIdentity, CoreMember, Cores, Identify, RequestKind};
 
-use crate::adapter::network::CoreLinks;
-use crate::adapter::types::{Peer, Peers};
 use crate::cluster::core_service::CoreService;
+use crate::core_links::CoreLinks;
 
 /// The first members of the cluster, as JSON.
 const FILE: &str = "MEMBERS";
@@ -33,10 +32,10 @@ const LOG_EVERY: Duration = Duration::from_secs(30);
 /// Answers other nodes from the moment when the core listens. Until its data is open, it only says who it is.
 pub struct LinkedCore {
     node: u64,
-    /// Without its address, which only the others know.
-    own: Peer,
+    /// This core without its address, which only the others know.
+    own: CoreMember,
     shards: u16,
-    members: OnceLock<Peers>,
+    members: OnceLock<Cores>,
     service: OnceLock<CoreService>,
 }
 
@@ -74,15 +73,15 @@ pub async fn has_peers(files: &dyn Files) -> Result<bool, FormError> {
     Ok(stored_members(files).await?.is_some_and(|members| members.len() > 1))
 }
 
-async fn stored_members(files: &dyn Files) -> Result<Option<Peers>, FormError> {
+async fn stored_members(files: &dyn Files) -> Result<Option<Cores>, FormError> {
     let stored = files.read(FILE).await?;
     stored.map(|stored| serde_json::from_slice(&stored)).transpose().map_err(|_| FormError::Damaged)
 }
 
 impl LinkedCore {
-    /// `name`: as in [`Peer`].
-    pub fn new(node: u64, (name, zone): (&str, &str), shards: u16) -> Arc<Self> {
-        let own = Peer { address: String::new(), name: name.into(), zone: zone.into() };
+    /// `name` is the name in the core's certificate, without `core/`.
+    pub fn new(node: u64, name: &str, zone: &str, shards: u16) -> Arc<Self> {
+        let own = CoreMember { address: String::new(), name: name.into(), zone: zone.into() };
         Arc::new(LinkedCore {
             node,
             own,
@@ -104,7 +103,7 @@ impl LinkedCore {
         files: &dyn Files,
         links: &CoreLinks,
         addresses: &[String],
-    ) -> Result<Peers, FormError> {
+    ) -> Result<Cores, FormError> {
         let members = match stored_members(files).await? {
             Some(stored) => {
                 self.check_unchanged(&stored, addresses);
@@ -130,7 +129,7 @@ impl LinkedCore {
     }
 
     /// Warns of settings that have no effect after the cluster was formed.
-    fn check_unchanged(&self, stored: &Peers, addresses: &[String]) {
+    fn check_unchanged(&self, stored: &Cores, addresses: &[String]) {
         let formed_with: BTreeSet<_> = stored.values().map(|core| &core.address).collect();
         if addresses.len() > 1 && !formed_with.iter().copied().eq(BTreeSet::from_iter(addresses)) {
             warn!(
@@ -143,7 +142,7 @@ impl LinkedCore {
         }
     }
 
-    fn alone(&self) -> Peers {
+    fn alone(&self) -> Cores {
         [(self.node, self.own.clone())].into()
     }
 
@@ -151,31 +150,27 @@ impl LinkedCore {
         &self,
         links: &CoreLinks,
         addresses: &[String],
-    ) -> Result<Peers, FormError> {
+    ) -> Result<Cores, FormError> {
         let mut log_next = Instant::now() + ASK_EVERY * 4;
         loop {
             let ask = |address: &String| {
                 let address = address.clone();
-                async move { (links.identify(&address).await, address) }
+                async move { (links.quick(&address).ask(Identify {}, Bytes::new()).await, address) }
             };
-            let (mut found, mut problems) = (Peers::new(), Vec::new());
+            let (mut found, mut problems) = (Cores::new(), Vec::new());
             for (answer, address) in join_all(addresses.iter().map(ask)).await {
                 match answer {
                     Ok(CoreIdentity { shards, .. }) if shards != u32::from(self.shards) => {
                         return Err(FormError::OtherShards { address, shards, own: self.shards });
                     }
                     Ok(CoreIdentity { members, .. }) if !members.is_empty() => {
-                        let member = |CoreMember { node, address, name, zone }| {
-                            (node, Peer { address, name, zone })
-                        };
-                        let members: Peers = members.into_iter().map(member).collect();
-                        return match members.contains_key(&self.node) {
-                            true => Ok(members),
-                            false => Err(FormError::FormedWithoutThis { address }),
-                        };
+                        if members.contains_key(&self.node) {
+                            return Ok(members);
+                        }
+                        return Err(FormError::FormedWithoutThis { address });
                     }
                     Ok(CoreIdentity { node, name, zone, .. }) => {
-                        found.insert(node, Peer { address, name, zone });
+                        found.insert(node, CoreMember { address, name, zone });
                     }
                     Err(problem) => problems.push(format!("{address}: {problem}")),
                 }
@@ -201,14 +196,10 @@ impl LinkService for LinkedCore {
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
         match (request, self.service.get()) {
             (RequestKind::Identify(_), _) => {
-                let member = |(node, peer): (&u64, &Peer)| {
-                    let Peer { address, name, zone } = peer.clone();
-                    CoreMember { node: *node, address, name, zone }
-                };
-                let members = self.members.get().into_iter().flatten().map(member).collect();
-                let Peer { name, zone, .. } = self.own.clone();
+                let members = self.members.get().cloned().unwrap_or_default();
+                let CoreMember { name, zone, .. } = self.own.clone();
                 let shards = self.shards.into();
-                AnswerKind::Identity(CoreIdentity { node: self.node, members, name, zone, shards })
+                AnswerKind::Identify(CoreIdentity { node: self.node, members, name, zone, shards })
             }
             (request, Some(service)) => service.answer(peer, request, bulk).await,
             // An edge goes on to the next core.

@@ -1,8 +1,9 @@
-//! What the groups of a node report about themselves.
+//! What the Raft groups of a core report about themselves.
 
-use tributary_proto::{Counter, Gauge, Metric, MetricValue, ShardId};
+use openraft::LogIdOptionExt;
+use tributary_proto::{Counter, Gauge, Metric, MetricValue};
 
-use crate::cluster::raft_groups::{RaftGroups, Slot};
+use crate::cluster::raft_group::RaftGroup;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicationMetrics {
@@ -14,29 +15,21 @@ pub(crate) struct ReplicationMetrics {
     pub(crate) bytes_to_copy: Gauge,
 }
 
-impl RaftGroups {
-    pub fn collect(&self) -> Vec<Metric> {
+impl ReplicationMetrics {
+    pub(crate) fn collect(&self, shards: &[RaftGroup]) -> Vec<Metric> {
         let gauge = |name, help, value: u64| Metric {
             name,
             help,
             labels: Vec::new(),
             value: MetricValue::Gauge(value as f64),
         };
-        let shards = (0..self.slots.len() as u16).map(ShardId);
-        let led = shards.filter(|shard| self.leader(*shard) == Some(self.node.id)).count();
-        let lag = self.slots.iter().map(|slot| match &*slot.borrow() {
-            Slot::Running(raft) => {
-                let metrics = raft.metrics();
-                let metrics = metrics.borrow();
-                let last = metrics.last_log_index.map_or(0, |last| last + 1);
-                let others = metrics.replication.iter().flat_map(|members| members.values());
-                let has = others.map(|member| member.map_or(0, |last| last.index + 1)).min();
-                last.saturating_sub(has.unwrap_or(last))
-            }
-            Slot::Starting | Slot::Elsewhere | Slot::Closed => 0,
+        let led = shards.iter().filter(|shard| shard.leader() == Some(shard.node.id)).count();
+        let lag = shards.iter().filter_map(|shard| {
+            let metrics = shard.raft().ok()?.metrics().borrow().clone();
+            let slowest = metrics.replication?.values().map(LogIdOptionExt::next_index).min()?;
+            Some((metrics.last_log_index? + 1).saturating_sub(slowest))
         });
-        let ReplicationMetrics { leader_changes, copies, copied_bytes, bytes_to_copy } =
-            &self.metrics;
+        let ReplicationMetrics { leader_changes, copies, copied_bytes, bytes_to_copy } = self;
         vec![
             leader_changes.metric(
                 "tributary_raft_leader_changes_total",

@@ -1,4 +1,4 @@
-//! The id of a node in its groups, in the file `NODE` of its data folder.
+//! The id of a node in its Raft groups, in the file `NODE` of its data folder.
 //!
 //! A node draws it when it starts with an empty folder. So a node whose disk was lost comes back with a new id: the others
 //! must not believe that it still has what it had acknowledged.

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
-use tributary_proto::link::{AnswerKind, ReadShards, RequestKind};
+use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 
 use crate::cluster::status::Cluster;
@@ -50,11 +50,11 @@ impl ShardReads {
         let (mut parts, mut left) = (Vec::new(), shards.to_vec());
         for spared in [&avoided, &HashSet::new()] {
             loop {
-                let cores = self.cluster.others().map(|(id, _)| id);
+                let cores = self.cluster.groups.node.others().map(|(id, _)| id);
                 let usable = cores.filter(|id| !spared.contains(id));
                 let held_by = |id: u64| -> Vec<ShardId> {
                     let is_held = |shard: &&ShardId| {
-                        self.cluster.groups.holders(**shard).contains(&id)
+                        self.cluster.groups.of(**shard).holders.contains(&id)
                             && !failed.contains(&(id, **shard))
                     };
                     left.iter().filter(is_held).copied().collect()
@@ -78,7 +78,7 @@ impl ShardReads {
 impl OtherNodes for ShardReads {
     fn elsewhere(&self) -> Vec<ShardId> {
         let shards = (0..self.cluster.store.shards()).map(ShardId);
-        shards.filter(|shard| !self.cluster.groups.follows(*shard)).collect()
+        shards.filter(|shard| !self.cluster.groups.is_current(*shard)).collect()
     }
 
     async fn find(&self, mut shards: Vec<ShardId>, request: Bytes) -> FoundNodes {
@@ -133,7 +133,7 @@ impl OtherNodes for ShardReads {
     }
 
     fn report_violation(&self, core: u64, what: &str) {
-        tracing::error!(core, what, "a core violated the protocol");
+        self.cluster.groups.node.report_protocol_error(core, what);
     }
 }
 
@@ -146,17 +146,12 @@ enum Refusal {
 
 impl ShardReads {
     async fn read(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, Refusal> {
-        let failed = |reason: &str| Refusal::Failed(reason.to_owned());
-        let peer = self.cluster.groups.node.cores.get(&core);
-        let peer = peer.ok_or_else(|| failed("the core is unknown"))?;
         let shards = shards.iter().map(|shard| shard.0.into()).collect();
-        let read = RequestKind::Read(ReadShards { shards });
-        match self.cluster.ask(peer, read, request).await {
-            Ok(AnswerKind::Read(answer)) => Ok(answer),
-            Ok(AnswerKind::LagsIn(ReadShards { shards })) if !shards.is_empty() => {
+        match self.cluster.groups.node.ask(core, ReadShards { shards }, request).await {
+            Ok(ReadOutcome::Data(answer)) => Ok(answer),
+            Ok(ReadOutcome::LagsIn(ShardList { shards })) => {
                 Err(Refusal::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))
             }
-            Ok(_) => Err(failed("it runs another release")),
             Err(error) => Err(Refusal::Failed(error)),
         }
     }

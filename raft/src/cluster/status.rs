@@ -10,11 +10,10 @@ use tokio::time::timeout;
 use tributary_proto::admin::{
     CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer, StatusRequest,
 };
-use tributary_proto::link::{AnswerKind, CloseEdges, ClosedEdges, RequestKind};
+use tributary_proto::link::{CloseEdges, CoreMember};
 use tributary_proto::{EdgeId, ShardId};
 use tributary_store::StoreHandle;
 
-use crate::adapter::types::Peer;
 use crate::cluster::edge_reports::EdgeReports;
 use crate::cluster::meta::Meta;
 use crate::cluster::raft_groups::RaftGroups;
@@ -35,22 +34,6 @@ fn node_text(id: u64) -> String {
 }
 
 impl Cluster {
-    /// The other cores, with their ids.
-    pub fn others(&self) -> impl Iterator<Item = (u64, &Peer)> {
-        let node = &self.groups.node;
-        node.cores.iter().map(|(id, peer)| (*id, peer)).filter(|(id, _)| *id != node.id)
-    }
-
-    pub(crate) async fn ask(
-        &self,
-        core: &Peer,
-        request: RequestKind,
-        bulk: Bytes,
-    ) -> Result<AnswerKind, String> {
-        let links = self.groups.node.links.as_ref().ok_or("this core has no links")?;
-        links.ask(core, request, bulk).await
-    }
-
     /// The replicas of this core.
     pub fn own_status(&self) -> StatusAnswer {
         let (views, failures) = self.store.views_and_failures();
@@ -84,20 +67,15 @@ impl Cluster {
 
     /// All cores, and the replicas of those that answer.
     pub async fn status(&self) -> StatusAnswer {
-        let ask = |(id, peer): (u64, Peer)| async move {
-            let asked = self.ask(&peer, RequestKind::Status(StatusRequest {}), Bytes::new());
-            let answer = match timeout(STATUS_TIMEOUT, asked).await {
-                Ok(Ok(AnswerKind::Status(status))) => Ok(status),
-                Ok(Ok(_)) => Err("it runs another release".to_owned()),
-                Ok(Err(reason)) => Err(reason),
-                Err(_) => Err("it does not answer".to_owned()),
-            };
-            (id, answer)
+        let node = &self.groups.node;
+        let ask = |id| async move {
+            let answer =
+                timeout(STATUS_TIMEOUT, node.ask(id, StatusRequest {}, Bytes::new())).await;
+            (id, answer.unwrap_or_else(|_| Err("it does not answer".to_owned())))
         };
         let own = self.own_status();
-        let others: Vec<_> = self.others().map(|(id, peer)| (id, peer.clone())).collect();
-        let mut answers: BTreeMap<_, _> =
-            join_all(others.into_iter().map(ask)).await.into_iter().collect();
+        let asked: Vec<_> = node.others().map(|(id, _)| ask(id)).collect();
+        let mut answers = BTreeMap::from_iter(join_all(asked).await);
         answers.insert(self.groups.node.id, Ok(own.clone()));
         let known = || answers.values().filter_map(|answer| answer.as_ref().ok());
         let shards = merge(self.store.shards(), known().flat_map(|status| &status.shards));
@@ -109,15 +87,16 @@ impl Cluster {
                 *newest = edge;
             }
         }
-        let core = |(id, peer): (&u64, &Peer)| {
-            let (node, Peer { address, name, zone }) = (node_text(*id), peer.clone());
+        let core = |(id, member): (&u64, &CoreMember)| {
+            let node = node_text(*id);
+            let CoreMember { address, name, zone } = member.clone();
             let holds = (0..self.store.shards())
-                .filter(|shard| self.groups.holders(ShardId(*shard)).contains(id))
+                .filter(|shard| self.groups.of(ShardId(*shard)).holders.contains(id))
                 .count();
             let leads = shards.iter().filter(|shard| shard.leader == node).count();
             let problem = answers[id].as_ref().err().cloned().unwrap_or_default();
             let (leads, holds) = (leads as u32, holds as u32);
-            let leads_state = self.meta.leader() == Some(*id);
+            let leads_state = self.meta.raft_group.leader() == Some(*id);
             CoreStatus { node, address, name, zone, leads, holds, problem, leads_state }
         };
         let mut cores: Vec<_> = self.groups.node.cores.iter().map(core).collect();
@@ -133,7 +112,7 @@ impl Cluster {
         for view in self.store.views() {
             let shard = view.shard();
             // An old replica may not know the latest producers.
-            if !self.groups.follows(shard) {
+            if !self.groups.is_current(shard) {
                 continue;
             }
             for close in view.close_messages() {
@@ -151,18 +130,16 @@ impl Cluster {
     pub async fn close_edges(&self, ids: &[String]) -> Result<(), String> {
         let mut done = self.close_edges_here(ids).await?;
         let mut problem = "no core has a sound replica".to_owned();
-        let mut others = self.others();
+        let mut others = self.groups.node.others();
         while let Some(missing) = (0..u32::from(self.store.shards())).find(|id| !done.contains(id))
         {
-            let Some((_, peer)) = others.next() else {
+            let Some((core, _)) = others.next() else {
                 return Err(format!(
                     "every shard has to forget the edge, but shard {missing} cannot: {problem}"
                 ));
             };
-            let close = RequestKind::CloseEdges(CloseEdges { ids: ids.to_vec() });
-            match self.ask(peer, close, Bytes::new()).await {
-                Ok(AnswerKind::ClosedEdges(ClosedEdges { shards })) => done.extend(shards),
-                Ok(_) => problem = format!("{} runs another release", peer.name),
+            match self.groups.node.ask(core, CloseEdges { ids: ids.to_vec() }, Bytes::new()).await {
+                Ok(shards) => done.extend(shards),
                 Err(error) => problem = error,
             }
         }

@@ -12,7 +12,8 @@ use tributary_link::pki::PeerName;
 use tributary_link::{Identity, LinkServer, LinkService};
 use tributary_proto::link::{AnswerKind, RequestKind};
 use tributary_proto::{
-    BootId, DeltaBatch, OtherNodes, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    BootId, DeltaBatch, OtherNodes, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+    Shutdown,
 };
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
@@ -35,15 +36,18 @@ pub(crate) struct CoreNode {
 }
 
 impl CoreNode {
-    /// Starts the core with this number, of so many.
+    /// Starts the core with this number in a cluster of `cores` cores.
     pub(crate) fn start(
-        (number, cores): (u8, u8),
+        number: u8,
+        cores: u8,
         shards: u16,
         identity: Identity,
         observed: Observed,
         plant: Option<Plant>,
     ) -> Self {
-        let (disk, slot, stop) = (SimDisk::new(plant), CoreSlot::default(), StopSlot::default());
+        let disk = SimDisk::new(plant);
+        let slot = CoreSlot::default();
+        let stop = StopSlot::default();
         let setting = Setting {
             disk: disk.clone(),
             slot: slot.clone(),
@@ -80,7 +84,7 @@ impl CoreNode {
     }
 }
 
-/// Of a shard.
+/// The size of a shard's head.
 const HEAD_BYTES: usize = 256;
 
 /// The core as clients find it; `None` while it is down.
@@ -126,14 +130,14 @@ impl Setting {
         let id = node_id(&disk, thread_rng().r#gen()).await.expect("the disk is sound");
         let endpoint = udp::endpoint(core_address(number), Some(identity.server_config())).await;
         let endpoint = endpoint.expect("the address is free");
-        let core = LinkedCore::new(id, (&number.to_string(), &format!("zone {number}")), shards);
+        let core = LinkedCore::new(id, &number.to_string(), &format!("zone {number}"), shards);
+        let links = CoreLinks::new(endpoint.clone(), identity, observed.protocol_errors.clone());
         let service = ObservedService { core: core.clone(), slot: slot.clone(), observed, plant };
-        let server = LinkServer::new(endpoint.clone(), Arc::new(service));
+        let server = LinkServer::new(endpoint, Arc::new(service));
         let (sender, stopped) = Shutdown::channel();
         *stop.lock().expect("nothing panics while it is held") = Some(sender);
         let (stop_server, server_stops) = Shutdown::channel();
         let serving = tokio::spawn(server.run(server_stops));
-        let links = CoreLinks::new(endpoint, identity);
         let addresses: Vec<_> = (1..=cores).map(|core| core_address(core).to_string()).collect();
         let members = tokio::select! {
             members = core.first_members(&disk, &links, &addresses) => members,
@@ -159,7 +163,7 @@ impl Setting {
         let reader = SpanSeries::new(store.clone(), span_series::Options::default(), clock.clone());
         let reports = Arc::new(EdgeReports::new(clock));
         let cluster = Cluster { store: store.clone(), meta: meta.clone(), groups, reports };
-        core.serve(CoreService { cluster: cluster.clone(), reader: Arc::new(Reader(reader)) });
+        core.serve(CoreService::new(cluster.clone(), Arc::new(Reader(reader))));
         let others = (cores > 1).then(|| ShardReads::new(cluster) as Arc<dyn OtherNodes>);
         *slot.lock().expect("nothing panics while it is held") = Some(CoreLife { store, others });
         let cluster = format!("{:032x}", thread_rng().r#gen::<u128>());
@@ -184,6 +188,12 @@ struct ObservedService {
 #[async_trait]
 impl LinkService for ObservedService {
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
+        if self.plant == Some(Plant::WrongAnswer)
+            && matches!(request, RequestKind::Hello(_))
+            && thread_rng().gen_bool(0.5)
+        {
+            return AnswerKind::ReadFile(Bytes::new());
+        }
         let RequestKind::Propose(propose) = &request else {
             return self.core.answer(peer, request, bulk).await;
         };
@@ -194,7 +204,12 @@ impl LinkService for ObservedService {
         }
         let was_closed = self.observed.is_closed(shard, &message);
         let answer = self.core.answer(peer, request, bulk).await;
-        self.observed.judge(shard, &message, was_closed, &answer.clone().into_propose(shard));
+        let ack = match answer.clone() {
+            AnswerKind::Propose(answer) => answer.into_ack(shard),
+            AnswerKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
+            other => Err(ProposeError::Unavailable { shard, reason: format!("{other:?}") }),
+        };
+        self.observed.judge(shard, &message, was_closed, &ack);
         answer
     }
 }

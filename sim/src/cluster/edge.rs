@@ -73,7 +73,8 @@ impl EdgeNode {
     pub(crate) fn start(
         region: &'static str,
         dedup_window: Duration,
-        (number, cores): (u8, u8),
+        number: u8,
+        cores: u8,
         identity: Identity,
         observed: Observed,
         plant: Option<Plant>,
@@ -92,7 +93,7 @@ impl EdgeNode {
             dedup_window,
             cores,
         };
-        let (disk, slot, stop) = (setting.disk.clone(), setting.slot.clone(), setting.stop.clone());
+        let Setting { disk, slot, stop, .. } = setting.clone();
         let world = Handle::current();
         let ip = setting.ip.into();
         let node = world.create_node().name(region).ip(ip).init(move || {
@@ -154,7 +155,13 @@ impl Setting {
         let files = Arc::new(self.disk.clone());
         let endpoint = udp::endpoint((self.ip, 0).into(), None).await?;
         let cores = (1..=self.cores).map(|core| core_address(core).to_string()).collect();
-        let link = Link::new(endpoint, self.identity.clone(), cores, PATIENCE);
+        let link = Link::new(
+            endpoint,
+            self.identity.clone(),
+            cores,
+            PATIENCE,
+            self.observed.protocol_errors.clone(),
+        );
         let shards = RemoteShards::load(link, self.region.into(), files.clone()).await?;
         let shards = Arc::new(shards);
         let (edge, handle) = Edge::open(options, fresh, files, clock, shards.clone()).await?;

@@ -14,6 +14,7 @@ mod memory_survives;
 mod never_forked;
 mod observed;
 mod promql_agrees;
+mod protocol_is_kept;
 mod recovers;
 mod refused_leaves_no_trace;
 mod repeats_count_once;

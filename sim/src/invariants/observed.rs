@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use tributary_link::ProtocolErrors;
 use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_spanmetrics::DeltaSet;
 use tributary_store::StoreHandle;
 
-use super::{Violation, closed_stays_closed, never_forked};
+use super::{Violation, closed_stays_closed, never_forked, protocol_is_kept};
 use crate::oracle::{Tally, tally_of};
 use crate::trace::Trace;
 
@@ -16,6 +17,8 @@ pub(crate) struct Observed {
     trace: Trace,
     /// Whether journals are damaged, so that shards may know batches that their edge has lost.
     is_damaged: bool,
+    /// All links of all nodes report here.
+    pub(crate) protocol_errors: ProtocolErrors,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -34,7 +37,12 @@ struct Inner {
 
 impl Observed {
     pub(crate) fn new(trace: Trace, is_damaged: bool) -> Self {
-        Observed { trace, is_damaged, inner: Arc::default() }
+        Observed {
+            trace,
+            is_damaged,
+            protocol_errors: ProtocolErrors::default(),
+            inner: Arc::default(),
+        }
     }
 
     /// Proposes an entry to a shard, and records and checks the answer.
@@ -113,6 +121,7 @@ impl Observed {
 
     /// The first violation that was observed.
     pub(crate) fn check(&self) -> Result<(), Violation> {
+        protocol_is_kept::judge(&self.protocol_errors)?;
         self.locked().violation.clone().map_or(Ok(()), Err)
     }
 

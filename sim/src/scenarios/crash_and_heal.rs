@@ -83,21 +83,22 @@ impl World {
         let observed = Observed::new(trace.clone(), course.is_damaged);
         let (plant, authority) = (course.plant, Authority::new());
         // A bug is planted either in the cores or in the edges.
-        let is_of_core =
-            |plant: &Plant| matches!(plant, Plant::WatermarkApart | Plant::DuplicateApplied);
+        let is_of_core = |plant: &Plant| {
+            matches!(plant, Plant::WatermarkApart | Plant::DuplicateApplied | Plant::WrongAnswer)
+        };
         let of_core = plant.filter(is_of_core);
         let count =
             if course.is_replicated { *[3, 5].choose(&mut thread_rng()).expect("some") } else { 1 };
         let core = |number| {
             let (identity, observed) =
                 (authority.issue(&format!("core/{number}")), observed.clone());
-            CoreNode::start((number, count), course.shards(), identity, observed, of_core)
+            CoreNode::start(number, count, course.shards(), identity, observed, of_core)
         };
         let cores = (1..=count).map(core).collect();
         let memory = *MEMORIES.choose(&mut thread_rng()).expect("some");
         let edges = [(1, "north"), (2, "south")].map(|(number, region)| {
             let identity = authority.issue(&format!("edge/{region}"));
-            EdgeNode::start(region, memory, (number, count), identity, observed.clone(), plant)
+            EdgeNode::start(region, memory, number, count, identity, observed.clone(), plant)
         });
         let clients = Clients::new(trace.clone(), observed.clone(), edges, memory, course);
         let (trace, summary) = (trace.clone(), summary.clone());

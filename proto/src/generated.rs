@@ -1,0 +1,13 @@
+//! The code that `build.rs` generates. Its modules nest as the packages do, since they refer to each other by that path.
+
+pub(crate) mod admin {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/tributary.admin.v1.rs"));
+    }
+}
+
+pub(crate) mod link {
+    pub(crate) mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/tributary.link.v1.rs"));
+    }
+}

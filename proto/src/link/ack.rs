@@ -1,0 +1,36 @@
+//! A shard's acknowledgement in the form in which it travels.
+
+use crate::generated::link::v1::command_answer::Outcome;
+use crate::generated::link::v1::{CommandAnswer, Empty};
+use crate::{Ack, ProposeError, Seq, ShardId};
+
+impl From<Result<Ack, ProposeError>> for CommandAnswer {
+    fn from(answer: Result<Ack, ProposeError>) -> Self {
+        let outcome = match answer {
+            Ok(Ack::Applied) => Outcome::Applied(Empty {}),
+            Ok(Ack::Duplicate) => Outcome::Duplicate(Empty {}),
+            Ok(Ack::OutOfSequence(from)) => Outcome::OutOfSequence(from.0),
+            Ok(Ack::DigestMismatch) => Outcome::DigestMismatch(Empty {}),
+            Ok(Ack::ProducerClosed) => Outcome::ProducerClosed(Empty {}),
+            Err(ProposeError::Unavailable { reason, .. }) => Outcome::Unavailable(reason),
+            Err(ProposeError::Malformed { reason, .. }) => Outcome::Malformed(reason),
+        };
+        CommandAnswer { outcome: Some(outcome) }
+    }
+}
+
+impl CommandAnswer {
+    /// Returns the answer as `shard` gave it.
+    pub fn into_ack(self, shard: ShardId) -> Result<Ack, ProposeError> {
+        // `Request::check` lets no empty answer pass.
+        match self.outcome.unwrap_or_else(|| Outcome::Unavailable("the answer is empty".into())) {
+            Outcome::Applied(_) => Ok(Ack::Applied),
+            Outcome::Duplicate(_) => Ok(Ack::Duplicate),
+            Outcome::OutOfSequence(from) => Ok(Ack::OutOfSequence(Seq(from))),
+            Outcome::DigestMismatch(_) => Ok(Ack::DigestMismatch),
+            Outcome::ProducerClosed(_) => Ok(Ack::ProducerClosed),
+            Outcome::Unavailable(reason) => Err(ProposeError::Unavailable { shard, reason }),
+            Outcome::Malformed(reason) => Err(ProposeError::Malformed { shard, reason }),
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The messages between nodes, generated from `tributary/link/v1`. [`Request`] says which answer each request may get.
+
+mod ack;
+#[cfg(test)]
+mod link_test;
+mod request;
+
+use std::collections::BTreeMap;
+
+pub use crate::generated::link::v1::append_answer::Outcome as AppendOutcome;
+pub use crate::generated::link::v1::catch_up_answer::Outcome as CatchUpOutcome;
+pub use crate::generated::link::v1::forward_answer::Outcome as ForwardOutcome;
+pub use crate::generated::link::v1::link_answer::Kind as AnswerKind;
+pub use crate::generated::link::v1::link_request::Kind as RequestKind;
+pub use crate::generated::link::v1::read_answer::Outcome as ReadOutcome;
+pub use crate::generated::link::v1::*;
+pub use request::Request;
+
+/// The version of these messages. A core refuses edges of another version.
+pub const LINK_VERSION: u32 = 6;
+
+/// The size of the largest answer, in bytes.
+pub const MAX_ANSWER_BYTES: usize = 256 << 20;
+
+/// The cores of a cluster, by their ids.
+pub type Cores = BTreeMap<u64, CoreMember>;

@@ -1,0 +1,9 @@
+//! No node ever gets an answer that the protocol does not allow.
+
+use tributary_link::ProtocolErrors;
+
+use super::{Violation, violated};
+
+pub(super) fn judge(errors: &ProtocolErrors) -> Result<(), Violation> {
+    errors.first().map_or(Ok(()), |first| violated("the protocol is kept", first))
+}
