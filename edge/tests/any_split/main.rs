@@ -37,9 +37,10 @@ fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
         let what = Sums::of(&one.content).differs_from(&Sums::of(&other.content));
         return Err(format!("two splits: {}", what.unwrap_or_default()));
     }
-    match one.digests == other.digests {
-        true => Ok(()),
-        false => Err(format!("digests: {:?} and {:?}", one.digests, other.digests)),
+    if one.digests == other.digests {
+        Ok(())
+    } else {
+        Err(format!("digests: {:?} and {:?}", one.digests, other.digests))
     }
 }
 
