@@ -20,8 +20,8 @@ impl Target {
         Target::new(job, ProbeRequest::get(address, path))
     }
 
-    /// An OTLP/HTTP receiver, which is expected to accept a request without spans. It would count any other request
-    /// as rejected.
+    /// An OTLP/HTTP receiver, which is expected to accept a request without spans. The probe sends such a request
+    /// because the receiver would count a request that is not valid OTLP as rejected.
     pub fn receiver(job: &str, address: SocketAddr) -> Self {
         Target::new(job, ProbeRequest::post_no_spans(address))
     }
@@ -55,7 +55,7 @@ impl Target {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetHealth {
-    /// Not probed yet.
+    /// The target has not been probed yet.
     Unknown,
     Up,
     Down,
@@ -76,7 +76,7 @@ impl TargetHealth {
 pub struct TargetState {
     pub target: Target,
     pub health: TargetHealth,
-    /// Why the target is down. Empty if it is not.
+    /// The reason why the last probe failed. The string is empty if the target is up or has not been probed yet.
     pub last_error: String,
     pub last_probe_ms: Option<i64>,
     pub last_duration: Duration,

@@ -1,8 +1,9 @@
 //! A shard as openraft's state machine.
 //!
-//! A snapshot of a shard has no data: a member that needs it copies the shard's files. It only names the last entry that
-//! openraft may purge. That is usually earlier than the last checkpoint, on purpose: openraft waits until a member has all
-//! entries of the snapshot, and a copy of a busy shard is always older than the latest checkpoint.
+//! A snapshot of a shard has no data: a member that needs it copies the shard's files. The snapshot only names the
+//! members and the last entry that openraft may purge. That entry is usually earlier than the last checkpoint, on purpose:
+//! openraft waits until a member has all entries of the snapshot, and a copy of a busy shard is always older than the
+//! latest checkpoint.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub(crate) struct ShardMachine {
     pub(crate) members: StoredMembers,
 }
 
-/// How long to wait while the shard has no room for more entries.
-const ROOM_PAUSE: Duration = Duration::from_millis(100);
+/// The pause before `apply` tries again after an open shard has refused entries, as it does when it has no room.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl ShardMachine {
     fn snapshot(&self) -> Snapshot<TypeConfig> {
@@ -78,9 +79,9 @@ impl RaftStateMachine<TypeConfig> for ShardMachine {
                 }
                 Ok(answers) => responses.extend(answers.into_iter().map(response)),
                 Err(_) if self.replica.is_current(self.stream) => {
-                    tokio::time::sleep(ROOM_PAUSE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                // openraft starts again once the shard is open.
+                // The shard is closed or has a different log now. openraft starts again once the shard is open.
                 Err(error) => return Err(self.error(&error.to_string())),
             }
         }

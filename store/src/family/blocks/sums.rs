@@ -2,8 +2,9 @@
 //! of its bucket.
 //!
 //! Sums take about half of a block's space, and the buckets already determine most of their value: the estimate makes
-//! the sums of long blocks a tenth smaller. The middle is the geometric mean of the bounds. A middle that is fitted
-//! to each block would save no more space than it takes.
+//! the sums of long blocks a tenth smaller. The middle of a bucket is the geometric mean of its bounds. The first
+//! bucket uses half of its upper bound instead, and the last one 4/3 of its lower bound. Fitting the middles to each
+//! block would save no more space than it takes to store them.
 
 use std::ops::Range;
 
@@ -12,8 +13,8 @@ use tributary_spanmetrics::{Layout, SPAN_WEIGHT};
 
 use crate::family::column::{self, SPAN_WEIGHT_SHIFT};
 
-/// Estimated sums, computed from `buckets` without their `shift` low zero bits. Overflow is harmless: reader and
-/// writer compute the same estimate.
+/// The estimated sum of durations of each row, computed from bucket counts that are shifted right by `shift` bits.
+/// Overflow is harmless, because the reader and the writer compute the same estimate.
 pub(super) struct EstimatedSums {
     us: Vec<u64>,
     shift: u32,
@@ -74,8 +75,9 @@ impl EstimatedSums {
     }
 }
 
-/// Adds `units * factor` to each sum. The first loop multiplies 32-bit numbers, which the compiler vectorises; the
-/// last one adds the upper bits, which are rarely needed.
+/// Adds `(units[i] >> shift) * factor` to each `to[i]`, wrapping on overflow. The first loop handles the general case.
+/// If `shift` is `SPAN_WEIGHT_SHIFT` and `factor` fits in 32 bits, the second loop multiplies 32-bit numbers instead,
+/// which the compiler vectorises. The third loop then adds the products of the upper bits, if any are set.
 fn add_products(to: &mut [u64], units: &[u64], shift: u32, factor: u64) {
     if shift != SPAN_WEIGHT_SHIFT || factor > u32::MAX.into() {
         for (to, units) in to.iter_mut().zip(units) {
