@@ -137,8 +137,9 @@ bench-storage: ## bytes on disk beside VictoriaMetrics and Prometheus: GROUPS=60
 fmt: ## format the code
 	@.ci/setup lint; $(WITH_ENV); cargo fmt --all
 
-lint: ## formatting and clippy, warnings as errors; benchmarks, chaos, fuzzing and the simulator too
+lint: ## formatting, clippy and links in comments, warnings as errors; benchmarks, chaos, fuzzing and the simulator too
 	@.ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
 	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
+	@$(WITH_ENV); cargo doc $(CARGO_FLAGS) --no-deps --document-private-items
 	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) -p tributary-bench -p tributary-chaos -p tributary-fuzz --all-targets -- -D warnings
 	@$(WITH_ENV); $(SIM) clippy $(CARGO_FLAGS) -p tributary-sim --all-targets -- -D warnings

@@ -21,7 +21,7 @@ pub(super) fn pack(values: &[u64], least: u64, width: u32) -> Vec<u8> {
     out
 }
 
-/// Unpacks `values` integers. `packed` must have the length that [`bytes`] returns for them.
+/// Unpacks `values` integers. `packed` must have the length that [`bytes()`] returns for them.
 pub(super) fn unpack(
     packed: &[u8],
     values: usize,

@@ -5,7 +5,7 @@
 //! rows · first end · gaps · shift │ counts │ which buckets are not empty · omitted bucket · other buckets … │ sums
 //! ```
 //!
-//! Gaps, counts, buckets and sums are encoded by [`column`]. Counts and buckets are stored without their common low
+//! Gaps, counts, buckets and sums are encoded by [`mod@column`]. Counts and buckets are stored without their common low
 //! zero bits (`shift`): an unsampled span counts as 1024 units. The largest bucket is omitted if it follows from the
 //! counts and the other buckets. A reader that needs only counts does not decode the rest.
 
