@@ -1,4 +1,4 @@
-//! Generates the Rust types of the `.proto` files. `protox` parses them, so nobody has to install `protoc`.
+//! Generates the Rust types of the `.proto` files. `protox` parses them, so the build needs no `protoc`.
 
 use std::error::Error;
 

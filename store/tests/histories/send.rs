@@ -1,4 +1,4 @@
-//! Proposals on their way, and whoever looks meanwhile.
+//! Sends proposals to the store, and reads the shards while the proposals are under way.
 
 use std::cell::Cell;
 
