@@ -22,6 +22,7 @@ mod number;
 mod scrub;
 pub mod shard;
 mod store;
+mod store_handle;
 
 pub use command::{SetRetention, ShardCommand};
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
@@ -37,4 +38,5 @@ pub use shard::{
     Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
     LayoutHistory, LogEntry, Members, Replica, ReplicaState, ShardFailure, View,
 };
-pub use store::{IsHeld, Options, Store, StoreHandle};
+pub use store::{IsHeld, Options, Store};
+pub use store_handle::StoreHandle;

@@ -19,7 +19,7 @@ use tributary_proto::{Clock, Shutdown};
 use tributary_spanmetrics::codec::hex;
 
 use crate::shard::ScrubCursor;
-use crate::store::StoreHandle;
+use crate::store_handle::StoreHandle;
 
 /// The scrubber's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

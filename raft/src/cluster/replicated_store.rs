@@ -30,7 +30,7 @@ impl ReplicatedStore {
     ) -> disk::Result<(Self, StoreHandle)> {
         let groups = RaftGroups::new(&options, node);
         let is_held = |shard| groups.of(shard).holders.contains(&groups.node.id);
-        let opened = Store::open_replicated(disk, options, groups.clone(), &is_held).await?;
+        let opened = Store::open(disk, options, groups.clone(), &is_held).await?;
         let (store, handle, log, replicas) = opened;
         release_leftovers(&handle).await;
         Ok((ReplicatedStore { store, groups, replicas, log }, handle))
