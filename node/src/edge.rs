@@ -115,7 +115,9 @@ fn serve(process: &mut Process, listeners: ServerListeners, state: Router, edge:
     let state = state.merge(self_metrics::metrics_route(process.registry.clone()));
     process.input_stage.serve("the state port", listeners.state, state);
     process.serve_self_metrics(listeners.self_metrics);
-    let scrape = Scrape::new(scrape::Options::default(), process.scraped_edges.clone());
+    let naming = process.options.config.names.naming();
+    let options = scrape::Options { naming, ..scrape::Options::default() };
+    let scrape = Scrape::new(options, process.scraped_edges.clone());
     let span_metrics = scrape::router(scrape);
     process.input_stage.serve("the span metrics port", listeners.span_metrics, span_metrics);
 }
