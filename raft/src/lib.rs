@@ -10,7 +10,7 @@
 //! election.
 //!
 //! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.
-//! - [`LinkedCore`] forms a cluster with other cores. Once the data is open, [`CoreService`] answers their requests.
+//! - [`LinkedCore`] forms a cluster with other cores. Once the data is open, [`CoreService`] answers edges and cores.
 //! - [`Cluster`] asks the other cores for their status. [`ShardReads`] reads shards through them.
 //!
 //! The folder `adapter` implements the traits of openraft, and the folder `cluster` builds on it.

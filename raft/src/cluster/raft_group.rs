@@ -5,7 +5,7 @@
 //! ```text
 //! this core leads ─────────▶ openraft
 //! this core follows ───────▶ Forward to the leader, again after each election
-//! this core has no replica ▶ Forward to one holder after the other, which is the leader or names it
+//! no replica runs here ────▶ Forward to each other holder in turn, and to any leader that it names
 //! ```
 //!
 //! An entry whose answer was lost is proposed again, so every command must be safe to apply twice.
@@ -32,7 +32,8 @@ use crate::core_links::QUICK_TIMEOUT;
 
 /// How long an entry may take. openraft itself would wait for ever.
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a holder may take to answer before the next one is asked. The time doubles with each round.
+/// How long a holder may take to answer before the next one is asked. The time doubles with each round, up to
+/// `QUICK_TIMEOUT`.
 const FIRST_FORWARD_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const NO_LEADER: &str = "no leader takes the entry: do most cores run?";

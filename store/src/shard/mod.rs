@@ -15,7 +15,7 @@
 //! Apply depends on the state and the command only: it reads no clock, no random numbers and no configuration. A
 //! command is acknowledged once its entry is committed and applied. An edge keeps what is not acknowledged,
 //! and proposes it again. A checkpoint is one write batch that contains the checkpoint row, so a crash keeps all of
-//! it or nothing. The log entries behind it are applied again at the next start (`docs/decisions/0012` and `0014`).
+//! it or nothing. Later log entries are applied again at the next start (`docs/decisions/0012` and `0014`).
 //!
 //! After a failed flush or write the database is closed and opened again, as after a crash: see `database`.
 //!
