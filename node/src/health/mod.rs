@@ -35,16 +35,16 @@ pub fn router(health: Health) -> Router {
         let health = health.clone();
         move || {
             let health = health.clone();
-            async move { answer(&health, &available::report(&health)) }
+            async move { answer(&health, available::report) }
         }
     };
     let status = move |RawQuery(query): RawQuery| {
         let health = health.clone();
         async move {
             if is_verbose(query.as_deref()) {
-                answer(&health, &status::report(&health))
+                answer(&health, status::report)
             } else {
-                answer(&health, &status::brief(&health))
+                answer(&health, status::brief)
             }
         }
     };
@@ -62,8 +62,10 @@ fn is_verbose(query: Option<&str>) -> bool {
     names.filter_map(|pair| pair.split('=').next()).any(|name| name == "verbose")
 }
 
-fn answer(health: &Health, report: &impl Serialize) -> Response {
+fn answer<R: Serialize>(health: &Health, report: impl FnOnce(&Health) -> R) -> Response {
+    // The code comes first, so that a stop which begins meanwhile never yields 503 with "Server available".
     let code = if health.is_stopping() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
-    let body = serde_json::to_string(report).expect("reports contain only strings and booleans");
+    let report = report(health);
+    let body = serde_json::to_string(&report).expect("reports contain only strings and booleans");
     (code, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
