@@ -8,10 +8,11 @@ use rocksdb::{
 };
 use tracing::{error, warn};
 
-use super::Options;
+use super::{Options, Reads};
 
 pub(super) struct Engine {
     options: Options,
+    pub(super) reads: Reads,
     env: Env,
     cache: Cache,
     buffers: WriteBufferManager,
@@ -29,11 +30,14 @@ impl Engine {
         // instead.
         let buffers =
             WriteBufferManager::new_write_buffer_manager(options.write_buffer_bytes, false);
-        Ok(Engine { options, env, cache, buffers, databases: Mutex::default() })
-    }
-
-    pub(super) fn options(&self) -> &Options {
-        &self.options
+        Ok(Engine {
+            reads: Reads::new(&options),
+            options,
+            env,
+            cache,
+            buffers,
+            databases: Mutex::default(),
+        })
     }
 
     pub(super) fn opened(&self, db: &Arc<DB>) {

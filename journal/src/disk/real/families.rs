@@ -14,7 +14,7 @@ use super::engine::Engine;
 use super::manifest;
 use super::open_snapshots::{OpenSnapshots, key_before};
 use super::snapshot::RealSnapshot;
-use super::{BlockingRead, resolve, run_blocking};
+use super::{Reads, resolve, run_blocking};
 use crate::disk::{
     Batch, DeletedRange, DiskError, ErrorKind, Families, FamilyId, Op, Result, Snapshot,
 };
@@ -31,7 +31,7 @@ pub(super) struct DatabaseInfo {
     dir: String,
     names: &'static [&'static str],
     pub(super) open_snapshots: OpenSnapshots,
-    pub(super) wrap_read: fn(BlockingRead) -> BlockingRead,
+    pub(super) reads: Reads,
 }
 
 pub(super) fn open(
@@ -46,7 +46,7 @@ pub(super) fn open(
         dir: dir.to_owned(),
         names,
         open_snapshots: OpenSnapshots::default(),
-        wrap_read: engine.options().wrap_read,
+        reads: engine.reads.clone(),
     };
     manifest::cut_torn_end(dir, full)?;
     // RocksDB always opens the default family. Without options here it would get larger buffers.

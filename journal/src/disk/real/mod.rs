@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use tokio::sync::Semaphore;
 
 use super::{Disk, DiskError, ErrorKind, Families, Result};
 use engine::Engine;
@@ -135,13 +136,36 @@ async fn run_blocking<T: Send + 'static>(
     }
 }
 
+/// What all reads of rows on one disk share.
+#[derive(Clone)]
+struct Reads {
+    wrap: fn(BlockingRead) -> BlockingRead,
+    /// One permit for each read that may run. A query of many shards would otherwise take all blocking threads, and hold up
+    /// the syncs of the log.
+    running: Arc<Semaphore>,
+}
+
+const READS_PER_PROCESSOR: usize = 8;
+
+impl Reads {
+    fn new(options: &Options) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Reads {
+            wrap: options.wrap_read,
+            running: Arc::new(Semaphore::new(READS_PER_PROCESSOR * processors)),
+        }
+    }
+}
+
 /// Runs a read like `run_blocking`, wrapped as the options say.
 async fn run_read<T: Send + 'static>(
-    wrap: fn(BlockingRead) -> BlockingRead,
+    reads: &Reads,
     read: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (send, receive) = std::sync::mpsc::channel();
-    let wrapped = wrap(Box::new(move || {
+    let permit = reads.running.clone().acquire_owned().await;
+    let wrapped = (reads.wrap)(Box::new(move || {
+        let _permit = permit;
         // The receiver is there until the read has ended.
         let _ = send.send(read());
     }));

@@ -40,13 +40,14 @@ impl RealSnapshot {
 impl Snapshot for RealSnapshot {
     async fn scan(&self, family: FamilyId, ranges: Vec<KeyRange>) -> Result<Vec<Vec<KeyValue>>> {
         let version = Arc::clone(&self.version);
-        run_read(version.info.wrap_read, move || version.scan(family, &ranges, usize::MAX)).await
+        run_read(&self.version.info.reads, move || version.scan(family, &ranges, usize::MAX)).await
     }
 
     async fn page(&self, family: FamilyId, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>> {
         let version = Arc::clone(&self.version);
         let rows =
-            run_read(version.info.wrap_read, move || version.scan(family, &[range], limit)).await?;
+            run_read(&self.version.info.reads, move || version.scan(family, &[range], limit))
+                .await?;
         Ok(rows.into_iter().flatten().collect())
     }
 
@@ -57,7 +58,7 @@ impl Snapshot for RealSnapshot {
     ) -> Result<Vec<Option<KeyValue>>> {
         let version = Arc::clone(&self.version);
         let rows =
-            run_read(version.info.wrap_read, move || version.scan(family, &ranges, 1)).await?;
+            run_read(&self.version.info.reads, move || version.scan(family, &ranges, 1)).await?;
         Ok(rows.into_iter().map(|mut rows| rows.pop()).collect())
     }
 
