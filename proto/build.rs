@@ -16,7 +16,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     messages.bytes(["."]);
     messages.btree_map(["."]);
     // The data folder of a core lists the members of its cluster as JSON.
-    messages.type_attribute("CoreMember", "#[derive(serde::Serialize, serde::Deserialize)]");
+    for stored in ["CoreMember", "Levels"] {
+        messages.type_attribute(stored, "#[derive(serde::Serialize, serde::Deserialize)]");
+    }
     let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
         .build_client(has_grpc)

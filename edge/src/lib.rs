@@ -46,6 +46,7 @@ mod sequencer;
 mod shard_sender;
 mod totals;
 mod walker_pool;
+mod watermark_bundles;
 mod windows;
 
 pub use answer::{IngestError, TraceAnswer};

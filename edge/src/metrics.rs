@@ -88,6 +88,7 @@ pub struct EdgeMetrics {
     pub buffered_bytes: Gauge,
     pub(crate) unacked_since: UnackedSince,
     pub unacked_age_seconds: Gauge,
+    pub(crate) ack_seconds: AckSeconds,
 }
 
 /// What a request adds to the edge's metrics, once its record is on disk.
@@ -102,6 +103,19 @@ pub(crate) struct RequestCounts {
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
     pub(crate) answer: TraceAnswer,
+}
+
+/// The time from the first attempt to send a message until a shard has acknowledged it.
+#[derive(Debug)]
+pub(crate) struct AckSeconds(pub(crate) Histogram);
+
+impl Default for AckSeconds {
+    /// The bounds tell a handover from an election, and an election from an outage.
+    fn default() -> Self {
+        AckSeconds(Histogram::new(&[
+            0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 10.0, 60.0,
+        ]))
+    }
 }
 
 /// For each shard with unacknowledged batches: when the last window of the first one ended, in milliseconds.
@@ -366,6 +380,7 @@ impl EdgeMetrics {
             ),
             self.outbox_bytes
                 .metric("tributary_edge_outbox_bytes", "Size of the messages that wait for their shards."),
+self.ack_seconds.0.metric("tributary_edge_ack_seconds", "Time until a shard has acknowledged a message, with all attempts."),
             self.unacked_age_seconds.metric(
                 "tributary_edge_unacked_age_seconds",
                 "Time since the last window of the oldest unacknowledged batch ended.",

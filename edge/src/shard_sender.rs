@@ -178,13 +178,14 @@ impl ShardSender {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
         let (shard, producer) = (self.shard.0, message.producer());
         let (mut pause, mut log_next) = (FIRST_PAUSE, Instant::now() + UNLOGGED);
-        let mut is_rejected = false;
+        let (began, mut is_rejected) = (Instant::now(), false);
         loop {
             let answer = self.shards.propose(self.shard, message.clone()).await;
             let is_logged = Instant::now() < log_next;
             let rejection = match answer {
                 Ok(Ack::Applied | Ack::Duplicate) => {
                     self.metrics.batches_acked.add(is_batch.into());
+                    self.metrics.ack_seconds.0.observe_seconds(began.elapsed());
                     return;
                 }
                 Ok(Ack::OutOfSequence(from))

@@ -13,6 +13,7 @@
 //! The caller passes in the QUIC endpoint, so that the simulator can use its own network.
 
 mod client;
+mod connect;
 mod frame;
 pub mod pki;
 mod protocol_errors;
@@ -20,8 +21,8 @@ mod server;
 mod tasks;
 mod tls;
 
-pub use client::{Link, LinkError, Patience};
+pub use client::{Link, LinkError};
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService};
-pub use tls::{Identity, IdentityError};
+pub use tls::{CongestionControl, Identity, IdentityError};

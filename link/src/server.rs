@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream};
+use quinn::{
+    Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
+};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -23,6 +25,9 @@ use crate::tls::peer_name;
 /// Answers the requests of other nodes.
 #[async_trait]
 pub trait LinkService: Send + Sync + 'static {
+    /// The id of the core. The server refuses requests that are meant for another id.
+    fn core_id(&self) -> u64;
+
     /// `peer` is the name in the peer's certificate. `bulk` is what followed the request.
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind;
 }
@@ -85,6 +90,13 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
     let address = incoming.remote_address();
     let connection = match incoming.await {
         Ok(connection) => connection,
+        // The peer has tried several cores at once, and another one was quicker.
+        Err(ConnectionError::ApplicationClosed(_)) => return,
+        Err(ConnectionError::ConnectionClosed(close))
+            if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
+        {
+            return;
+        }
         Err(error) => return shared.log_refusal(address, &error.to_string()),
     };
     let Some(peer) = name_of(&connection) else {
@@ -125,6 +137,11 @@ impl Shared {
         let _permits = permits.map_err(io::Error::other)?;
         let bulk = frame::read_bulk(&mut receive, bulk).await?;
         let kind = match request.kind {
+            _ if request.to.is_some_and(|to| to != self.service.core_id()) => {
+                AnswerKind::Elsewhere(
+                    "another core, or a new data folder, has its address now".into(),
+                )
+            }
             Some(kind) => tokio::select! {
                 kind = self.service.answer(peer, kind, bulk) => kind,
                 // The peer no longer waits for the answer.

@@ -19,6 +19,10 @@ struct Echo;
 
 #[async_trait]
 impl LinkService for Echo {
+    fn core_id(&self) -> u64 {
+        7
+    }
+
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
         AnswerKind::ReadFile(format!("{peer} {} {}", request.name(), bulk.len()).into())
     }
@@ -115,4 +119,41 @@ async fn next_core_is_asked_when_one_is_away() {
         tries += 1;
         assert!(tries < 4, "the second one is not asked");
     }
+}
+
+#[tokio::test]
+async fn a_core_refuses_requests_for_another_id() {
+    let authority = authority();
+    let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
+    let to = |id| link(identity(&authority, "core/b"), &[address]).only_to(id);
+    ask(&to(7), 0).await.expect("the id is that of the core");
+    assert!(matches!(ask(&to(8), 0).await, Err(LinkError::Unavailable(_))));
+}
+
+#[tokio::test]
+async fn a_link_passes_a_dead_core_and_returns_to_it_later() {
+    let authority = authority();
+    let own = identity(&authority, "core/a");
+    let silent = std::net::UdpSocket::bind(ANYWHERE).expect("binds");
+    let first = silent.local_addr().expect("bound");
+    let (second, stop_second) = serve(&own, ANYWHERE);
+    let link = link(identity(&authority, "edge/b"), &[first, second]);
+    ask(&link, 0).await.expect("the second core answers the very first request");
+    drop(silent);
+    let (_, _stop) = serve(&own, first);
+    link.return_to_preferred(ReadFile::default()).await;
+    stop_second.send_replace(true);
+    ask(&link, 0).await.expect("the link has left the second core before it stopped");
+}
+
+#[tokio::test]
+async fn an_existing_link_uses_a_renewed_certificate() {
+    let ours = authority();
+    let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
+    let own = identity(&authority(), "edge/b");
+    let link = link(own.clone(), &[address]);
+    ask(&link, 0).await.expect_err("the certificate is not valid here");
+    own.renew(&identity(&ours, "edge/c")).expect_err("the name must stay");
+    own.renew(&identity(&ours, "edge/b")).expect("the name is the same");
+    ask(&link, 0).await.expect("the new certificate is valid");
 }

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,27 +24,29 @@ use tracing::info;
 use tributary_edge::{EdgeHandle, Membership, RemoteShards};
 use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, Patience, ProtocolErrors};
+use tributary_link::{Identity, Link, ProtocolErrors};
 use tributary_spanmetrics::Labels;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::health::ComponentHealth;
 use crate::process::ports::{Ports, listen, loopback};
 use crate::process::{DataFolder, Options, Process, StopSignals};
-use crate::scrape::{self, Scrape};
-use crate::{ctl, memory, self_metrics};
+use crate::{LEVELS, certificates, config, memory, self_metrics};
 
-/// How long a core may take to answer. A shard answers when the data is on disk, or after an election.
-const PATIENCE: Patience =
-    Patience { least: Duration::from_secs(3), most: Duration::from_secs(20) };
+/// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if that is less.
+const FLUSH_SPREAD_MS: u64 = 1000;
 
 /// Runs until SIGINT or SIGTERM.
-pub async fn run(options: Options) -> Result<()> {
+pub async fn run(mut options: Options) -> Result<()> {
     let ports = Ports::with_offset(options.port_offset)?;
     let mut signals = StopSignals::catch()?;
-    let identity = ctl::identity(Path::new(&options.config.link.certificates))?;
+    let identity = certificates::identity(&options.config.link)?;
     let PeerName::Edge(name) = identity.name().clone() else {
         bail!("the certificate is that of {}, and an edge needs one of edge/NAME", identity.name());
     };
+    spread(&name, &mut options.config);
     let listeners = ServerListeners {
         state: listen(ports.api, "own state").await?,
         self_metrics: listen(ports.self_metrics, "own metrics").await?,
@@ -58,6 +59,7 @@ pub async fn run(options: Options) -> Result<()> {
     let mut process = Process::new(options, ports, folder);
     process.serve_health(health_listeners);
     let otlp = ports.listen_for_otlp().await?;
+    process.watch_certificate(identity.clone(), None);
     let shards = link_to_cores(&process, identity).await?;
     let state = state_router(&name, shards.membership(), &process.options.config.link.cores);
     let started = process.start_edge(&name, "edge", &Labels::default(), shards.clone()).await;
@@ -79,6 +81,15 @@ pub async fn run(options: Options) -> Result<()> {
     ended.and(process.stop(async { Ok(()) }).await)
 }
 
+/// Gives an edge its own order of the cores and its own moment to flush, so that edges with the same configuration do not
+/// all send to one core at one instant. The edges of a core that fails spread evenly over the others.
+fn spread(name: &str, config: &mut config::Config) {
+    config.link.cores.sort_by_cached_key(|core| xxh3_64(format!("{name} {core}").as_bytes()));
+    let spread_ms = FLUSH_SPREAD_MS.min(config.edge.window.as_ms() / 10).max(1);
+    config.edge.grace =
+        config::Duration::ms(config.edge.grace.as_ms() + xxh3_64(name.as_bytes()) % spread_ms);
+}
+
 /// Opens the link to the cores, and adds its state to the health of the process.
 async fn link_to_cores(process: &Process, identity: Identity) -> Result<Arc<RemoteShards>> {
     let config = &process.options.config;
@@ -87,10 +98,11 @@ async fn link_to_cores(process: &Process, identity: Identity) -> Result<Arc<Remo
         .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
         .context("cannot open a UDP port")?;
     let errors = ProtocolErrors::default();
-    let link = Link::new(endpoint, identity, config.link.cores.clone(), PATIENCE, errors.clone());
+    let link =
+        Link::new(endpoint, identity, config.link.cores.clone(), ANSWER_TIMEOUT, errors.clone());
     process.registry.add(&[], move || errors.collect());
     let region = config.edge.external_labels.get("region").cloned().unwrap_or_default();
-    let shards = RemoteShards::load(link, region, process.folder.disk.clone()).await?;
+    let shards = RemoteShards::load(link, region, LEVELS, process.folder.disk.clone()).await?;
     let problem = shards.problem();
     process.health.watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,
@@ -115,11 +127,7 @@ fn serve(process: &mut Process, listeners: ServerListeners, state: Router, edge:
     let state = state.merge(self_metrics::metrics_route(process.registry.clone()));
     process.input_stage.serve("the state port", listeners.state, state);
     process.serve_self_metrics(listeners.self_metrics);
-    let naming = process.options.config.names.naming();
-    let options = scrape::Options { naming, ..scrape::Options::default() };
-    let scrape = Scrape::new(options, process.scraped_edges.clone());
-    let span_metrics = scrape::router(scrape);
-    process.input_stage.serve("the span metrics port", listeners.span_metrics, span_metrics);
+    process.serve_span_metrics(listeners.span_metrics);
 }
 
 fn banner(name: &str, ports: &Ports, options: &Options) -> String {
@@ -168,4 +176,29 @@ fn state_router(
         )
     };
     Router::new().route("/", get(state)).fallback(refuse)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edges_with_one_configuration_spread_over_cores_and_time() {
+        let mut same = config::Config::default();
+        same.link.cores = (1..=5).map(|core| format!("core-{core}:7443")).collect();
+        let mut edges = vec![same.clone(); 200];
+        edges
+            .iter_mut()
+            .enumerate()
+            .for_each(|(edge, config)| spread(&format!("edge-{edge}"), config));
+        for (fifth, core) in (0..).zip(&same.link.cores) {
+            let on_core = edges.iter().filter(|edge| edge.link.cores[0] == *core).count();
+            let in_fifth =
+                edges.iter().filter(|edge| edge.edge.grace.as_ms() % 1000 / 200 == fifth).count();
+            assert!(
+                (20..=60).contains(&on_core) && (20..=60).contains(&in_fifth),
+                "{on_core} {in_fifth}"
+            );
+        }
+    }
 }

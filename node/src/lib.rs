@@ -13,6 +13,7 @@
 
 mod admin;
 pub mod api;
+mod certificates;
 mod clock;
 pub mod config;
 pub mod core;
@@ -35,3 +36,11 @@ mod shard_reader;
 pub mod web;
 
 pub use clock::SystemClock;
+
+use tributary_proto::link::Levels;
+
+/// The format levels of this build.
+const LEVELS: Levels = Levels {
+    newest: Levels::SUPPORTED.newest - cfg!(feature = "previous-level") as u32,
+    ..Levels::SUPPORTED
+};

@@ -1,14 +1,16 @@
 //! The binary `tributary`. Its first argument selects the command.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_node::config::{Config, Format};
-use tributary_node::ctl::{AdminArgs, EdgeCommand, NodeCommand, ShardCommand};
 use tributary_node::memory::CountingAllocator;
 use tributary_node::{core, ctl, edge, logs, process, restore};
+use tributary_raft::MembershipError;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -35,7 +37,7 @@ enum Command {
     /// Tools for operators
     Ctl {
         #[command(subcommand)]
-        command: CtlCommand,
+        command: ctl::Command,
     },
     /// Creates a new data folder from an export
     Restore {
@@ -50,32 +52,6 @@ enum Command {
     Check {
         #[arg(value_name = "FILE")]
         file: PathBuf,
-    },
-}
-
-#[derive(Subcommand)]
-enum CtlCommand {
-    /// Makes the certificates with which nodes recognise each other
-    Ca {
-        #[command(subcommand)]
-        command: ctl::CaCommand,
-    },
-    /// Shows how the cluster is
-    Status(AdminArgs),
-    /// Lists cores
-    Node {
-        #[command(subcommand)]
-        command: NodeCommand,
-    },
-    /// Lists shards, and who leads them
-    Shard {
-        #[command(subcommand)]
-        command: ShardCommand,
-    },
-    /// Lists and removes edges
-    Edge {
-        #[command(subcommand)]
-        command: EdgeCommand,
     },
 }
 
@@ -125,16 +101,10 @@ fn main() -> ExitCode {
     })
 }
 
-fn control(command: CtlCommand) -> Result<()> {
+fn control(command: ctl::Command) -> Result<()> {
     end_with_reader();
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    match command {
-        CtlCommand::Ca { command } => ctl::ca(command),
-        CtlCommand::Status(admin) => runtime.block_on(ctl::status(admin)),
-        CtlCommand::Node { command } => runtime.block_on(ctl::node_command(command)),
-        CtlCommand::Shard { command } => runtime.block_on(ctl::shard_command(command)),
-        CtlCommand::Edge { command } => runtime.block_on(ctl::edge_command(command)),
-    }
+    runtime.block_on(ctl::run(command))
 }
 
 /// Ends the process quietly when the reader of its output has ended, such as `head`.
@@ -189,8 +159,15 @@ fn run<F: Future<Output = Result<()>>>(
     logs::start(&config.log)?;
     #[cfg(feature = "plants")]
     enable_test_bug()?;
+    raise_file_limit();
     let format = config.log.format;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    // Many shards read their logs at the same moment. That would start hundreds of threads, and each keeps about 10 MiB of the
+    // allocator's memory. Queries can take only eight threads for each processor, so some are always left for syncs.
+    let disk_threads = 16 + 10 * std::thread::available_parallelism().map_or(1, usize::from);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .max_blocking_threads(disk_threads)
+        .enable_all()
+        .build();
     let runtime = runtime.context("cannot start the async runtime")?;
     let options = process::Options { data: args.data, port_offset: args.port_offset, config, demo };
     let ended = runtime.block_on(start(options));
@@ -198,6 +175,12 @@ fn run<F: Future<Output = Result<()>>>(
     runtime.shutdown_background();
     match (ended, format) {
         (Ok(()), _) => Ok(ExitCode::SUCCESS),
+        (Err(error), _) if matches!(error.downcast_ref(), Some(MembershipError::Replaced)) => {
+            tracing::warn!(
+                "the cluster has replaced this core while it was away; it starts again, and joins under a new id"
+            );
+            Err(start_again()).context("cannot start again")
+        }
         (Err(error), Format::Text) => Err(error),
         // The error has to be a JSON line, like the rest of the log.
         (Err(error), Format::Json) => {
@@ -206,4 +189,18 @@ fn run<F: Future<Output = Result<()>>>(
             Ok(ExitCode::FAILURE)
         }
     }
+}
+
+/// Lets the process open as many files as the system allows it. The usual soft limit of 1,024 is too low for 64 shards.
+fn raise_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::debug!(%error, "the limit of open files stays as it is");
+    }
+}
+
+/// Replaces this process by a new one with the same command line and process id. Returns only if that fails.
+fn start_again() -> std::io::Error {
+    let mut words = std::env::args_os();
+    std::process::Command::new(words.next().unwrap_or_default()).args(words).exec()
 }

@@ -10,17 +10,19 @@
 //! Cutoffs only move forward, by whole days, and setting one again has no effect. So the task keeps no state: each
 //! round sends the cutoffs of all tenants. The shards hide and delete the expired data.
 //!
-//! Expired data cannot be brought back. So if the clock is far ahead of all data at the start, the task waits, and the
-//! operator has time to correct the clock.
+//! Expired data cannot be brought back, so no single core decides. The policies are those in the cluster's latest state, and
+//! the time is one that most cores have reached. If that time is far ahead of all data at the start, or jumps later, the task
+//! waits, and the operator has time to correct the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use tributary_proto::{Ack, Clock, DAY_MS, ShardId, Shutdown};
+use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
+use tributary_raft::{Cluster, MetaCommand, RaftGroups, Settings};
 use tributary_spanmetrics::Tenant;
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
 
@@ -46,16 +48,20 @@ pub struct Policy {
 /// If the clock is further ahead of the latest data than this, it may be wrong. A node may have been stopped for a
 /// week.
 const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
+/// If the clock gains more than this between two rounds, it may be wrong.
+const MAX_CLOCK_JUMP_MS: i64 = DAY_MS;
+/// The pause before the other cores are asked again.
+const AGREEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// How long closed producers are remembered. An edge may be offline for this long and then deliver data of its earlier
 /// processes.
 const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
-/// Time for the operator to correct a clock that is far ahead when the node starts.
+/// Time for the operator to correct a clock that is far ahead.
 const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 
 pub struct RetentionTask {
-    options: Options,
     store: StoreHandle,
-    clock: Arc<dyn Clock>,
+    groups: Arc<RaftGroups>,
+    read_options: fn(&Settings) -> Options,
 }
 
 impl Policy {
@@ -73,40 +79,72 @@ impl Policy {
 }
 
 impl RetentionTask {
-    pub fn new(options: Options, store: StoreHandle, clock: Arc<dyn Clock>) -> Self {
-        RetentionTask { options, store, clock }
+    pub fn new(
+        Cluster { store, groups, .. }: Cluster,
+        read_options: fn(&Settings) -> Options,
+    ) -> Self {
+        RetentionTask { store, groups, read_options }
     }
 
-    /// Runs a round at once and then at every interval, until shutdown.
+    /// Runs a round at once, at every interval, and after each change of the settings, until shutdown.
     pub async fn run(self, shutdown: Shutdown) {
-        let work = async {
-            if self.is_clock_far_ahead() {
-                warn!(
-                    "the clock is more than a week ahead of all stored data: no data expires within the next hour; correct the clock if it is wrong"
-                );
-                sleep(CLOCK_CORRECTION_TIME).await;
-            }
+        let work = Box::pin(async {
+            let mut last_round: Option<(i64, Instant)> = None;
             loop {
-                let all_answered = self.run_round().await;
-                sleep(if all_answered { self.options.interval } else { self.options.retry }).await;
+                let (settings, now_ms) = self.agreed().await;
+                let is_suspect = match last_round.replace((now_ms, Instant::now())) {
+                    None => self.is_far_ahead(now_ms),
+                    Some((then_ms, then)) => {
+                        now_ms - then_ms - then.elapsed().as_millis() as i64 > MAX_CLOCK_JUMP_MS
+                    }
+                };
+                if is_suspect {
+                    warn!(
+                        "the clock has jumped, or is more than a week ahead of all stored data: no data expires within the next hour; correct the clock if it is wrong"
+                    );
+                    sleep(CLOCK_CORRECTION_TIME).await;
+                    continue;
+                }
+                let options = (self.read_options)(&settings);
+                let pause = if self.run_round(&options, now_ms).await {
+                    options.interval
+                } else {
+                    options.retry
+                };
+                let _ = timeout(
+                    pause,
+                    self.groups.node.await_roster(|roster| roster.settings != settings),
+                )
+                .await;
             }
-        };
+        });
         tokio::select! {
             () = work => {}
             () = shutdown.requested() => {}
         }
     }
 
+    /// Waits until the core knows the latest settings and the time of most cores. A core that was away may have old settings.
+    async fn agreed(&self) -> (Settings, i64) {
+        let node = &self.groups.node;
+        loop {
+            let is_current =
+                node.is_alone() || self.groups.change_state(&MetaCommand::Barrier).await.is_ok();
+            if let Some(now_ms) = node.agreed_now_ms().filter(|_| is_current) {
+                return (node.roster().settings.clone(), now_ms);
+            }
+            sleep(AGREEMENT_PAUSE).await;
+        }
+    }
+
     /// Ignores data of the current day: the node's own samples always have the time of the clock.
-    fn is_clock_far_ahead(&self) -> bool {
-        let now_ms = self.clock.now_ms();
+    fn is_far_ahead(&self, now_ms: i64) -> bool {
         let latest = self.store.views().iter().filter_map(|view| view.latest_before(now_ms)).max();
         latest.is_some_and(|latest_ms| now_ms - latest_ms > MAX_CLOCK_LEAD_MS)
     }
 
     /// Sends the cutoffs of all tenants. Returns whether all shards answered.
-    async fn run_round(&self) -> bool {
-        let now_ms = self.clock.now_ms();
+    async fn run_round(&self, options: &Options, now_ms: i64) -> bool {
         let views = self.store.views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();
         // Failed shards get the cutoffs in a later round, once they are open again.
@@ -114,7 +152,7 @@ impl RetentionTask {
         drop(views);
         let mut all_answered = true;
         for tenant in tenants {
-            let policy = self.options.tenants.get(&tenant).unwrap_or(&self.options.policy);
+            let policy = options.tenants.get(&tenant).unwrap_or(&options.policy);
             all_answered &= self.set_retention(&shards, &tenant, policy.cutoffs(now_ms)).await;
             if let Err(error) = self.store.expire_series(&tenant).await {
                 warn!(%tenant, %error, "cannot remove series without data now; trying again later");

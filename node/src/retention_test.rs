@@ -5,11 +5,11 @@ use tokio::sync::watch;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
-    BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, Shutdown,
+    BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, Shutdown,
 };
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
-use tributary_raft::ReplicatedStore;
+use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, WindowEnd};
 use tributary_store::{MatchOp, Matcher};
 
@@ -20,6 +20,7 @@ const CALLS: &str = "llm_traces_span_metrics_calls_total";
 
 struct World {
     store: StoreHandle,
+    groups: Arc<RaftGroups>,
     clock: Arc<ManualClock>,
     /// Stops the store when it is dropped.
     stop: watch::Sender<bool>,
@@ -28,8 +29,12 @@ struct World {
 impl World {
     /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of the tenth day.
     async fn new(tenants: &[&str]) -> Self {
-        let (store, handle) =
-            ReplicatedStore::open_alone(&MemoryDisk::new(), Default::default()).await.unwrap();
+        let (disk, clock) = (MemoryDisk::new(), Arc::new(ManualClock::at_ms(10 * DAY_MS)));
+        let core =
+            LinkedCore::open(Arc::new(disk.clone()), CoreOptions::default(), None).await.unwrap();
+        let node = core.join(clock.clone()).await.unwrap();
+        let (store, handle) = ReplicatedStore::open(&disk, Default::default(), node).await.unwrap();
+        let groups = store.groups().clone();
         let (stop, stopped) = Shutdown::channel();
         tokio::spawn(store.run(stopped));
         let mut content = DeltaSet::default();
@@ -58,11 +63,14 @@ impl World {
             let answer = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
             assert_eq!(answer, Ok(Ack::Applied));
         }
-        World { store: handle, clock: Arc::new(ManualClock::at_ms(10 * DAY_MS)), stop }
+        World { store: handle, groups, clock, stop }
     }
 
-    fn retention_task(&self, options: Options) -> RetentionTask {
-        RetentionTask::new(options, self.store.clone(), self.clock.clone())
+    /// A task that retains four days.
+    fn retention_task(&self) -> RetentionTask {
+        RetentionTask::new(Cluster::new(self.store.clone(), self.groups.clone()), |_| {
+            options(retain_days(4))
+        })
     }
 
     /// The counter's value at noon of each day that has data.
@@ -104,15 +112,15 @@ fn values_from(day: i64) -> Vec<(i64, f64)> {
 async fn expired_windows_are_hidden_and_counters_keep_their_value() {
     let world = World::new(&["default"]).await;
     assert_eq!(world.values_at_noon("default").await, values_from(0));
-    let task = world.retention_task(options(retain_days(4)));
-    assert!(task.run_round().await);
+    let task = world.retention_task();
+    assert!(task.run_round(&options(retain_days(4)), world.clock.now_ms()).await);
     assert_eq!(world.values_at_noon("default").await, values_from(6));
     world.clock.set_ms(12 * DAY_MS);
-    assert!(task.run_round().await);
+    assert!(task.run_round(&options(retain_days(4)), world.clock.now_ms()).await);
     assert_eq!(world.values_at_noon("default").await, values_from(8));
     // Setting the clock back has no effect.
     world.clock.set_ms(DAY_MS);
-    assert!(task.run_round().await);
+    assert!(task.run_round(&options(retain_days(4)), world.clock.now_ms()).await);
     assert_eq!(world.values_at_noon("default").await, values_from(8));
 }
 
@@ -120,7 +128,12 @@ async fn expired_windows_are_hidden_and_counters_keep_their_value() {
 async fn policy_of_one_tenant_does_not_affect_others() {
     let world = World::new(&["default", "shop"]).await;
     let tenants = [(Tenant::new("shop").unwrap(), retain_days(2))].into();
-    assert!(world.retention_task(Options { tenants, ..options(retain_days(7)) }).run_round().await);
+    assert!(
+        world
+            .retention_task()
+            .run_round(&Options { tenants, ..options(retain_days(7)) }, 10 * DAY_MS)
+            .await
+    );
     assert_eq!(world.values_at_noon("default").await, values_from(3));
     assert_eq!(world.values_at_noon("shop").await, values_from(8));
 }
@@ -128,7 +141,7 @@ async fn policy_of_one_tenant_does_not_affect_others() {
 #[tokio::test(start_paused = true)]
 async fn rounds_run_at_the_start_and_at_every_interval() {
     let world = World::new(&["default"]).await;
-    let task = world.retention_task(options(retain_days(4)));
+    let task = world.retention_task();
     let running = tokio::spawn(task.run(Shutdown::from_sender(&world.stop)));
     sleep(Duration::from_secs(1)).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
@@ -144,18 +157,18 @@ async fn rounds_run_at_the_start_and_at_every_interval() {
 #[tokio::test]
 async fn round_fails_if_the_store_does_not_answer() {
     let world = World::new(&["default"]).await;
-    let task = world.retention_task(options(retain_days(4)));
+    let task = world.retention_task();
     world.stop.send_replace(true);
     while world.store.checkpoint().await.is_ok() {
         tokio::task::yield_now().await;
     }
-    assert!(!task.run_round().await);
+    assert!(!task.run_round(&options(retain_days(4)), world.clock.now_ms()).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_data_expires_for_an_hour_if_the_clock_is_far_ahead() {
     let world = World::new(&["default"]).await;
-    let task = world.retention_task(options(retain_days(4)));
+    let task = world.retention_task();
     world.clock.set_ms(1_000 * DAY_MS);
     let (_stop, stopped) = Shutdown::channel();
     tokio::spawn(task.run(stopped));
@@ -164,4 +177,16 @@ async fn no_data_expires_for_an_hour_if_the_clock_is_far_ahead() {
     world.clock.set_ms(10 * DAY_MS);
     sleep(Duration::from_secs(200)).await;
     assert_eq!(world.values_at_noon("default").await, values_from(6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_data_expires_for_an_hour_after_the_clock_has_jumped() {
+    let world = World::new(&["default"]).await;
+    tokio::spawn(world.retention_task().run(Shutdown::from_sender(&world.stop)));
+    sleep(Duration::from_secs(1)).await;
+    world.clock.set_ms(13 * DAY_MS);
+    sleep(Duration::from_secs(7000)).await;
+    assert_eq!(world.values_at_noon("default").await, values_from(6));
+    sleep(Duration::from_secs(400)).await;
+    assert_eq!(world.values_at_noon("default").await, values_from(9));
 }

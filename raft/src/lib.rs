@@ -5,31 +5,42 @@
 //!           ◀─────────────── answers ────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each shard is a **Raft group** of its own, and so is the state of the cluster ([`Meta`]). All Raft groups of a core share
+//! Each shard is a **Raft group** of its own, and so is the state of the cluster ([`MetaState`]). All Raft groups of a core share
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
 //! election.
 //!
+//! - [`LinkedCore`] forms or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
 //! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.
-//! - [`LinkedCore`] forms a cluster with other cores. Once the data is open, [`CoreService`] answers edges and cores.
-//! - [`Cluster`] asks the other cores for their status. [`ShardReads`] reads shards through them.
+//! - [`Cluster`] has the status, and the changes that an operator makes. [`ShardReads`] reads shards through other cores.
 //!
-//! The folder `adapter` implements the traits of openraft, and the folder `cluster` builds on it.
+//! The folders are layers, and each imports only from those below it:
+//!
+//! ```text
+//! cluster        joining, the services of the link, status, what an operator does
+//! replication    the Raft groups: proposals, heartbeats, elections, copies, moving replicas
+//! adapter        the traits of openraft
+//! node           this core's id and roster, and its links to the others
+//! state          the cluster's state and its commands
+//! ```
 
 mod adapter;
 mod cluster;
-mod core_links;
-mod meta_state;
+mod node;
+mod replication;
+mod state;
 
 pub use cluster::core_service::CoreService;
-pub use cluster::core_watch::CoreWatch;
 pub use cluster::edge_reports::{EdgeReport, EdgeReports};
-pub use cluster::linked_core::{FormError, LinkedCore, has_peers};
-pub use cluster::meta::{Meta, MetaError};
-pub use cluster::node_id::node_id;
-pub use cluster::raft_groups::RaftGroups;
-pub use cluster::raft_node::RaftNode;
-pub use cluster::replicated_store::ReplicatedStore;
+pub use cluster::handle::Cluster;
+pub use cluster::linked_core::LinkedCore;
+pub use cluster::membership_error::MembershipError;
 pub use cluster::shard_reads::{ShardReader, ShardReads};
-pub use cluster::status::Cluster;
-pub use core_links::CoreLinks;
-pub use meta_state::{EdgeMember, MetaAnswer, MetaCommand, MetaState};
+pub use node::core_links::CoreLinks;
+pub use node::options::CoreOptions;
+pub use node::raft_node::RaftNode;
+pub use replication::raft_groups::{ChangeError, RaftGroups};
+pub use replication::replicated_store::ReplicatedStore;
+pub use state::meta_command::MetaCommand;
+pub use state::meta_state::{EdgeMember, MetaState};
+pub use state::roster::{Departure, Roster};
+pub use state::settings::Settings;

@@ -3,8 +3,9 @@
 //! Each node has many places on a ring of hashes, and a shard has one. The nodes that follow the shard's place hold its
 //! replicas, in distinct zones while there are enough. So a node that joins or leaves moves only its own share.
 //!
-//! The result depends on the shard and the members alone. Every node computes it, and no placement is stored.
+//! The result depends on the shard and the members alone. Every node computes it, and leaders move replicas towards it.
 
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
 use consistent_hash::{Node, RingHash, StaticHashRing};
@@ -31,8 +32,21 @@ impl<'a> Ring<'a> {
         Ring { cores, ring: StaticHashRing::new(Bytes, nodes) }
     }
 
-    /// The ids of the cores that hold a shard, in the order in which they should lead it. They are fewer than [`REPLICAS`] if
-    /// the cluster has fewer cores.
+    /// The replicas of each shard, in the order in which they should lead it. All cores are first about equally often.
+    pub fn placement(&self, shards: u16) -> Vec<Vec<u64>> {
+        let mut leads = BTreeMap::<u64, usize>::new();
+        let place = |shard| {
+            let mut replicas = self.replicas(ShardId(shard));
+            if let Some(leader) = (0..replicas.len()).min_by_key(|at| leads.get(&replicas[*at])) {
+                replicas.swap(0, leader);
+                *leads.entry(replicas[0]).or_default() += 1;
+            }
+            replicas
+        };
+        (0..shards).map(place).collect()
+    }
+
+    /// The ids of the cores that hold a shard. They are fewer than [`REPLICAS`] if the cluster has fewer cores.
     pub fn replicas(&self, shard: ShardId) -> Vec<u64> {
         let order: Vec<u64> =
             self.ring.calc_candidates(&Place(shard)).map(|node| node.value).collect();
@@ -90,7 +104,7 @@ impl RingHash for Bytes {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use tributary_proto::link::CoreMember;
 
@@ -103,7 +117,7 @@ mod tests {
         let core = |id: u64| CoreMember {
             name: format!("core-{id}"),
             zone: ["a", "b", "c"][id as usize % 3].into(),
-            address: String::new(),
+            ..CoreMember::default()
         };
         (0..count).map(|id| (id, core(id))).collect()
     }
@@ -139,6 +153,20 @@ mod tests {
         let mut one_zone = cores(5);
         one_zone.values_mut().for_each(|core| core.zone.clear());
         assert!((0..SHARDS).all(|shard| names(&one_zone, shard).len() == REPLICAS));
+    }
+
+    #[test]
+    fn leaders_spread_evenly() {
+        for count in 1..=12 {
+            let placement = Ring::new(&cores(count)).placement(SHARDS);
+            for id in 0..count {
+                let leads = placement.iter().filter(|replicas| replicas[0] == id).count() as u64;
+                assert!(
+                    leads.abs_diff(u64::from(SHARDS) / count) <= 2,
+                    "core {id} of {count} leads {leads}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Runs two edges and one, three or five cores in a deterministic simulation.
+//! Runs two edges and one to six cores in a deterministic simulation.
 //!
 //! ```text
 //!  clients ─▶ edge north ─┐  QUIC: losses, cuts   ┌▶ core: Raft groups, store on its disk

@@ -36,10 +36,12 @@ pub struct Course {
     pub is_damaged: bool,
     /// Whether there are three or five cores, with three replicas of each shard.
     pub is_replicated: bool,
+    /// Whether these cores also join, leave, move, and lose or damage their disks.
+    pub is_changing: bool,
 }
 
 impl Course {
-    /// One core has as many shards as production by default.
+    /// One core has as many shards as `tributary dev`.
     pub(crate) fn shards(self) -> u16 {
         if self.is_replicated { 4 } else { 16 }
     }

@@ -16,9 +16,13 @@ use crate::minima::Happened;
 /// Runs one seed in this process. The last line of the output has the trace's hash and the verdict.
 pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     println!("seed {seed}");
+    // With `RUST_LOG=tributary=debug`, the log of the nodes appears between the events.
+    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
+        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).init();
+    }
     let plant = if arguments.unplanted { None } else { arguments.plants.first().copied() };
     let (is_damaged, is_replicated) = (arguments.damaged, arguments.replicated);
-    let course = Course { plant, is_damaged, is_replicated };
+    let course = Course { plant, is_damaged, is_replicated, is_changing: arguments.changing };
     let outcome = tributary_sim::run(seed, course, arguments.print);
     let Outcome { trace, events, summary, .. } = &outcome;
     println!("{trace:016x} {events} events; {summary}; {}", outcome.verdict());
@@ -32,12 +36,14 @@ pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let usual = Course::default();
     let damaged = Course { is_damaged: true, ..usual };
     let replicated = Course { is_replicated: true, ..usual };
+    let changing = Course { is_changing: true, ..replicated };
     let courses = match (arguments.damaged, arguments.replicated) {
         _ if !arguments.unplanted => vec![],
         (true, _) => vec![damaged],
+        _ if arguments.changing => vec![changing],
         (_, true) => vec![replicated],
         _ if arguments.plants.is_empty() => vec![usual],
-        _ => vec![usual, damaged, replicated],
+        _ => vec![usual, damaged, replicated, changing],
     };
     for course in courses {
         good &= holds(arguments, course)?;
@@ -52,14 +58,15 @@ pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 fn holds(arguments: &Arguments, course: Course) -> anyhow::Result<bool> {
     let (name, flags) = match course {
         Course { is_damaged: true, .. } => ("damage", "--damage"),
+        Course { is_changing: true, .. } => ("changing cluster", "--changes"),
         Course { is_replicated: true, .. } => ("three cores", "--replicas"),
         _ => ("crash and heal", "--plant none"),
     };
     let began = Instant::now();
     let (mut failed, mut happened) = (Vec::new(), Happened::default());
-    // Three cores take four times as long. Unless they were asked for, a quarter of the seeds has to do.
+    // Several cores take ten times as long. Unless they were asked for, a tenth of the seeds has to do.
     let is_short = course.is_replicated && !arguments.replicated;
-    let count = if is_short { arguments.seeds.div_ceil(4) } else { arguments.seeds };
+    let count = if is_short { arguments.seeds.div_ceil(10) } else { arguments.seeds };
     for seed in seeds(arguments).take(count as usize) {
         let story = twice(seed, course, arguments.print)?;
         println!("seed {seed}: {}", story.last);
@@ -128,7 +135,7 @@ fn start(seed: u64, course: Course, print: bool) -> anyhow::Result<Child> {
         command.arg("--damage");
     }
     if course.is_replicated {
-        command.arg("--replicas");
+        command.arg(if course.is_changing { "--changes" } else { "--replicas" });
     }
     if print {
         command.arg("--print");

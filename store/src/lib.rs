@@ -38,5 +38,5 @@ pub use shard::{
     Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
     LayoutHistory, LogEntry, Members, Replica, ReplicaState, ShardFailure, View,
 };
-pub use store::{IsHeld, Options, Store};
+pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

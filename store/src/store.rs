@@ -1,10 +1,9 @@
 //! All shards of a node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::warn;
@@ -44,10 +43,12 @@ impl Default for Options {
 const LOG_BYTES: usize = 48 << 20;
 /// Number of shards that may write rows at the same time.
 const WRITERS: usize = 2;
+/// Number of shards that are opened at the same time. Each takes a thread.
+const OPENED_AT_ONCE: usize = 16;
 const LOG_DIR: &str = "log";
-
-/// Whether the node has a replica of a shard.
-pub type IsHeld<'a> = &'a (dyn Fn(ShardId) -> bool + Sync);
+/// Where the last log that could not be opened is kept for inspection.
+const DAMAGED_LOG_DIR: &str = "log.damaged";
+const COUNT_FILE: &str = "shards/COUNT";
 
 pub struct Store {
     log: StreamsService,
@@ -58,23 +59,34 @@ pub struct Store {
 impl Store {
     /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all shards, and drives the
     /// returned replicas. Each is as of its last checkpoint until later entries are applied. Also returns the log that they
-    /// share.
+    /// share. A shard without a folder starts empty if it is in `to_create`, and is absent otherwise.
     ///
-    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, this returns an error.
+    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, and the node has no peers,
+    /// this returns an error.
     pub async fn open(
         disk: &(impl Disk + Clone),
         options: Options,
         consensus: Arc<dyn Consensus>,
-        is_held: IsHeld<'_>,
+        to_create: &[ShardId],
     ) -> disk::Result<(Store, StoreHandle, StreamsHandle, Vec<Replica>)> {
-        check_shard_count(disk, options.shards, is_held).await?;
+        let has_peers = consensus.has_peers();
+        check_shard_count(disk, options.shards, has_peers).await?;
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let metrics = Arc::new(StoreMetrics::default());
         let permits = WriterPermits::new(WRITERS);
-        let (log, streams) = open_log(disk.clone(), options.log).await?;
+        let (log, streams) = match open_log(disk.clone(), options.log).await {
+            Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
+                warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");
+                disk.remove_dir(DAMAGED_LOG_DIR).await?;
+                disk.rename(LOG_DIR, DAMAGED_LOG_DIR).await?;
+                disk.sync_dir("").await?;
+                open_log(disk.clone(), options.log).await?
+            }
+            opened => opened?,
+        };
         let exports = Arc::new(Exports::open(disk.clone()).await);
-        let held = || (0..options.shards).map(ShardId).filter(|shard| is_held(*shard));
-        let opening = held().map(|shard| {
+        let all = || (0..options.shards).map(ShardId);
+        let opening = all().map(|shard| {
             let part = options.log.max_bytes / (4 * u64::from(options.shards));
             let options = ShardOptions {
                 shard,
@@ -82,15 +94,24 @@ impl Store {
                 head_bytes: options.head_bytes / usize::from(options.shards),
                 log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
             };
-            Shard::open(disk.clone(), streams.clone(), options, permits.clone(), metrics.clone())
+            Shard::open(
+                disk.clone(),
+                streams.clone(),
+                options,
+                to_create.contains(&shard),
+                permits.clone(),
+                metrics.clone(),
+            )
         });
         // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
         // it crashes.
-        let (shards, channels): (Vec<_>, Vec<_>) = join_all(opening).await.into_iter().unzip();
+        let (shards, channels): (Vec<_>, Vec<_>) =
+            futures::stream::iter(Vec::from_iter(opening)).buffered(OPENED_AT_ONCE).unzip().await;
         let failed =
             channels.iter().filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
         let failed: Vec<_> = failed.collect();
-        if failed.len() == channels.len()
+        if !has_peers
+            && failed.len() == channels.len()
             && let Some(first) = failed.into_iter().next()
         {
             return Err(first.error);
@@ -98,19 +119,15 @@ impl Store {
         let mut handles = Vec::new();
         let mut proposers = Vec::new();
         let mut replicas = Vec::new();
-        let mut channels: BTreeMap<_, _> = held().zip(channels).collect();
-        for shard in (0..options.shards).map(ShardId) {
-            let channels =
-                channels.remove(&shard).unwrap_or_else(|| ShardChannels::elsewhere(shard));
+        for (shard, channels) in all().zip(channels) {
             let ShardChannels { handle, proposals, replica_state } = channels;
-            if handle.is_here() {
-                replicas.push(Replica {
-                    shard,
-                    log: streams.clone(),
-                    state: replica_state,
-                    requests: handle.requests().clone(),
-                });
-            }
+            replicas.push(Replica {
+                shard,
+                log: streams.clone(),
+                state: replica_state,
+                published: handle.published().clone(),
+                requests: handle.requests().clone(),
+            });
             proposers.push(Proposer {
                 shard,
                 requests: proposals,
@@ -130,9 +147,24 @@ impl Store {
             exports,
             metrics,
             clock: None,
-            has_replicas: false,
+            consensus,
         };
         Ok((Store { log, shards, proposers }, handle, streams, replicas))
+    }
+
+    /// The number of shards of the store in a data folder, if there is a store and the number can be read.
+    pub async fn shard_count(disk: &dyn Disk) -> disk::Result<Option<u16>> {
+        Ok(match number::read(disk, COUNT_FILE).await? {
+            Found::Number(shards) => Some(shards),
+            Found::Nothing | Found::Damaged => None,
+        })
+    }
+
+    /// Deletes all shards and the log of a store that is not open. After a crash, the call has to be repeated.
+    pub async fn erase(disk: &dyn Disk) -> disk::Result<()> {
+        disk.remove_dir("shards").await?;
+        disk.remove_dir(LOG_DIR).await?;
+        disk.sync_dir("").await
     }
 
     /// Fills an empty data folder with the shards of an export, whose files are in the root of `exported`.
@@ -143,7 +175,7 @@ impl Store {
         manifest: &Manifest,
         exported: Arc<dyn Files>,
     ) -> Result<(), ExportError> {
-        check_shard_count(&*disk, manifest.shards, &|_| true).await?;
+        check_shard_count(&*disk, manifest.shards, false).await?;
         let (log, streams) = open_log(disk.clone(), Options::default().log).await?;
         let (stop_log, log_stops) = Shutdown::channel();
         let log = tokio::spawn(log.run(log_stops));
@@ -203,26 +235,26 @@ async fn open_log(
 
 /// Checks that the number of shards is the one that the store was created with: with another one, groups would be
 /// looked up in the wrong shard.
-async fn check_shard_count(disk: &dyn Disk, shards: u16, is_held: IsHeld<'_>) -> disk::Result<()> {
-    const PATH: &str = "shards/COUNT";
-    let wrong = |reason: String| Err(DiskError::new(ErrorKind::Corrupt, PATH, "opening", reason));
+async fn check_shard_count(disk: &dyn Disk, shards: u16, has_peers: bool) -> disk::Result<()> {
+    let wrong =
+        |reason: String| Err(DiskError::new(ErrorKind::Corrupt, COUNT_FILE, "opening", reason));
     disk.create_dir("shards").await?;
     disk.sync_dir("").await?;
-    let found = match number::read(disk, PATH).await? {
+    let found = match number::read(disk, COUNT_FILE).await? {
         Found::Number(found) => found,
-        Found::Nothing => return number::write(disk, PATH, shards).await,
+        Found::Nothing => return number::write(disk, COUNT_FILE, shards).await,
         Found::Damaged => {
             let found: BTreeSet<_> =
                 Place::all(disk).await?.into_iter().map(Place::shard).collect();
-            let held = (0..shards).map(ShardId).filter(|shard| is_held(*shard));
-            if !found.into_iter().eq(held) {
+            // A node with peers has the number from its cluster, and may hold any part of the shards.
+            if !has_peers && !found.into_iter().eq((0..shards).map(ShardId)) {
                 return wrong(format!(
                     "it is damaged, and the shards' folders do not match {shards} shards: open the store with the \
                      number that it was created with"
                 ));
             }
-            warn!(path = PATH, "the number of shards is damaged, restoring it from the folders");
-            return number::write(disk, PATH, shards).await;
+            warn!(path = COUNT_FILE, "the number of shards is damaged, and is written again");
+            return number::write(disk, COUNT_FILE, shards).await;
         }
     };
     if found != shards {

@@ -18,7 +18,7 @@ use crate::expire_series::ExpireSeries;
 use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
 use crate::metrics::{self, StoreMetrics};
 use crate::shard::{
-    ImportSource, ReplaceMode, ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View,
+    Consensus, ImportSource, ReplaceMode, ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View,
 };
 
 #[derive(Clone)]
@@ -30,8 +30,7 @@ pub struct StoreHandle {
     pub(crate) metrics: Arc<StoreMetrics>,
     /// Gives each command its time of receipt. Without a clock that is the latest possible time.
     pub(crate) clock: Option<Arc<dyn Clock>>,
-    /// Whether other nodes have replicas of the shards.
-    pub(crate) has_replicas: bool,
+    pub(crate) consensus: Arc<dyn Consensus>,
 }
 
 impl StoreHandle {
@@ -64,12 +63,6 @@ impl StoreHandle {
     #[must_use]
     pub fn with_clock(&self, clock: Arc<dyn Clock>) -> Self {
         StoreHandle { clock: Some(clock), ..self.clone() }
-    }
-
-    /// Returns a handle that refuses to replace the data of a shard, since other nodes have replicas of it.
-    #[must_use]
-    pub fn with_replicas(&self) -> Self {
-        StoreHandle { has_replicas: true, ..self.clone() }
     }
 
     pub async fn propose(
@@ -258,7 +251,7 @@ impl StoreHandle {
         import: Option<ImportSource>,
         mode: ReplaceMode,
     ) -> Result<(), ExportError> {
-        if self.has_replicas {
+        if self.consensus.has_peers() {
             return Err(ExportError::HasReplicas { shard });
         }
         self.shard(shard)?.replace_data(import, mode).await

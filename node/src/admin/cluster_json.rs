@@ -14,16 +14,40 @@ use tributary_raft::Cluster;
 pub(crate) fn router(cluster: Cluster) -> Router {
     let cluster = Arc::new(cluster);
     let status = move || async move {
-        let status = cluster.status().await;
-        let data = json!({ "cores": cores_to_json(&status), "shards": shards_to_json(&status) });
+        let data = status_to_json(&cluster.status().await);
         let answer = json!({ "status": "success", "data": data });
         ([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response()
     };
     Router::new().route("/api/v1/status/cluster", get(status))
 }
 
-pub(super) fn cores_to_json(status: &StatusAnswer) -> serde_json::Value {
+pub(crate) fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
+    json!({
+        "cluster": status.cluster,
+        "version": status.version,
+        "level": status.level,
+        "node": status.node,
+        "well": is_well(status),
+        "warnings": status.warnings,
+        "cores": cores_to_json(status),
+        "shards": shards_to_json(status),
+    })
+}
+
+/// Whether all cores are up and stay, and every replica is current and in its place.
+pub(crate) fn is_well(status: &StatusAnswer) -> bool {
+    status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
+        && status.shards.iter().chain(&status.state).all(is_settled)
+}
+
+pub(crate) fn is_settled(shard: &ShardStatus) -> bool {
+    shard.shortage.is_empty() && !shard.is_moving && !shard.leader.is_empty()
+}
+
+pub(crate) fn cores_to_json(status: &StatusAnswer) -> serde_json::Value {
     let core = |core: &CoreStatus| {
+        let round_trips =
+            core.round_trips_us.iter().map(|(to, us)| (name(status, to), *us as f64 / 1000.0));
         json!({
             "node": core.node,
             "name": core.name,
@@ -32,28 +56,33 @@ pub(super) fn cores_to_json(status: &StatusAnswer) -> serde_json::Value {
             "shards": core.holds,
             "leads": core.leads,
             "leads_state": core.leads_state,
+            "release": core.release,
+            "newest_level": core.newest_level,
+            "round_trips_ms": round_trips.collect::<serde_json::Value>(),
+            "leaving": given(&core.leaving),
             "problem": given(&core.problem),
         })
     };
     status.cores.iter().map(core).collect()
 }
 
-pub(super) fn given(text: &str) -> Option<&str> {
+pub(crate) fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
 /// The name of a core, or its id if it is unknown.
-pub(super) fn name<'a>(status: &'a StatusAnswer, node: &'a str) -> &'a str {
+pub(crate) fn name<'a>(status: &'a StatusAnswer, node: &'a str) -> &'a str {
     let core = status.cores.iter().find(|core| core.node == node);
     core.and_then(|core| given(&core.name)).unwrap_or(node)
 }
 
-pub(super) fn shards_to_json(status: &StatusAnswer) -> serde_json::Value {
+pub(crate) fn shards_to_json(status: &StatusAnswer) -> serde_json::Value {
     let replica = |replica: &ReplicaStatus| {
         json!({
             "node": replica.node,
             "name": name(status, &replica.node),
             "entries": replica.entries,
+            "current": replica.is_current,
             "failure": given(&replica.failure),
         })
     };
@@ -64,6 +93,10 @@ pub(super) fn shards_to_json(status: &StatusAnswer) -> serde_json::Value {
             "entries": shard.entries,
             "complete_to_ms": shard.complete_to_ms,
             "failure": given(&shard.failure),
+            "shortage": given(&shard.shortage),
+            "moving": shard.is_moving,
+            "bytes": shard.bytes,
+            "bytes_to_copy": shard.bytes_to_copy,
             "replicas": shard.replicas.iter().map(replica).collect::<Vec<_>>(),
         })
     };

@@ -37,7 +37,7 @@ impl EdgeDirectory {
         };
         let mut edges: Vec<_> = self
             .0
-            .meta
+            .node
             .state()
             .edges
             .iter()
@@ -50,12 +50,13 @@ impl EdgeDirectory {
 }
 
 /// An edge for programs: the same fields in `tributary ctl -o json` and for the web page.
-pub(super) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
+pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
     json!({
         "name": edge.name,
         "region": edge.region,
         "id": edge.id,
         "connected": edge.is_connected,
+        "core": edge.core,
         "complete_to_ms": edge.complete_to_ms,
         "reported_ms": edge.reported_ms,
         "waiting_messages": edge.waiting_messages,

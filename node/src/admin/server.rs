@@ -8,16 +8,20 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::{
-    ListEdgesAnswer, ListEdgesRequest, RemoveEdgeAnswer, RemoveEdgeRequest, StatusAnswer,
-    StatusRequest,
+    ChangeSettingAnswer, ChangeSettingRequest, DrainCoreRequest, FinishUpgradeAnswer,
+    FinishUpgradeRequest, LeavingCore, ListEdgesAnswer, ListEdgesRequest, RemoveCoreRequest,
+    RemoveEdgeAnswer, RemoveEdgeRequest, StatusAnswer, StatusRequest,
 };
-use tributary_raft::{Cluster, EdgeReports, MetaCommand};
+use tributary_raft::{ChangeError, Cluster, EdgeReports, MetaCommand};
 
 use super::edges::EdgeDirectory;
+use crate::config::change_setting;
 
 pub(crate) struct AdminService {
     pub(crate) cluster: Cluster,
     pub(crate) edges: Arc<EdgeDirectory>,
+    /// Whether the process is `tributary dev`, which takes its settings from its file at each start.
+    pub(crate) is_dev: bool,
 }
 
 #[async_trait]
@@ -38,6 +42,51 @@ impl Admin for AdminService {
         request: Request<RemoveEdgeRequest>,
     ) -> Result<Response<RemoveEdgeAnswer>, Status> {
         self.remove(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn drain_core(
+        &self,
+        request: Request<DrainCoreRequest>,
+    ) -> Result<Response<LeavingCore>, Status> {
+        let DrainCoreRequest { core, force } = request.into_inner();
+        let node = self.cluster.drain(&core, force).await.map_err(refusal)?;
+        Ok(Response::new(LeavingCore { node }))
+    }
+
+    async fn remove_core(
+        &self,
+        request: Request<RemoveCoreRequest>,
+    ) -> Result<Response<LeavingCore>, Status> {
+        let node = self.cluster.remove(&request.get_ref().core).await.map_err(refusal)?;
+        Ok(Response::new(LeavingCore { node }))
+    }
+
+    async fn change_setting(
+        &self,
+        request: Request<ChangeSettingRequest>,
+    ) -> Result<Response<ChangeSettingAnswer>, Status> {
+        if self.is_dev {
+            return Err(Status::failed_precondition(
+                "'tributary dev' takes its settings from its configuration file: change them there",
+            ));
+        }
+        let ChangeSettingRequest { name, value, force } = request.into_inner();
+        let from = self.cluster.node.roster().settings.clone();
+        let to = change_setting(&from, &name, &value, force).map_err(Status::invalid_argument)?;
+        self.cluster
+            .groups
+            .change_state(&MetaCommand::ChangeSettings { from, to })
+            .await
+            .map_err(refusal)?;
+        Ok(Response::new(ChangeSettingAnswer {}))
+    }
+
+    async fn finish_upgrade(
+        &self,
+        _: Request<FinishUpgradeRequest>,
+    ) -> Result<Response<FinishUpgradeAnswer>, Status> {
+        self.cluster.groups.change_state(&MetaCommand::FinishUpgrade).await.map_err(refusal)?;
+        Ok(Response::new(FinishUpgradeAnswer { level: self.cluster.node.roster().level }))
     }
 }
 
@@ -74,8 +123,15 @@ impl AdminService {
         }
         let ids: Vec<_> = removed.iter().map(|known| known.id.clone()).collect();
         self.cluster.close_edges(&ids).await.map_err(Status::unavailable)?;
-        let forgotten = self.cluster.meta.propose(&MetaCommand::RemoveEdges { ids }).await;
-        forgotten.map_err(|error| Status::unavailable(error.to_string()))?;
+        let forgotten = self.cluster.groups.change_state(&MetaCommand::RemoveEdges { ids }).await;
+        forgotten.map_err(refusal)?;
         Ok(RemoveEdgeAnswer { removed })
+    }
+}
+
+fn refusal(error: ChangeError) -> Status {
+    match error {
+        ChangeError::Unavailable(_) => Status::unavailable(error.to_string()),
+        ChangeError::Refused(reason) => Status::failed_precondition(reason),
     }
 }

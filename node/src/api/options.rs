@@ -1,8 +1,9 @@
 //! The API's limits, with their defaults, and what it tells of the server. The query engine has further limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     /// Maximum number of queries that run concurrently.
     pub max_running: usize,
@@ -17,7 +18,7 @@ pub struct Options {
     /// The server's configuration as YAML, for `status/config`.
     pub configuration: String,
     /// How long data is kept, for `status/flags` and `status/runtimeinfo`.
-    pub retention: String,
+    pub retention: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 impl Default for Options {
@@ -29,7 +30,7 @@ impl Default for Options {
             form_timeout: Duration::from_secs(10),
             max_selectors: 100,
             configuration: String::new(),
-            retention: String::new(),
+            retention: Arc::new(String::new),
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> 
         "query.max-concurrency": api.options().max_running.to_string(),
         "query.max-samples": query.max_samples.to_string(),
         "query.timeout": seconds(query.timeout),
-        "storage.tsdb.retention.time": api.options().retention,
+        "storage.tsdb.retention.time": (api.options().retention)(),
         "web.enable-admin-api": "true",
         "web.enable-remote-write-receiver": "true",
     });
@@ -57,7 +57,7 @@ pub(super) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
         // The configuration is read once, at the start.
         "reloadConfigSuccess": true,
         "lastConfigTime": started,
-        "storageRetention": api.options().retention,
+        "storageRetention": (api.options().retention)(),
     });
     success(data, &[], &[])
 }

@@ -14,6 +14,7 @@
 //! The file must not contain secrets. They are passed in separate files, environment variables or on standard input.
 
 mod checks;
+mod cluster;
 mod duration;
 mod edge;
 mod error;
@@ -24,6 +25,7 @@ mod query;
 mod read;
 mod receivers;
 mod retention;
+mod settings;
 mod size;
 mod store;
 pub mod wire;
@@ -32,14 +34,16 @@ mod yaml;
 use std::path::Path;
 
 pub use checks::InvalidValue;
+pub use cluster::Cluster;
 pub use duration::Duration;
 pub use edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use error::Error;
-pub use link::Link;
+pub use link::{CongestionControl, Link};
 pub use log::{Format, InvalidFormat, Level, Log};
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
 pub use retention::{Retention, TenantRetention};
+pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
 
@@ -67,6 +71,9 @@ section! {
         pub query: Query = Query::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
+        /// The timers that all cores share. Like retention, they count when a cluster is formed; `tributary ctl settings set`
+        /// changes them afterwards.
+        pub cluster: Cluster = Cluster::default(),
         /// The log on standard error.
         pub log: Log = Log::default(),
     }
@@ -103,6 +110,7 @@ impl Config {
         checks.section("store", |checks| self.store.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("link", |checks| self.link.check(checks));
+        checks.section("cluster", |checks| self.cluster.check(checks));
         checks.into_invalid_values()
     }
 }

@@ -11,9 +11,9 @@ use super::yaml::section;
 section! {
     /// Memory, log size and retention of the shards.
     pub struct Store {
-        /// The number of parts into which the series are divided, each with a log and tables of its own. It cannot be changed
-        /// later, and all cores of a cluster have the same. A cluster can grow to about as many cores.
-        pub shards: u64 = 16,
+        /// The number of parts into which a new cluster divides its series, each with a log and tables of its own. It cannot be
+        /// changed later. A cluster can grow to about as many cores. 0: 64, or 16 for `tributary dev`.
+        pub shards: u64 = 0,
         /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write tables at once.
         pub head_size: Size = Size::mib(128),
         /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges send again, until tables are
@@ -21,7 +21,8 @@ section! {
         pub log_size: Size = Size::gib(4),
         /// Reads all stored data from time to time, to find damage.
         pub scrub: Scrub = Scrub::default(),
-        /// How long data is retained, by resolution.
+        /// How long data is retained, by resolution. `tributary core` reads this and `tenants` only for a new cluster;
+        /// `tributary ctl settings set` changes them afterwards.
         pub retention: Retention = Retention::default(),
         /// Retention of single tenants, such as { shop: { raw: 30d, hours: 366d } }. Fields that are left out are those of
         /// `retention`.
@@ -42,7 +43,7 @@ const LEAST_LOG: Size = Size::gib(1);
 
 impl Store {
     pub(super) fn check(&self, checks: &mut Checks) {
-        checks.count("shards", self.shards as usize, 1..=1024);
+        checks.within("shards", self.shards, 0..=1024);
         checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(1));
         checks.within("log_size", self.log_size, LEAST_LOG..=Size::gib(1 << 10));
         if self.scrub.every != Duration::ZERO {

@@ -8,11 +8,12 @@ use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
 use tributary_query::MemoryCheck;
+use tributary_raft::CoreOptions;
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, Tenant};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Edge, Names, Query, Receivers, Retention, Store};
+use super::{Config, Edge, Names, Query, Receivers, Retention, Store};
 use crate::memory;
 use crate::retention::{self, Policy};
 
@@ -121,16 +122,33 @@ impl Names {
     }
 }
 
+impl Config {
+    /// `usual_shards` is the number of shards of a new cluster, unless the file has one.
+    pub fn core_options(&self, name: &str, usual_shards: u16) -> CoreOptions {
+        CoreOptions {
+            name: name.into(),
+            zone: self.link.zone.clone(),
+            address: self.link.address.clone(),
+            initial_members: self.link.initial_members.clone(),
+            shards: if self.store.shards == 0 { usual_shards } else { self.store.shards as u16 },
+            settings: self.settings(),
+            levels: crate::LEVELS,
+            ..CoreOptions::default()
+        }
+    }
+}
+
 impl Store {
+    /// The number of shards is not set here, since a store has that of its cluster.
     pub fn options(&self) -> tributary_store::Options {
         let usual = tributary_store::Options::default();
         let max_bytes = self.log_size.get();
         // Only whole segments can be deleted, so a small log needs smaller ones.
         let segment_bytes = usual.log.segment_bytes.min(max_bytes / streams::MIN_SEGMENTS);
         tributary_store::Options {
-            shards: self.shards as u16,
             head_bytes: self.head_size.in_memory(),
             log: streams::Options { segment_bytes, max_bytes, ..usual.log },
+            ..usual
         }
     }
 }

@@ -1,7 +1,10 @@
 //! The order in which `tributary core` and `tributary dev` start their parts.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use tracing::info;
+use tributary_raft::MembershipError;
 
 use super::banner::banner;
 use super::link::CoreLink;
@@ -10,21 +13,24 @@ use super::servers::ServerListeners;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, StopSignals};
 
+/// How long a drained core still answers, so that a `tributary ctl node drain` that talks to it sees the end.
+const LINGER: Duration = Duration::from_secs(3);
+
 /// Runs a core that edges and other cores can reach, until SIGINT or SIGTERM.
 pub async fn run(options: Options) -> Result<()> {
     let ports = Ports::with_offset(options.port_offset)?;
     let otlp = ports.listen_for_otlp().await?;
     let listeners = ServerListeners::bind(&ports).await?;
-    let link = CoreLink::listen(&options.config.link, ports.link)?;
+    let link = CoreLink::listen(&options.config, ports.link)?;
     let mut signals = StopSignals::catch()?;
     let folder = DataFolder::open_for_core(&options).await?;
     // Cores that are away, or a log that cannot be read, hold up the start.
-    let (member, link) = tokio::select! {
-        joined = link.join(&folder, options.config.store.options().shards) => joined?,
+    let (node, link) = tokio::select! {
+        joined = link.join(&folder) => joined?,
         () = signals.received() => return Ok(()),
     };
     let mut core = tokio::select! {
-        core = Core::open(options, ports, folder, member) => core?,
+        core = Core::open(options, ports, folder, node) => core?,
         () = signals.received() => return Ok(()),
     };
     let own_edge = core.start_local_edges(otlp).await?;
@@ -55,8 +61,29 @@ async fn run_until_stopped(command: &str, mut core: Core, mut signals: StopSigna
     println!("{}", banner(command, &core.process.ports, &core.process.options));
     let ended = tokio::select! {
         () = signals.received() => Ok(()),
-        failure = core.failed() => Err(failure),
+        ended = Box::pin(take_part(&mut core)) => ended,
     };
     info!("stopping");
     core.stop().await.and(ended)
+}
+
+/// Returns when the core has failed, or is no longer in its cluster.
+async fn take_part(core: &mut Core) -> Result<()> {
+    let cluster = core.cluster.clone();
+    let work = async {
+        tokio::select! {
+            failure = core.failed() => return Err(failure),
+            () = cluster.await_drain() => {}
+        }
+        core.drain_own_edge().await?;
+        Err(core.failed().await)
+    };
+    let reason = tokio::select! {
+        failed = work => return failed,
+        reason = cluster.keep_up() => reason,
+    };
+    let MembershipError::Drained = reason else { return Err(reason.into()) };
+    info!("this core is drained, and has left its cluster");
+    tokio::time::sleep(LINGER).await;
+    Ok(())
 }

@@ -9,27 +9,33 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use tracing::warn;
+use tracing::{info, warn};
 use tributary_edge::receivers::Listeners;
 use tributary_edge::{Edge, EdgeHandle};
 use tributary_journal::disk::Files;
-use tributary_proto::Shards;
+use tributary_proto::{Shards, Shutdown};
+use tributary_raft::MetaCommand;
 use tributary_spanmetrics::Labels;
 
 use super::running::Core;
 use crate::demo;
 use crate::health::ComponentHealth;
 use crate::probe::Target;
+use crate::process::Stage;
 use crate::process::ports::listen_anywhere;
 
+const OWN_EDGE_DIR: &str = "edge";
 /// The folder of all edges other than the core's own.
 const EDGES_DIR: &str = "edges";
 
 impl Core {
     /// Starts all edges of the process. Returns the core's own one, which receives on `otlp`.
     pub(super) async fn start_local_edges(&mut self, otlp: Listeners) -> Result<EdgeHandle> {
-        let own_edge = self.start_edge("local", "edge", &Labels::default()).await?;
-        self.process.start_receivers(otlp, own_edge.clone());
+        let own_edge = self.start_edge("local", OWN_EDGE_DIR, &Labels::default()).await?;
+        // A core that was restarted during its drain may leave at any moment.
+        if !self.cluster.is_draining() {
+            self.process.start_receivers(otlp, own_edge.clone());
+        }
         let mut unused = self.process.folder.disk.list(EDGES_DIR).await?;
         if let Some(seed) = self.process.options.demo {
             for region in demo::REGIONS {
@@ -89,6 +95,29 @@ impl Core {
                 process.health.watch(&component, move || health.clone());
             }
         }
+    }
+
+    /// Makes the core's own edge refuse spans, waits until the shards have all that it has accepted, and tells the cluster so.
+    pub(super) async fn drain_own_edge(&mut self) -> Result<()> {
+        info!(
+            "this core is being drained: it accepts no more spans, and sends what its journal holds"
+        );
+        // Load balancers then send their clients to other cores.
+        self.process.health.stop();
+        std::mem::replace(&mut self.process.edge_stage, Stage::new()).stop().await?;
+        let process = &self.process;
+        let options = process.options.config.edge.options(OWN_EDGE_DIR, &Labels::default());
+        let edge = Edge::open_to_drain(
+            options,
+            process.folder.disk.clone(),
+            process.clock.clone(),
+            self.shards(),
+        )
+        .await;
+        let (_stop, shutdown) = Shutdown::channel();
+        Box::pin(edge.context("cannot open the core's own edge to drain it")?.run(shutdown)).await;
+        let sent = MetaCommand::JournalSent { id: self.cluster.node.id };
+        self.cluster.groups.change_state_eventually(&sent).await.map_err(anyhow::Error::msg)
     }
 
     fn shards(&self) -> Arc<dyn Shards> {

@@ -16,7 +16,12 @@ const FREE_LABELS: [&str; 2] = ["edge", "version"];
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Metrics that only a core with others has.
-const OF_CLUSTERS: [&str; 2] = ["tributary_core_up", "tributary_link_protocol_errors_total"];
+const OF_CLUSTERS: [&str; 4] = [
+    "tributary_link_certificate_remaining_seconds",
+    "tributary_link_requests_total",
+    "tributary_core_up",
+    "tributary_link_protocol_errors_total",
+];
 
 #[tokio::test]
 async fn documented_metrics_are_those_of_a_running_node() {

@@ -13,6 +13,7 @@
 
 mod banner;
 mod commands;
+mod free_space;
 mod link;
 mod local_edges;
 mod running;

@@ -5,24 +5,27 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, bail};
-use rand::Rng;
-use tributary_edge::ClusterId;
+use tracing::warn;
 use tributary_query::span_series::{self, SpanSeries};
-use tributary_raft::{Cluster, EdgeReports, Meta, RaftNode, ReplicatedStore, has_peers};
+use tributary_raft::{Cluster, LinkedCore, MetaCommand, RaftNode, ReplicatedStore};
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::clock::SystemClock;
+use crate::config::Config;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
 use crate::{health, memory};
 
+/// The number of shards in a new folder of `tributary dev`.
+const DEV_SHARDS: u16 = 16;
+
 /// A process that holds shards. Its own stages stop after the edges of the process, in the order of the fields.
 pub(super) struct Core {
     pub(super) process: Process,
     pub(super) cluster: Cluster,
-    /// Whether the cluster has other cores.
-    pub(super) has_peers: bool,
+    /// Whether the process is `tributary dev`, which no other node can reach.
+    pub(super) is_dev: bool,
     pub(super) scrub: ScrubHandle,
     /// Edges of earlier runs, which end once they have sent all data.
     pub(super) draining_stage: Stage,
@@ -32,30 +35,33 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Opens the only core of a cluster.
+    /// Opens the core of `tributary dev`. Its configuration file decides on the settings of its cluster.
     pub(super) async fn open_alone(
         options: Options,
         ports: Ports,
         folder: DataFolder,
     ) -> Result<Core> {
-        let member = RaftNode::alone(folder.core_id().await?);
-        if has_peers(&*folder.disk).await? {
-            bail!(
-                "the data folder {} belongs to a cluster of several cores: start it with 'tributary core'",
-                options.data.display()
-            );
+        let core_options = options.config.core_options("", DEV_SHARDS);
+        let linked = LinkedCore::open(folder.disk.clone(), core_options, None)
+            .await
+            .context(folder.cannot_open())?;
+        let node = linked.join(Arc::new(SystemClock)).await.context(folder.cannot_open())?;
+        let (from, to) = (node.roster().settings.clone(), options.config.settings());
+        let core = Core { is_dev: true, ..Core::open(options, ports, folder, node).await? };
+        if from != to {
+            core.cluster.groups.change_state(&MetaCommand::ChangeSettings { from, to }).await?;
         }
-        Core::open(options, ports, folder, member).await
+        Ok(core)
     }
 
     pub(super) async fn open(
         options: Options,
         ports: Ports,
         folder: DataFolder,
-        member: RaftNode,
+        node: Arc<RaftNode>,
     ) -> Result<Core> {
         let mut store_stage = Stage::new();
-        let cluster = open_cluster(&options, &folder, &member, &mut store_stage).await?;
+        let cluster = open_cluster(&options, &folder, node, &mut store_stage).await?;
         let process = Process::new(options, ports, folder);
         let (store, groups) = (cluster.store.clone(), cluster.groups.clone());
         process.registry.add(&[], move || store.collect());
@@ -67,15 +73,17 @@ impl Core {
         let (scrubber, scrub) =
             Scrubber::new(cluster.store.clone(), disk, every, process.clock.clone());
         store_stage.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
-        Ok(Core {
+        let mut core = Core {
             process,
             cluster,
-            has_peers: member.links.is_some(),
+            is_dev: false,
             scrub,
             draining_stage: Stage::new(),
             store_stage,
             link_stage: Stage::new(),
-        })
+        };
+        core.watch_free_space();
+        Ok(core)
     }
 
     /// Opens the only core of a cluster with the default configuration.
@@ -97,12 +105,12 @@ impl Core {
             memory: config.query.memory_check(),
             parallel_tasks: available_parallelism().map_or(1, NonZero::get),
             is_awaited: Arc::new({
-                let meta = self.cluster.meta.clone();
-                move |edge| meta.state().is_awaited(edge)
+                let node = self.cluster.node.clone();
+                move |edge| node.roster().is_awaited(edge)
             }),
             edge_name: Arc::new({
-                let meta = self.cluster.meta.clone();
-                move |edge| meta.state().edge_name(edge)
+                let node = self.cluster.node.clone();
+                move |edge| node.state().edge_name(edge)
             }),
             wrap_task: Arc::new(|task| Box::pin(memory::CountedQuery::new(task))),
             ..span_series::Options::default()
@@ -112,8 +120,8 @@ impl Core {
 
     pub(super) fn start_retention(&mut self) {
         let process = &mut self.process;
-        let options = process.options.config.store.retention_options();
-        let task = RetentionTask::new(options, self.cluster.store.clone(), process.clock.clone());
+        let read_options = |settings: &_| Config::from_settings(settings).store.retention_options();
+        let task = RetentionTask::new(self.cluster.clone(), read_options);
         process.input_stage.spawn("the retention task", |shutdown| task.run(shutdown));
     }
 
@@ -129,7 +137,6 @@ impl Core {
     pub(super) async fn stop(self) -> Result<()> {
         let stop_shards = async {
             let drained = self.draining_stage.stop().await;
-            self.cluster.meta.stop().await;
             drained.and(self.store_stage.stop().await).and(self.link_stage.stop().await)
         };
         self.process.stop(stop_shards).await
@@ -140,31 +147,23 @@ impl Core {
 async fn open_cluster(
     options: &Options,
     folder: &DataFolder,
-    member: &RaftNode,
+    node: Arc<RaftNode>,
     stage: &mut Stage,
 ) -> Result<Cluster> {
-    let (disk, has_peers) = (&folder.disk, member.links.is_some());
-    let opened =
-        ReplicatedStore::open(&**disk, options.config.store.options(), member.clone()).await;
-    let (store, handle) = opened.context(folder.cannot_open())?;
-    let handle = handle.with_clock(Arc::new(SystemClock));
-    let handle = if has_peers { handle.with_replicas() } else { handle };
-    let (groups, log) = (store.groups().clone(), store.log());
-    stage.spawn("the store", |shutdown| store.run(shutdown));
-    let meta =
-        Arc::new(Meta::start(disk.clone(), log, member).await.context(folder.cannot_open())?);
-    let (new_id, shards) = (ClusterId(rand::thread_rng().r#gen()).to_string(), handle.shards());
-    if has_peers {
-        // Forming the cluster needs a majority of the cores, which may be away for long.
-        let meta = meta.clone();
-        stage.spawn_finite(
-            "the cluster's formation",
-            async move { meta.form(new_id, shards).await },
-        );
-    } else {
-        meta.form(new_id, shards).await;
+    let (configured, shards) = (options.config.store.shards, node.roster().shards);
+    if ![0, shards.into()].contains(&configured) {
+        warn!("the cluster was created with {shards} shards, so store.shards has no effect");
     }
+    let opened = ReplicatedStore::open(&*folder.disk, options.config.store.options(), node).await;
+    let (store, handle) = opened.context(folder.cannot_open())?;
+    let groups = store.groups().clone();
+    stage.spawn("the store", |shutdown| store.run(shutdown));
     groups.ready().await;
-    let reports = Arc::new(EdgeReports::new(Arc::new(SystemClock)));
-    Ok(Cluster { store: handle, meta, groups, reports })
+    if groups.node.is_alone() && !groups.has_state() {
+        bail!(
+            "{}: the cluster's state in it is damaged: see the log, and docs/backup.md",
+            folder.cannot_open()
+        );
+    }
+    Ok(Cluster::new(handle.with_clock(Arc::new(SystemClock)), groups))
 }

@@ -13,11 +13,11 @@ use tributary_spanmetrics::Tenant;
 use super::running::Core;
 use crate::admin::{AdminService, EdgeDirectory, cluster_router, edges_router};
 use crate::api::{self, Api};
+use crate::config::Config;
 use crate::http::{self, Protocol};
 use crate::probe::{self, Target};
 use crate::process::ports::{Ports, listen, loopback};
 use crate::remote_write::RemoteWrite;
-use crate::scrape::{self, Scrape};
 use crate::{health, self_metrics, web};
 
 /// The listeners of all TCP ports but those for OTLP.
@@ -52,15 +52,15 @@ impl Core {
         let (prober, probes) = self.process.prober(own_edge.clone());
         let api = self.query_api(probes.clone());
         self.observe_probes(&probes);
-        let span_metrics = self.span_metrics_router();
         let edges = Arc::new(EdgeDirectory(self.cluster.clone()));
         let api = self.api_router(api, own_edge).merge(edges_router(edges.clone()));
-        let admin = AdminService { cluster: self.cluster.clone(), edges }.router();
+        let admin =
+            AdminService { cluster: self.cluster.clone(), edges, is_dev: self.is_dev }.router();
 
         let process = &mut self.process;
         process.input_stage.serve("the API", listeners.api, api);
         process.serve_self_metrics(listeners.self_metrics);
-        process.input_stage.serve("the span metrics port", listeners.span_metrics, span_metrics);
+        process.serve_span_metrics(listeners.span_metrics);
         let grpc = http::Options { protocol: Protocol::Http2, ..http::Options::default() };
         let serve_admin = |shutdown| http::serve(listeners.admin, admin, grpc, shutdown);
         process.input_stage.spawn("the admin port", serve_admin);
@@ -71,7 +71,7 @@ impl Core {
     fn query_api(&self, probes: probe::Handle) -> Api {
         let config = &self.process.options.config;
         let mut source = self.local_series();
-        if self.has_peers {
+        if !self.is_dev {
             source = source.with_others(ShardReads::new(self.cluster.clone()));
         }
         let storage = api::Storage {
@@ -81,9 +81,12 @@ impl Core {
             naming: config.names.naming(),
             source: source.clone(),
         };
+        let node = self.cluster.node.clone();
         let options = api::Options {
             configuration: config.to_yaml(),
-            retention: config.store.retention.longest().to_string(),
+            retention: Arc::new(move || {
+                Config::from_settings(&node.roster().settings).store.retention.longest().to_string()
+            }),
             ..api::Options::default()
         };
         let engine = Engine::new(query::Options {
@@ -108,15 +111,6 @@ impl Core {
         }
         let metrics = probes.metrics().clone();
         self.process.registry.add(&[], move || metrics.collect());
-    }
-
-    fn span_metrics_router(&self) -> Router {
-        let naming = self.process.options.config.names.naming();
-        let options = scrape::Options { naming, ..scrape::Options::default() };
-        let scrape = Scrape::new(options, self.process.scraped_edges.clone());
-        let metrics = scrape.metrics().clone();
-        self.process.registry.add(&[], move || metrics.collect());
-        scrape::router(scrape)
     }
 
     /// The routes of the query API, and of what shares its port.

@@ -4,10 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use rand::Rng;
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
-use tributary_raft::node_id;
 
 use super::options::Options;
 
@@ -29,12 +27,6 @@ impl DataFolder {
         let (disk, path) = (open_disk(options)?, options.data.clone());
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
         Ok(DataFolder { disk, path, _lock: lock })
-    }
-
-    /// The id of the core that owns the folder. The first start draws it.
-    pub(crate) async fn core_id(&self) -> Result<u64> {
-        let new_id = rand::thread_rng().r#gen();
-        node_id(&*self.disk, new_id).await.context(self.cannot_open())
     }
 
     /// The context for errors of opening something in the folder.

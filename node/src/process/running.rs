@@ -69,6 +69,15 @@ impl Process {
         self.input_stage.serve("the self-metrics port", listeners, router);
     }
 
+    pub(crate) fn serve_span_metrics(&mut self, listeners: Vec<TcpListener>) {
+        let naming = self.options.config.names.naming();
+        let options = scrape::Options { naming, ..scrape::Options::default() };
+        let scrape = scrape::Scrape::new(options, self.scraped_edges.clone());
+        let metrics = scrape.metrics().clone();
+        self.registry.add(&[], move || metrics.collect());
+        self.input_stage.serve("the span metrics port", listeners, scrape::router(scrape));
+    }
+
     pub(crate) fn serve_health(&mut self, listeners: Vec<TcpListener>) {
         self.health_stage.serve("the health port", listeners, health::router(self.health.clone()));
     }

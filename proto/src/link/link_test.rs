@@ -49,9 +49,9 @@ fn exchanges() -> Vec<Exchange> {
     let vote = Some(VOTE);
     let commands = acks().map(CommandAnswer::from);
     let hello = Hello { version: LINK_VERSION, edge: BYTES, ..Hello::default() };
-    let welcome = HelloAnswer { version: LINK_VERSION, cluster: BYTES, shards: 16 };
-    let core = CoreMember { address: "a:7443".into(), name: "a".into(), zone: "z".into() };
-    let identity = CoreIdentity { node: 7, members: [(7, core)].into(), ..Default::default() };
+    let welcome = HelloAnswer { version: LINK_VERSION, cluster: BYTES, shards: 16, level: 2 };
+    let core = CoreMember { address: "a:7443".into(), name: "a".into(), ..Default::default() };
+    let identity = CoreIdentity { node: 7, member: Some(core.clone()), ..Default::default() };
     let reads = [ReadAnswer { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];
     let append =
         AppendEntries { raft_group: 3, vote, before: ENTRY, committed: None, lengths: vec![9] };
@@ -68,28 +68,37 @@ fn exchanges() -> Vec<Exchange> {
             commands: commands.to_vec(),
             meta: BYTES,
         }),
-        ForwardOutcome::NotLeader(NotLeader { leader: Some(0) }),
-        ForwardOutcome::NotLeader(NotLeader { leader: None }),
+        ForwardOutcome::NotLeader(Empty {}),
     ]
     .map(|outcome| ForwardAnswer { outcome: Some(outcome) });
     let caught_up = [
         CatchUpOutcome::CaughtUp(Empty {}),
         CatchUpOutcome::Waiting(Empty {}),
-        CatchUpOutcome::Copying(Empty {}),
         CatchUpOutcome::HigherVote(VOTE),
     ]
     .map(|outcome| CatchUpAnswer { outcome: Some(outcome) });
-    let exported = ExportAnswer { name: "e".into(), manifest: BYTES, members: BYTES };
+    let exported = ExportAnswer { name: "e".into(), content: BYTES, vote, members: BYTES };
     let file = ReadFile { shard: 3, export: "e".into(), file: "f".into() };
     let closed = ShardList { shards: vec![3] };
+    let watermarks = Watermarks { shards: (0..7).collect(), ..Default::default() };
+    let heartbeat = Heartbeat { leads: vec![Lead::default()], ..Default::default() };
+    let followed =
+        HeartbeatAnswer { followers: vec![FollowerState::Current.into()], ..Default::default() };
     vec![
         exchange(hello, AnswerKind::Hello, [welcome]),
         exchange(Propose { cluster: BYTES, shard: 3 }, AnswerKind::Propose, commands.clone()),
+        exchange(
+            watermarks,
+            AnswerKind::Watermarks,
+            [WatermarksAnswer { answers: commands.to_vec() }],
+        ),
         exchange(Identify {}, AnswerKind::Identify, [identity]),
         exchange(StatusRequest {}, AnswerKind::Status, [StatusAnswer::default()]),
         exchange(ReadShards { shards: vec![2, 3] }, AnswerKind::ReadShards, reads),
         exchange(CloseEdges { ids: vec!["07".into()] }, AnswerKind::CloseEdges, [closed]),
         exchange(Delete { shard: 3 }, AnswerKind::Delete, commands),
+        exchange(Join { node: 7, member: Some(core) }, AnswerKind::Join, [BYTES]),
+        exchange(heartbeat, AnswerKind::Heartbeat, [followed]),
         exchange(append, AnswerKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY },
@@ -97,11 +106,16 @@ fn exchanges() -> Vec<Exchange> {
             [voted],
         ),
         exchange(Forward { raft_group: 0 }, AnswerKind::Forward, forwarded),
-        exchange(InstallState { vote }, AnswerKind::InstallState, [VOTE]),
-        exchange(CatchUp { shard: 3, vote, entries: 9 }, AnswerKind::CatchUp, caught_up),
-        exchange(Export { shard: 3, node: 7 }, AnswerKind::Export, [exported]),
+        exchange(CatchUp { raft_group: 3, vote, entries: 9 }, AnswerKind::CatchUp, caught_up),
+        exchange(
+            Export { raft_group: 3, node: 7, has_no_log: true },
+            AnswerKind::Export,
+            [exported],
+        ),
         exchange(file, AnswerKind::ReadFile, [BYTES, Bytes::new()]),
         exchange(ReleaseExport { export: "e".into() }, AnswerKind::ReleaseExport, [Empty {}]),
+        exchange(PreVote { raft_group: 3, last: ENTRY }, AnswerKind::PreVote, [true, false]),
+        exchange(Elect { raft_group: 3, vote }, AnswerKind::Elect, [Empty {}]),
     ]
 }
 
@@ -115,7 +129,7 @@ fn every_request_and_answer_survives_the_wire() {
     assert_eq!(names, RequestKind::NAMES, "each request needs an example");
     let refusals = [AnswerKind::Unavailable, AnswerKind::Rejected, AnswerKind::Elsewhere];
     for Exchange { request, answers, .. } in exchanges() {
-        assert_round_trip(LinkRequest { kind: Some(request) });
+        assert_round_trip(LinkRequest { to: Some(7), kind: Some(request) });
         for answer in answers.into_iter().chain(refusals.map(|refusal| refusal("no".into()))) {
             assert_round_trip(LinkAnswer { kind: Some(answer) });
         }
@@ -140,6 +154,8 @@ fn no_request_allows_an_incomplete_answer() {
     for answer in [
         AnswerKind::Hello(HelloAnswer { cluster: BYTES, ..HelloAnswer::default() }),
         AnswerKind::Propose(CommandAnswer::default()),
+        AnswerKind::Watermarks(WatermarksAnswer::default()),
+        AnswerKind::Heartbeat(HeartbeatAnswer::default()),
         AnswerKind::ReadShards(lags_in(&[])),
         AnswerKind::ReadShards(lags_in(&[9])),
         AnswerKind::RequestVote(VoteAnswer::default()),

@@ -1,9 +1,11 @@
 //! The messages between nodes, generated from `tributary/link/v1`. [`Request`] says which answer each request may get.
 
 mod ack;
+mod levels;
 #[cfg(test)]
 mod link_test;
 mod request;
+mod watermarks;
 
 use std::collections::BTreeMap;
 
@@ -14,10 +16,11 @@ pub use crate::generated::link::v1::link_answer::Kind as AnswerKind;
 pub use crate::generated::link::v1::link_request::Kind as RequestKind;
 pub use crate::generated::link::v1::read_answer::Outcome as ReadOutcome;
 pub use crate::generated::link::v1::*;
-pub use request::Request;
+pub use request::{Request, Welcome};
 
-/// The version of these messages. A core refuses edges of another version.
-pub const LINK_VERSION: u32 = 6;
+/// The version of these messages. A core refuses edges of another version. A change that cores can make one after
+/// the other gets a new format level instead: see [`Levels`].
+pub const LINK_VERSION: u32 = 7;
 
 /// The size of the largest answer, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;

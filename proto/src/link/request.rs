@@ -63,28 +63,47 @@ macro_rules! requests {
 }
 
 requests! {
-    Hello(Hello) -> ([u8; 16], u16) = |_, answer| cluster_and_shards(&answer);
+    Hello(Hello) -> Welcome = |_, answer| welcome(&answer);
     Propose(Propose) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
+    Watermarks(Watermarks) -> Vec<CommandAnswer> =
+        |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(StatusRequest) -> StatusAnswer = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_answer::Outcome =
         |request, answer| answer.outcome.filter(|outcome| names_requested_shards(request, outcome));
     CloseEdges(CloseEdges) -> Vec<u32> = |_, answer| Some(answer.shards);
     Delete(Delete) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
+    Join(Join) -> Bytes = |_, answer| Some(answer);
+    Heartbeat(Heartbeat) -> HeartbeatAnswer =
+        |request, answer| (answer.followers().count() == request.leads.len()).then_some(answer);
     AppendEntries(AppendEntries) -> append_answer::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> VoteAnswer = |_, answer| answer.vote.is_some().then_some(answer);
     Forward(Forward) -> forward_answer::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);
-    InstallState(InstallState) -> Vote = |_, answer| Some(answer);
     CatchUp(CatchUp) -> catch_up_answer::Outcome = |_, answer| answer.outcome;
-    Export(Export) -> ExportAnswer = |_, answer| Some(answer);
+    Export(Export) -> ExportAnswer = |_, answer| answer.vote.is_some().then_some(answer);
     ReadFile(ReadFile) -> Bytes = |_, answer| Some(answer);
     ReleaseExport(ReleaseExport) -> Empty = |_, answer| Some(answer);
+    PreVote(PreVote) -> bool = |_, answer| Some(answer);
+    Elect(Elect) -> Empty = |_, answer| Some(answer);
 }
 
-fn cluster_and_shards(answer: &HelloAnswer) -> Option<([u8; 16], u16)> {
+/// What a core tells an edge about the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Welcome {
+    pub cluster: [u8; 16],
+    pub shards: u16,
+    /// The format level that the cluster uses.
+    pub level: u32,
+}
+
+fn welcome(answer: &HelloAnswer) -> Option<Welcome> {
     let cluster = answer.cluster[..].try_into().ok()?;
     let shards = u16::try_from(answer.shards).ok().filter(|shards| *shards > 0)?;
-    Some((cluster, shards))
+    Some(Welcome { cluster, shards, level: answer.level })
+}
+
+fn answers_each_shard(request: &Watermarks, answers: &[CommandAnswer]) -> bool {
+    answers.len() == request.shards.len() && answers.iter().all(|answer| answer.outcome.is_some())
 }
 
 /// A core that refuses a read must name shards of the request, or it would be asked the same again and again.

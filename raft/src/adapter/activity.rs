@@ -1,4 +1,4 @@
-//! What a member has seen of the other members of its Raft group within the last seconds.
+//! What has happened in a Raft group lately, as far as this core has seen it.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -7,27 +7,57 @@ use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
-    /// This member and another one agreed on the log, as leader and follower. Two of three members are a majority, so this
-    /// member had all committed entries then.
-    pub(crate) agreement: LastSeen,
-    /// Another member was copying the shard from this one, or was receiving the entries behind its copy.
+    /// The local replica heard its leader, led itself, or voted for a candidate.
+    pub(crate) leader: LastSeen,
+    /// The Raft group had a leader that a majority followed.
+    pub(crate) majority: LastSeen,
+    /// The local replica had all committed entries.
+    pub(crate) current: LastSeen,
+    /// Another core was copying the local replica, or was receiving the entries behind its copy.
     pub(crate) copy: LastSeen,
+    /// This core, as the leader, sent an append without entries to a member that lagged.
+    pub(crate) reminder: LastSeen,
+    /// The write to the log that is under way began.
+    pub(crate) writing: LastSeen,
+    /// The state machine began to apply the entries on which it is working.
+    pub(crate) applying: LastSeen,
 }
 
 /// The time at which an event was last seen.
 #[derive(Debug, Default)]
 pub(crate) struct LastSeen(Mutex<Option<Instant>>);
 
-/// How long an event counts as recent. Members talk several times a second, even without new entries.
+/// How long an event counts as recent. Cores exchange heartbeats several times a second.
 const RECENT: Duration = Duration::from_secs(5);
+
+impl Activity {
+    /// Whether the disk has held up the local replica for seconds. Such a replica must not lead.
+    pub(crate) fn is_stalled(&self) -> bool {
+        [&self.writing, &self.applying]
+            .iter()
+            .any(|work| work.at().is_some_and(|began| began.elapsed() >= RECENT))
+    }
+}
 
 impl LastSeen {
     pub(crate) fn record(&self) {
         *self.lock() = Some(Instant::now());
     }
 
+    pub(crate) fn clear(&self) {
+        *self.lock() = None;
+    }
+
+    pub(crate) fn at(&self) -> Option<Instant> {
+        *self.lock()
+    }
+
+    pub(crate) fn is_within(&self, limit: Duration) -> bool {
+        self.at().is_some_and(|seen| seen.elapsed() < limit)
+    }
+
     pub(crate) fn is_recent(&self) -> bool {
-        self.lock().is_some_and(|seen| seen.elapsed() < RECENT)
+        self.is_within(RECENT)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -1,10 +1,12 @@
-//! Adapts openraft: its types, runtime, log storage, network and state machines. Nothing here imports from `cluster`.
+//! Adapts openraft: its types, runtime, log storage, network and state machine. An `Instance` is one start of all of them.
 
 pub(crate) mod activity;
-pub(crate) mod lifecycle;
+pub(crate) mod instance;
+pub(crate) mod local_replica;
 pub(crate) mod log;
-pub(crate) mod meta_machine;
+pub(crate) mod log_index;
+pub(crate) mod machine;
+pub(crate) mod meta_replica;
 pub(crate) mod network;
 pub(crate) mod runtime;
-pub(crate) mod shard_machine;
 pub(crate) mod types;

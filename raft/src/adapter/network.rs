@@ -13,55 +13,59 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{
-    LogId, LogIdOptionExt, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
+    EmptyNode, LogId, LogIdOptionExt, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
 };
-use tokio::time::{sleep, timeout};
-use tributary_link::Link;
+use tokio::time::sleep;
 use tributary_proto::link::{
-    self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, CoreMember, Empty,
-    EntryId, InstallState, Request, RequestVote, VoteAnswer,
+    self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, Empty, EntryId,
+    Request, RequestVote, VoteAnswer,
 };
 
 use crate::adapter::activity::Activity;
 use crate::adapter::log::{decode_entry, encode_entry};
-use crate::adapter::types::{Raft, RaftGroupId, TypeConfig, log_id};
-use crate::core_links::{CoreLinks, QUICK_TIMEOUT};
+use crate::adapter::types::{Raft, TypeConfig, log_id};
+use crate::node::peer::Traffic;
+use crate::node::raft_node::RaftNode;
+use crate::state::raft_group_id::RaftGroupId;
 
-/// The time between two questions whether a member has caught up. It is short, because a member that has restarted behind its
-/// copy calls an election unless it hears the leader soon.
+/// The time between two questions whether a member has caught up.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
 
 /// The network of one Raft group.
 pub(crate) struct Network {
     pub(crate) id: RaftGroupId,
-    /// `None` in a cluster of one core.
-    pub(crate) links: Option<Arc<CoreLinks>>,
+    pub(crate) node: Arc<RaftNode>,
     pub(crate) activity: Arc<Activity>,
 }
 
 /// Sends the requests of a Raft group to one of its members.
 pub(crate) struct MemberClient {
     id: RaftGroupId,
-    link: Option<Arc<Link>>,
+    node: Arc<RaftNode>,
+    member: u64,
     activity: Arc<Activity>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
-    async fn new_client(&mut self, _: u64, member: &CoreMember) -> MemberClient {
-        let link = self.links.as_ref().map(|links| links.quick(&member.address));
-        MemberClient { id: self.id, link, activity: self.activity.clone() }
+    async fn new_client(&mut self, member: u64, _: &EmptyNode) -> MemberClient {
+        MemberClient {
+            id: self.id,
+            node: self.node.clone(),
+            member,
+            activity: self.activity.clone(),
+        }
     }
 }
 
-type RpcError = RPCError<u64, CoreMember, RaftError<u64>>;
+type RpcError = RPCError<u64, EmptyNode, RaftError<u64>>;
 
 impl RaftNetwork<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
         let mut bulk = BytesMut::new();
         let mut lengths = Vec::with_capacity(request.entries.len());
@@ -78,9 +82,8 @@ impl RaftNetwork<TypeConfig> for MemberClient {
             lengths,
         };
         let is_behind = !reaches_commit(&append);
-        Ok(match self.ask(append, bulk.freeze(), option.hard_ttl()).await? {
+        Ok(match self.ask(Traffic::Entries, append, bulk.freeze()).await? {
             AppendOutcome::Appended(_) => {
-                self.activity.agreement.record();
                 // A copy is not over until the member also has the entries that came meanwhile.
                 if is_behind && self.activity.copy.is_recent() {
                     self.activity.copy.record();
@@ -97,20 +100,19 @@ impl RaftNetwork<TypeConfig> for MemberClient {
     async fn vote(
         &mut self,
         request: VoteRequest<u64>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcError> {
         let request = RequestVote {
             raft_group: self.id.0,
             vote: Some(vote_to_wire(&request.vote)),
             last: request.last_log_id.map(id_to_wire),
         };
-        let answer = self.ask(request, Bytes::new(), option.hard_ttl()).await?;
+        let answer = self.ask(Traffic::Control, request, Bytes::new()).await?;
         let vote = vote_from_wire(answer.vote.expect("the link has checked the answer"));
         Ok(VoteResponse::new(vote, answer.last.map(id_from_wire), answer.is_granted))
     }
 
-    /// Brings a member up to date that lacks purged entries. The cluster's state is small and is sent in one piece, whereas
-    /// the member copies a shard by itself.
+    /// Brings a member up to date that lacks purged entries. The member copies the leader's replica by itself.
     async fn full_snapshot(
         &mut self,
         vote: Vote<u64>,
@@ -119,14 +121,7 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         _: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
         let vote = vote_to_wire(&vote);
-        let members_vote = async {
-            if self.id == RaftGroupId::META {
-                let state = Bytes::from(*snapshot.snapshot);
-                self.ask(InstallState { vote: Some(vote) }, state, QUICK_TIMEOUT).await
-            } else {
-                self.await_copy(vote, snapshot.meta.last_log_id.next_index()).await
-            }
-        };
+        let members_vote = self.await_copy(vote, snapshot.meta.last_log_id.next_index());
         tokio::select! {
             vote = members_vote => Ok(SnapshotResponse::new(vote_from_wire(vote?))),
             closed = cancelled => Err(StreamingError::Closed(closed)),
@@ -138,12 +133,11 @@ impl MemberClient {
     /// Waits until the member has this number of entries, and returns `vote`. A member that knows a higher vote ends the wait
     /// with that vote.
     async fn await_copy(&self, vote: link::Vote, entries: u64) -> Result<link::Vote, Unreachable> {
-        let catch_up = CatchUp { shard: self.id.0, vote: Some(vote), entries };
+        let catch_up = CatchUp { raft_group: self.id.0, vote: Some(vote), entries };
         loop {
-            match self.ask(catch_up, Bytes::new(), QUICK_TIMEOUT).await? {
+            match self.ask(Traffic::Entries, catch_up, Bytes::new()).await? {
                 CatchUpOutcome::CaughtUp(_) => return Ok(vote),
                 CatchUpOutcome::HigherVote(higher) => return Ok(higher),
-                CatchUpOutcome::Copying(_) => self.activity.copy.record(),
                 CatchUpOutcome::Waiting(_) => {}
             }
             sleep(CATCH_UP_PAUSE).await;
@@ -152,15 +146,12 @@ impl MemberClient {
 
     async fn ask<R: Request>(
         &self,
+        traffic: Traffic,
         request: R,
         bulk: Bytes,
-        limit: Duration,
     ) -> Result<R::Answer, Unreachable> {
-        let failed = |reason| Unreachable::new(&io::Error::other(reason));
-        let link = self.link.as_ref().ok_or_else(|| failed("this core has no links"))?;
-        let answer = timeout(limit, link.ask(request, bulk)).await;
-        let answer = answer.map_err(|_| failed("the member did not answer in time"))?;
-        answer.map_err(|error| Unreachable::new(&error))
+        let answer = self.node.ask(self.member, traffic, request, bulk).await;
+        answer.map_err(|reason| Unreachable::new(&io::Error::other(reason)))
     }
 }
 
@@ -174,8 +165,8 @@ pub(crate) async fn answer_append(
     let request = read_append(&append, bulk).ok_or("the entries are malformed")?;
     let outcome = match raft.append_entries(request).await.map_err(|error| error.to_string())? {
         AppendEntriesResponse::Success => {
-            if reaches_commit(&append) {
-                activity.agreement.record();
+            if !append.lengths.is_empty() {
+                activity.leader.record();
             }
             AppendOutcome::Appended(Empty {})
         }
@@ -240,10 +231,10 @@ fn vote_from_wire(vote: link::Vote) -> Vote<u64> {
     Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) }
 }
 
-fn id_to_wire(id: LogId<u64>) -> EntryId {
+pub(crate) fn id_to_wire(id: LogId<u64>) -> EntryId {
     EntryId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-fn id_from_wire(id: EntryId) -> LogId<u64> {
+pub(crate) fn id_from_wire(id: EntryId) -> LogId<u64> {
     log_id(tributary_store::Leader { term: id.term, node: id.node }, id.index)
 }

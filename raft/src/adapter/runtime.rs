@@ -13,6 +13,9 @@ use openraft::async_runtime::{AsyncOneshotSendExt, AsyncRuntime};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
+/// The time for those timers of openraft that are not used.
+pub(crate) const NEVER: Duration = Duration::from_secs(24 * 3600);
+
 /// tokio's clock, which tests can pause and the simulator replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(tokio::time::Instant);
@@ -135,8 +138,9 @@ impl AsyncRuntime for Runtime {
         tokio::time::sleep_until(deadline.0)
     }
 
+    /// A timeout of zero means none: see `config` in `instance`.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(time: Duration, future: F) -> Timeout<F> {
-        Timeout { future, sleep: Self::sleep(time) }
+        Timeout { future, sleep: Self::sleep(if time.is_zero() { NEVER } else { time }) }
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -1,13 +1,10 @@
 //! The types with which openraft is used, and their encoding.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use bytes::Bytes;
-use openraft::{CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
+use openraft::{CommittedLeaderId, EmptyNode, LogId, Membership, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
-use tributary_proto::ShardId;
-use tributary_proto::link::{CoreMember, Cores};
 use tributary_store::{Answer, Leader, LogPosition};
 
 use crate::adapter::runtime::Runtime;
@@ -17,35 +14,11 @@ openraft::declare_raft_types!(
         D = Proposal,
         R = Response,
         NodeId = u64,
-        Node = CoreMember,
+        Node = EmptyNode,
         Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Vec<u8>,
+        SnapshotData = (),
         AsyncRuntime = Runtime,
 );
-
-/// The number of a Raft group: that of its shard, or [`META`](Self::META).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RaftGroupId(pub(crate) u32);
-
-impl RaftGroupId {
-    /// The Raft group of the cluster's state. No shard has this number.
-    pub(crate) const META: Self = RaftGroupId(0xffff);
-}
-
-impl From<ShardId> for RaftGroupId {
-    fn from(shard: ShardId) -> Self {
-        RaftGroupId(shard.0.into())
-    }
-}
-
-impl fmt::Display for RaftGroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::META => f.write_str("the cluster's state"),
-            RaftGroupId(shard) => write!(f, "shard {shard}"),
-        }
-    }
-}
 
 /// The content of an entry.
 #[derive(Clone, Debug)]
@@ -66,8 +39,8 @@ pub(crate) struct Response {
 }
 
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type Members = Membership<u64, CoreMember>;
-pub(crate) type StoredMembers = StoredMembership<u64, CoreMember>;
+pub(crate) type Members = Membership<u64, EmptyNode>;
+pub(crate) type StoredMembers = StoredMembership<u64, EmptyNode>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 
 pub(crate) fn log_id(leader: Leader, index: u64) -> LogId<u64> {
@@ -89,9 +62,18 @@ pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote<u64> {
     Vote::new_committed(last_term + 1, node)
 }
 
-/// The members of a new Raft group: those in `voters` vote, and the others only follow.
-pub(crate) fn first_members(voters: impl IntoIterator<Item = u64>, all: Cores) -> StoredMembers {
-    StoredMembership::new(None, Membership::new(vec![voters.into_iter().collect()], all))
+/// The members of a new Raft group. They are in no entry of its log.
+pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> StoredMembers {
+    StoredMembership::new(None, Membership::new(vec![voters], learners))
+}
+
+/// Whether the cores that meet a condition are a majority of the voters; during a change, of the old and of the new ones.
+pub(crate) fn is_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
+    members.get_joint_config().iter().all(|voters| is_majority(voters, &is_met))
+}
+
+pub(crate) fn is_majority(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) -> bool {
+    2 * voters.iter().filter(|voter| is_met(**voter)).count() > voters.len()
 }
 
 pub(crate) fn encode_vote(vote: &Vote<u64>) -> Bytes {
@@ -116,12 +98,12 @@ pub(crate) fn decode_vote(encoded: &[u8]) -> Option<Vote<u64>> {
 
 /// A membership as it is stored: the entry that made it, the sets of voters, and all members.
 #[derive(Serialize, Deserialize)]
-struct EncodedMembers(Option<(u64, u64, u64)>, Vec<BTreeSet<u64>>, Cores);
+struct EncodedMembers(Option<(u64, u64, u64)>, Vec<BTreeSet<u64>>, BTreeSet<u64>);
 
 pub(crate) fn encode_members(stored: &StoredMembers) -> Bytes {
     let id = stored.log_id().map(|id| (id.leader_id.term, id.leader_id.node_id, id.index));
     let members = stored.membership();
-    let all = members.nodes().map(|(node, peer)| (*node, peer.clone())).collect();
+    let all = members.nodes().map(|(node, _)| *node).collect();
     let encoded = EncodedMembers(id, members.get_joint_config().clone(), all);
     serde_json::to_vec(&encoded).expect("numbers can be encoded").into()
 }
@@ -142,17 +124,11 @@ mod tests {
             assert_eq!(decode_vote(&encode_vote(&vote)), Some(vote));
         }
         assert_eq!(decode_vote(&[0; 16]), None);
-        let peer = |node: u64| {
-            let address = format!("core-{node}:7443");
-            (node, CoreMember { address, name: format!("core-{node}"), zone: "a".into() })
-        };
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let id = log_id(Leader { term: 2, node: 3 }, 400);
-        let changing = StoredMembership::new(
-            Some(id),
-            Membership::new(joint, (1..=5).map(peer).collect::<Cores>()),
-        );
-        for members in [changing, first_members([9], [peer(9), peer(3)].into())] {
+        let changing =
+            StoredMembership::new(Some(id), Membership::new(joint, BTreeSet::from_iter(1..=5)));
+        for members in [changing, first_members([9].into(), [3].into())] {
             assert_eq!(decode_members(&encode_members(&members)), Some(members));
         }
     }

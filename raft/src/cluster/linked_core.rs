@@ -1,94 +1,119 @@
-//! A core as other nodes reach it, and how the first cores form a cluster.
-//!
-//! Each of them asks all others who they are. Once all have answered, they are the members of the new cluster. A core
-//! remembers them, so that it never forms a second one.
+//! A core from its start until its data is open: it finds its cluster, and checks that it may take part.
 
-use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::join_all;
-use thiserror::Error;
-use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
-use tributary_journal::disk::{DiskError, Files};
+use futures::FutureExt;
+use futures::future::{join_all, select_ok};
+use openraft::AsyncRuntime;
+use rand::Rng;
+use tracing::info;
+use tributary_journal::disk::Disk;
 use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
-use tributary_proto::link::{AnswerKind, CoreIdentity, CoreMember, Cores, Identify, RequestKind};
+use tributary_proto::Clock;
+use tributary_proto::link::{AnswerKind, CoreIdentity, RequestKind};
+use tributary_store::Store;
 
+use crate::adapter::meta_replica::META_FILE;
+use crate::adapter::runtime::Runtime;
 use crate::cluster::core_service::CoreService;
-use crate::core_links::CoreLinks;
+use crate::cluster::discovery::{Discovery, Found, own_address};
+use crate::cluster::membership_error::MembershipError;
+use crate::node::core_links::CoreLinks;
+use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
+use crate::node::options::CoreOptions;
+use crate::node::raft_node::RaftNode;
+use crate::state::checked_json;
+use crate::state::roster::{Departure, Roster};
 
-/// The first members of the cluster, as JSON.
-const FILE: &str = "MEMBERS";
-/// The folder of the shards. A core without members that has one has always been alone.
-const SHARDS_DIR: &str = "shards";
-const ASK_EVERY: Duration = Duration::from_millis(500);
 const STARTING: &str = "this core is starting";
-const LOG_EVERY: Duration = Duration::from_secs(30);
 
 /// Answers other nodes from the moment when the core listens. Until its data is open, it only says who it is.
 pub struct LinkedCore {
-    node: u64,
-    /// This core without its address, which only the others know.
-    own: CoreMember,
-    shards: u16,
-    members: OnceLock<Cores>,
+    id: u64,
+    /// A random number that only this process knows.
+    boot: u64,
+    options: CoreOptions,
+    links: Option<CoreLinks>,
+    file: Arc<NodeFile>,
     service: OnceLock<CoreService>,
 }
 
-#[derive(Debug, Error)]
-pub enum FormError {
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    #[error(
-        "the file {FILE} in the data folder is damaged: copy it from another core of the cluster"
-    )]
-    Damaged,
-    #[error(
-        "the data folder belongs to a cluster of one core, and link.initial_members lists {listed}: start with an empty \
-         folder, or empty the list"
-    )]
-    Alone { listed: usize },
-    #[error(
-        "the cluster of {address} was formed without this core, or with an earlier data folder of it: this release cannot \
-         add cores to a cluster"
-    )]
-    FormedWithoutThis { address: String },
-    #[error(
-        "{address} has {shards} shards, and this core {own}: all cores need the same store.shards"
-    )]
-    OtherShards { address: String, shards: u32, own: u16 },
-    #[error(
-        "link.initial_members must list the address of each core once, and of this one too. Each core needs a certificate \
-         with a name of its own, and a data folder that is no copy of another one"
-    )]
-    NotAmongThem,
-}
-
-/// Whether the data folder belongs to a cluster of several cores.
-pub async fn has_peers(files: &dyn Files) -> Result<bool, FormError> {
-    Ok(stored_members(files).await?.is_some_and(|members| members.len() > 1))
-}
-
-async fn stored_members(files: &dyn Files) -> Result<Option<Cores>, FormError> {
-    let stored = files.read(FILE).await?;
-    stored.map(|stored| serde_json::from_slice(&stored)).transpose().map_err(|_| FormError::Damaged)
-}
-
 impl LinkedCore {
-    /// `name` is the name in the core's certificate, without `core/`.
-    pub fn new(node: u64, name: &str, zone: &str, shards: u16) -> Arc<Self> {
-        let own = CoreMember { address: String::new(), name: name.into(), zone: zone.into() };
-        Arc::new(LinkedCore {
-            node,
-            own,
-            shards,
-            members: OnceLock::new(),
+    /// Reads the core's id, or draws one. A core that its cluster has replaced deletes its old replicas first.
+    pub async fn open(
+        disk: Arc<dyn Disk>,
+        mut options: CoreOptions,
+        links: Option<CoreLinks>,
+    ) -> Result<Arc<Self>, MembershipError> {
+        let stored: Option<NodeRecord> = match disk.read(NODE_FILE).await? {
+            Some(stored) => Some(checked_json::decode(&stored).ok_or(MembershipError::Damaged)?),
+            None if disk.read(META_FILE).await?.is_some() => return Err(MembershipError::Damaged),
+            None => None,
+        };
+        let mut new =
+            stored.is_none().then(|| NodeRecord { id: random(), ..NodeRecord::default() });
+        if let Some(NodeRecord { id, roster: Some(roster), .. }) = &stored {
+            if links.is_none() && !roster.cores.keys().eq([id]) {
+                return Err(MembershipError::NeedsLink);
+            }
+            match check_membership(*id, &options, roster) {
+                Err(MembershipError::Replaced) => {
+                    info!(
+                        "the cluster has replaced this core, which deletes its old replicas and joins under a new id"
+                    );
+                    disk.remove(META_FILE).await?;
+                    Store::erase(&*disk).await?;
+                    let former_peers =
+                        roster.staying().map(|(_, core)| core.address.clone()).collect();
+                    new = Some(NodeRecord { id: random(), former_peers, ..NodeRecord::default() });
+                }
+                checked => checked?,
+            }
+        }
+        let file = NodeFile::new(disk, stored.unwrap_or_default());
+        if let Some(new) = new {
+            file.update(|record| *record = new).await?;
+        }
+        let NodeRecord { id, mut former_peers, .. } = file.record();
+        former_peers.retain(|address| !options.initial_members.contains(address));
+        options.initial_members.extend(former_peers);
+        Ok(Arc::new(LinkedCore {
+            id,
+            boot: random(),
+            options,
+            links,
+            file,
             service: OnceLock::new(),
-        })
+        }))
+    }
+
+    /// Finds the core's cluster. A core without data waits until it has joined or formed one. The link must answer meanwhile.
+    pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
+        let mut roster = match self.file.record().roster {
+            Some(roster) => roster,
+            None => Box::pin(self.find_cluster()).await?,
+        };
+        let mut options = self.options.clone();
+        if let Some(links) = &self.links {
+            if let Some(newer) = self.newer_roster(links, &roster).await? {
+                roster = newer;
+                self.file.update(|record| record.roster = Some(roster.clone())).await?;
+            }
+            check_membership(self.id, &options, &roster)?;
+            let reached_at = self.reach_self(links, &roster.cores[&self.id].address).await?;
+            options.address = own_address(&options, links, reached_at);
+        }
+        Ok(RaftNode::new(
+            self.id,
+            options,
+            roster,
+            Some(self.file.clone()),
+            self.links.clone(),
+            clock,
+        ))
     }
 
     /// Answers all requests from now on.
@@ -96,117 +121,150 @@ impl LinkedCore {
         assert!(self.service.set(service).is_ok(), "a core has one service");
     }
 
-    /// The first members of this core's cluster. A core without data forms one with the cores at `addresses`, and waits
-    /// until all of them have answered.
-    pub async fn first_members(
-        &self,
-        files: &dyn Files,
-        links: &CoreLinks,
-        addresses: &[String],
-    ) -> Result<Cores, FormError> {
-        let members = match stored_members(files).await? {
-            Some(stored) => {
-                self.check_unchanged(&stored, addresses);
-                stored
+    async fn find_cluster(&self) -> Result<Roster, MembershipError> {
+        let (id, options) = (self.id, &self.options);
+        // A folder that has shards but no roster was restored from an export. It begins alone, and others can join it.
+        let restored_shards = Store::shard_count(&*self.file.disk).await?;
+        let found = match &self.links {
+            Some(links) if restored_shards.is_none() && !options.initial_members.is_empty() => {
+                Discovery { id, options, links }.find_cluster().await?
             }
-            None => {
-                let has_data = !files.list(SHARDS_DIR).await?.is_empty();
-                let members = match addresses.len() {
-                    _ if has_data => self.alone(),
-                    0 | 1 => self.alone(),
-                    _ => self.find_others(links, addresses).await?,
-                };
-                let encoded =
-                    serde_json::to_vec(&members).expect("text and numbers can be encoded");
-                files.replace(FILE, encoded.into()).await?;
-                members
+            Some(_) | None => {
+                let shards = restored_shards.unwrap_or(options.shards);
+                Found::First(Roster::first(
+                    [(id, options.member())].into(),
+                    shards,
+                    options.settings.clone(),
+                ))
             }
         };
-        if members.len() == 1 && addresses.len() > 1 {
-            return Err(FormError::Alone { listed: addresses.len() });
-        }
-        Ok(self.members.get_or_init(|| members).clone())
+        let (first_roster, roster) = match found {
+            Found::First(roster) => (Some(roster.clone()), roster),
+            Found::Joined(roster) => (None, roster),
+        };
+        let new =
+            NodeRecord { id, roster: Some(roster.clone()), first_roster, ..NodeRecord::default() };
+        self.file.update(|record| *record = new).await?;
+        Ok(roster)
     }
 
-    /// Warns of settings that have no effect after the cluster was formed.
-    fn check_unchanged(&self, stored: &Cores, addresses: &[String]) {
-        let formed_with: BTreeSet<_> = stored.values().map(|core| &core.address).collect();
-        if addresses.len() > 1 && !formed_with.iter().copied().eq(BTreeSet::from_iter(addresses)) {
-            warn!(
-                ?formed_with,
-                "link.initial_members has changed, which has no effect: this release cannot move cores to other addresses"
-            );
-        }
-        if let Some(own) = stored.get(&self.node).filter(|own| own.zone != self.own.zone) {
-            warn!(formed_with = own.zone, "link.zone has changed, which has no effect yet");
-        }
-    }
-
-    fn alone(&self) -> Cores {
-        [(self.node, self.own.clone())].into()
-    }
-
-    async fn find_others(
+    /// Returns the roster of the first other core that answers, if it is newer. The core does not wait for one to come up.
+    async fn newer_roster(
         &self,
         links: &CoreLinks,
-        addresses: &[String],
-    ) -> Result<Cores, FormError> {
-        let mut log_next = Instant::now() + ASK_EVERY * 4;
-        loop {
-            let ask = |address: &String| {
-                let address = address.clone();
-                async move { (links.quick(&address).ask(Identify {}, Bytes::new()).await, address) }
-            };
-            let (mut found, mut problems) = (Cores::new(), Vec::new());
-            for (answer, address) in join_all(addresses.iter().map(ask)).await {
-                match answer {
-                    Ok(CoreIdentity { shards, .. }) if shards != u32::from(self.shards) => {
-                        return Err(FormError::OtherShards { address, shards, own: self.shards });
-                    }
-                    Ok(CoreIdentity { members, .. }) if !members.is_empty() => {
-                        if members.contains_key(&self.node) {
-                            return Ok(members);
-                        }
-                        return Err(FormError::FormedWithoutThis { address });
-                    }
-                    Ok(CoreIdentity { node, name, zone, .. }) => {
-                        found.insert(node, CoreMember { address, name, zone });
-                    }
-                    Err(problem) => problems.push(format!("{address}: {problem}")),
+        own: &Roster,
+    ) -> Result<Option<Roster>, MembershipError> {
+        let others =
+            own.cores.iter().filter(|(id, _)| **id != self.id).map(|(_, core)| &core.address);
+        let ask = |address: String| {
+            async move {
+                let core = links
+                    .identify(&address)
+                    .await
+                    .ok()
+                    .filter(|core| core.node != self.id)
+                    .ok_or(())?;
+                let roster: Roster = checked_json::decode(&core.roster).ok_or(())?;
+                // The address of a former core may belong to a stranger by now, which must not keep the others from starting.
+                if roster.cluster == own.cluster || own.cores.len() == 1 {
+                    Ok((address, roster))
+                } else {
+                    Err(())
                 }
             }
-            if problems.is_empty() {
-                let names: HashSet<_> = found.values().map(|core| &core.name).collect();
-                let is_complete = found.len() == addresses.len()
-                    && names.len() == addresses.len()
-                    && found.contains_key(&self.node);
-                return if is_complete { Ok(found) } else { Err(FormError::NotAmongThem) };
+            .boxed()
+        };
+        let asked: Vec<_> = others.chain(&self.options.initial_members).cloned().map(ask).collect();
+        if asked.is_empty() {
+            return Ok(None);
+        }
+        match select_ok(asked).await {
+            Ok(((address, roster), _)) if roster.cluster != own.cluster => {
+                Err(MembershipError::OtherCluster { address })
             }
-            if Instant::now() >= log_next {
-                log_next = Instant::now() + LOG_EVERY;
-                info!("waiting for the other cores of the new cluster: {}", problems.join("; "));
+            Ok(((_, roster), _)) => Ok((roster.version > own.version).then_some(roster)),
+            Err(()) => Ok(None),
+        }
+    }
+
+    /// Returns an address at which this process answers. Fails if another process has the core's id at its `known` address.
+    async fn reach_self(
+        &self,
+        links: &CoreLinks,
+        known: &str,
+    ) -> Result<Option<String>, MembershipError> {
+        match links.identify(known).await {
+            Ok(core) if core.boot == self.boot => return Ok(Some(known.to_owned())),
+            Ok(core) if core.node == self.id => {
+                return Err(MembershipError::Twin { address: known.to_owned() });
             }
-            sleep(ASK_EVERY).await;
+            Ok(_) | Err(_) => {}
+        }
+        let listed = &self.options.initial_members;
+        let answers =
+            join_all(Vec::from_iter(listed.iter().map(|address| links.identify(address)))).await;
+        let own = answers
+            .iter()
+            .position(|answer| answer.as_ref().is_ok_and(|core| core.boot == self.boot));
+        Ok(own.map(|position| listed[position].clone()))
+    }
+
+    fn identity(&self) -> CoreIdentity {
+        let NodeRecord { roster, first_roster, .. } = self.file.record();
+        let encode =
+            |roster: Option<Roster>| roster.as_ref().map(checked_json::encode).unwrap_or_default();
+        CoreIdentity {
+            node: self.id,
+            boot: self.boot,
+            member: Some(self.options.member()),
+            roster: encode(roster),
+            first_roster: encode(first_roster),
+            shards: self.options.shards.into(),
+            settings: self.options.settings.0.clone(),
+            initial_members: self.options.initial_members.clone(),
         }
     }
 }
 
 #[async_trait]
 impl LinkService for LinkedCore {
+    fn core_id(&self) -> u64 {
+        self.id
+    }
+
     async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        match (request, self.service.get()) {
-            (RequestKind::Identify(_), _) => {
-                let members = self.members.get().cloned().unwrap_or_default();
-                let CoreMember { name, zone, .. } = self.own.clone();
-                let shards = self.shards.into();
-                AnswerKind::Identify(CoreIdentity { node: self.node, members, name, zone, shards })
+        match (peer, request, self.service.get()) {
+            (PeerName::Core(_), RequestKind::Identify(_), _) => {
+                AnswerKind::Identify(self.identity())
             }
-            (request, Some(service)) => service.answer(peer, request, bulk).await,
+            (_, request, Some(service)) => service.answer(peer, request, bulk).await,
             // An edge goes on to the next core.
-            (_, None) => match peer {
-                PeerName::Edge(_) => AnswerKind::Elsewhere(STARTING.into()),
-                PeerName::Core(_) => AnswerKind::Unavailable(STARTING.into()),
-            },
+            (PeerName::Edge(_), _, None) => AnswerKind::Elsewhere(STARTING.into()),
+            (PeerName::Core(_), _, None) => AnswerKind::Unavailable(STARTING.into()),
         }
     }
+}
+
+/// Checks that a roster has a place for this core and its build.
+pub(super) fn check_membership(
+    id: u64,
+    options: &CoreOptions,
+    roster: &Roster,
+) -> Result<(), MembershipError> {
+    options.levels.check("this core", roster.level).map_err(MembershipError::Refused)?;
+    let name = &options.name;
+    match (roster.cores.get(&id), roster.departures.get(&id)) {
+        // A single core may change its name, as it does between `tributary dev` and `tributary core`.
+        (Some(own), _) if own.name != *name && roster.cores.len() > 1 => {
+            Err(MembershipError::FolderOfOther { owner: own.name.clone(), name: name.clone() })
+        }
+        (Some(_), _) => Ok(()),
+        (None, Some(Departure::JournalSent)) => Err(MembershipError::Drained),
+        (None, _) if roster.id_of(name).is_some() => Err(MembershipError::NameTaken),
+        (None, _) => Err(MembershipError::Replaced),
+    }
+}
+
+fn random() -> u64 {
+    Runtime::thread_rng().r#gen()
 }

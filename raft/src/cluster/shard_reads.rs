@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout};
 use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 
-use crate::cluster::status::Cluster;
+use crate::cluster::handle::Cluster;
+use crate::node::peer::Traffic;
 
 /// Answers other cores' requests for the data of this one's shards.
 #[async_trait]
@@ -26,8 +27,6 @@ pub struct ShardReads {
     avoided: Mutex<HashMap<u64, Instant>>,
 }
 
-/// How long a core may take for its first answer to a query, which needs no search. Then another one is asked.
-const FIRST_ANSWER: Duration = Duration::from_secs(1);
 const AVOIDED_FOR: Duration = Duration::from_secs(5);
 
 impl ShardReads {
@@ -42,20 +41,29 @@ impl ShardReads {
         failed: &HashSet<(u64, ShardId)>,
     ) -> Vec<(u64, Vec<ShardId>)> {
         let now = Instant::now();
-        let avoided: HashSet<u64> = {
+        let mut avoided: HashSet<u64> = {
             let mut avoided = self.avoided.lock().expect("nothing panics while it is held");
             avoided.retain(|_, until| *until > now);
             avoided.keys().copied().collect()
         };
+        let node = &self.cluster.node;
+        let cores: Vec<u64> = node.peers().iter().map(|peer| peer.id).collect();
+        avoided.extend(
+            cores
+                .iter()
+                .filter(|core| node.report_of(**core).is_none_or(|report| report.is_stopping)),
+        );
+        let holders: HashMap<_, _> = shards
+            .iter()
+            .map(|shard| (*shard, self.cluster.groups.of(*shard).other_holders()))
+            .collect();
         let (mut parts, mut left) = (Vec::new(), shards.to_vec());
         for spared in [&avoided, &HashSet::new()] {
             loop {
-                let cores = self.cluster.groups.node.others().map(|(id, _)| id);
-                let usable = cores.filter(|id| !spared.contains(id));
+                let usable = cores.iter().copied().filter(|id| !spared.contains(id));
                 let held_by = |id: u64| -> Vec<ShardId> {
                     let is_held = |shard: &&ShardId| {
-                        self.cluster.groups.of(**shard).holders.contains(&id)
-                            && !failed.contains(&(id, **shard))
+                        holders[*shard].contains(&id) && !failed.contains(&(id, **shard))
                     };
                     left.iter().filter(is_held).copied().collect()
                 };
@@ -93,7 +101,12 @@ impl OtherNodes for ShardReads {
             let ask = |(core, part): (u64, Vec<ShardId>)| {
                 let request = request.clone();
                 async move {
-                    let answer = timeout(FIRST_ANSWER, self.read(core, &part, request)).await;
+                    // The first answer to a query needs no search, so a core that takes this long is gone.
+                    let answer = timeout(
+                        self.cluster.node.election_timeout(),
+                        self.read(core, &part, request),
+                    )
+                    .await;
                     let late = |_| Err(Refusal::Failed("it does not answer".to_owned()));
                     (core, part, answer.unwrap_or_else(late))
                 }
@@ -112,7 +125,7 @@ impl OtherNodes for ShardReads {
                                 (part, error)
                             }
                         };
-                        let name = &self.cluster.groups.node.cores[&core].name;
+                        let name = self.cluster.node.roster().name(core);
                         found.reason = format!("{name}: {error}");
                         failed.extend(lacking.into_iter().map(|shard| (core, shard)));
                     }
@@ -133,7 +146,7 @@ impl OtherNodes for ShardReads {
     }
 
     fn report_violation(&self, core: u64, what: &str) {
-        self.cluster.groups.node.report_protocol_error(core, what);
+        self.cluster.node.report_protocol_error(core, what);
     }
 }
 
@@ -147,7 +160,7 @@ enum Refusal {
 impl ShardReads {
     async fn read(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, Refusal> {
         let shards = shards.iter().map(|shard| shard.0.into()).collect();
-        match self.cluster.groups.node.ask(core, ReadShards { shards }, request).await {
+        match self.cluster.node.ask(core, Traffic::Bulk, ReadShards { shards }, request).await {
             Ok(ReadOutcome::Data(answer)) => Ok(answer),
             Ok(ReadOutcome::LagsIn(ShardList { shards })) => {
                 Err(Refusal::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))

@@ -1,7 +1,6 @@
-//! The cluster as one of its cores sees it: its own shards, and what the other cores say of theirs.
+//! The status of the cluster: each core reports on its own replicas, and the core that was asked unites the reports.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,164 +9,223 @@ use tokio::time::timeout;
 use tributary_proto::admin::{
     CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer, StatusRequest,
 };
-use tributary_proto::link::{CloseEdges, CoreMember};
-use tributary_proto::{EdgeId, ShardId};
-use tributary_store::StoreHandle;
 
-use crate::cluster::edge_reports::EdgeReports;
-use crate::cluster::meta::Meta;
-use crate::cluster::raft_groups::RaftGroups;
+use crate::cluster::handle::Cluster;
+use crate::cluster::warnings::warnings;
+use crate::node::peer::Traffic;
+use crate::replication::raft_group::RaftGroup;
+use crate::state::raft_group_id::RaftGroupId;
+use crate::state::roster::{Departure, id_text, newest_level};
 
-#[derive(Clone)]
-pub struct Cluster {
-    pub store: StoreHandle,
-    pub meta: Arc<Meta>,
-    pub groups: Arc<RaftGroups>,
-    pub reports: Arc<EdgeReports>,
-}
+/// How long another core may take to say how it is. A core that has been silent for this long is not asked.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long another core may take to say how it is.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-
-fn node_text(id: u64) -> String {
-    format!("{id:016x}")
-}
+/// The report of each core, or the reason why there is none.
+type Reports = BTreeMap<u64, Result<StatusAnswer, String>>;
 
 impl Cluster {
-    /// The replicas of this core.
-    pub fn own_status(&self) -> StatusAnswer {
+    /// The report of this core. Its list of shards includes the cluster's state.
+    pub(crate) async fn own_status(&self) -> StatusAnswer {
         let (views, failures) = self.store.views_and_failures();
-        let own = node_text(self.groups.node.id);
-        let replica =
-            |entries, failure: String| ReplicaStatus { node: own.clone(), entries, failure };
-        let state = self.meta.state();
-        let open = views.iter().map(|view| ShardStatus {
-            shard: view.shard().0.into(),
-            entries: view.entries(),
-            complete_to_ms: view.completeness().of_awaited(|edge| state.is_awaited(edge)),
-            leader: self.groups.leader(view.shard()).map(node_text).unwrap_or_default(),
-            replicas: vec![replica(view.entries(), String::new())],
-            failure: String::new(),
-        });
-        let failed = failures.iter().map(|failure| ShardStatus {
-            shard: failure.shard.0.into(),
-            failure: failure.to_string(),
-            replicas: vec![replica(0, failure.to_string())],
-            ..ShardStatus::default()
-        });
+        let roster = self.node.roster();
+        let mut shards = Vec::new();
+        for view in views {
+            let bytes = view.total_bytes().await.unwrap_or(0);
+            let complete_to_ms = view.completeness().of_awaited(|edge| roster.is_awaited(edge));
+            shards.push(ShardStatus {
+                bytes,
+                complete_to_ms,
+                ..own_replica(self.groups.of(view.shard()), view.entries(), String::new())
+            });
+        }
+        shards.extend(
+            failures
+                .iter()
+                .map(|failure| own_replica(self.groups.of(failure.shard), 0, failure.to_string())),
+        );
+        let meta = &self.groups.meta;
+        shards.extend(
+            meta.running()
+                .map(|instance| own_replica(meta, instance.applied().entries, String::new())),
+        );
+        let heard = self
+            .node
+            .peers()
+            .into_iter()
+            .filter(|peer| peer.silence() < STATUS_TIMEOUT && peer.report().is_some());
+        let round_trips_us = heard
+            .filter_map(|peer| Some((id_text(peer.id), peer.round_trip()?.as_micros() as u64)))
+            .collect();
+        let name = roster.name(self.node.id);
         StatusAnswer {
-            cluster: state.cluster.clone(),
-            version: env!("CARGO_PKG_VERSION").into(),
-            node: own.clone(),
-            cores: Vec::new(),
-            shards: open.chain(failed).collect(),
-            edges: self.reports.all(),
+            shards,
+            cores: vec![CoreStatus { round_trips_us, ..CoreStatus::default() }],
+            edges: self
+                .reports
+                .all()
+                .into_iter()
+                .map(|edge| EdgeStatus { core: name.clone(), ..edge })
+                .collect(),
+            ..StatusAnswer::default()
         }
     }
 
     /// All cores, and the replicas of those that answer.
     pub async fn status(&self) -> StatusAnswer {
-        let node = &self.groups.node;
-        let ask = |id| async move {
-            let answer =
-                timeout(STATUS_TIMEOUT, node.ask(id, StatusRequest {}, Bytes::new())).await;
-            (id, answer.unwrap_or_else(|_| Err("it does not answer".to_owned())))
-        };
-        let own = self.own_status();
-        let asked: Vec<_> = node.others().map(|(id, _)| ask(id)).collect();
-        let mut answers = BTreeMap::from_iter(join_all(asked).await);
-        answers.insert(self.groups.node.id, Ok(own.clone()));
-        let known = || answers.values().filter_map(|answer| answer.as_ref().ok());
-        let shards = merge(self.store.shards(), known().flat_map(|status| &status.shards));
-        let mut edges = BTreeMap::new();
-        for edge in known().flat_map(|status| &status.edges) {
-            let newest = edges.entry(&edge.id).or_insert(edge);
-            let order = |edge: &EdgeStatus| (edge.is_connected, edge.reported_ms);
-            if order(edge) > order(newest) {
-                *newest = edge;
+        let roster = self.node.roster();
+        let asked: Vec<_> = roster.cores.keys().map(|id| self.report_of(*id)).collect();
+        let reports: Reports = join_all(asked).await.into_iter().collect();
+        let mut shards = merge(
+            self.groups.all().map(|group| group.id),
+            reports.values().flatten().flat_map(|report| &report.shards),
+        );
+        shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
+        let state = shards.pop();
+        let mut edges: Vec<_> =
+            reports.values().flatten().flat_map(|report| report.edges.clone()).collect();
+        // Of each edge, the latest report stays.
+        edges.sort_by(|a, b| {
+            (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
+        });
+        edges.dedup_by(|a, b| a.id == b.id);
+        let meta = self.node.state();
+        let cores = roster.cores.iter().map(|(id, member)| {
+            let node = id_text(*id);
+            let placements = meta.placements.range(..RaftGroupId::META);
+            let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
+            CoreStatus {
+                address: member.address.clone(),
+                name: member.name.clone(),
+                zone: member.zone.clone(),
+                release: member.release.clone(),
+                newest_level: newest_level(member),
+                holds: placements.filter(|(_, placement)| placement.voters.contains(id)).count()
+                    as u32,
+                leads: shards.iter().filter(|shard| shard.leader == node).count() as u32,
+                leads_state: state.as_ref().is_some_and(|state| state.leader == node),
+                problem: reports[id].as_ref().err().cloned().unwrap_or_default(),
+                leaving: in_words(roster.departures.get(id)).into(),
+                round_trips_us: reported
+                    .map(|core| core.round_trips_us.clone())
+                    .unwrap_or_default(),
+                node,
             }
-        }
-        let core = |(id, member): (&u64, &CoreMember)| {
-            let node = node_text(*id);
-            let CoreMember { address, name, zone } = member.clone();
-            let holds = (0..self.store.shards())
-                .filter(|shard| self.groups.of(ShardId(*shard)).holders.contains(id))
-                .count();
-            let leads = shards.iter().filter(|shard| shard.leader == node).count();
-            let problem = answers[id].as_ref().err().cloned().unwrap_or_default();
-            let (leads, holds) = (leads as u32, holds as u32);
-            let leads_state = self.meta.raft_group.leader() == Some(*id);
-            CoreStatus { node, address, name, zone, leads, holds, problem, leads_state }
-        };
-        let mut cores: Vec<_> = self.groups.node.cores.iter().map(core).collect();
+        });
+        let mut cores: Vec<_> = cores.collect();
         cores.sort_by(|a, b| a.name.cmp(&b.name));
-        let edges = edges.into_values().cloned().collect();
-        StatusAnswer { cores, shards, edges, ..own }
-    }
-
-    /// Closes the producers of edges in the shards of which this core has a replica. Returns these shards.
-    pub(crate) async fn close_edges_here(&self, ids: &[String]) -> Result<Vec<u32>, String> {
-        let edges: Vec<EdgeId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
-        let mut done = Vec::new();
-        for view in self.store.views() {
-            let shard = view.shard();
-            // An old replica may not know the latest producers.
-            if !self.groups.is_current(shard) {
-                continue;
-            }
-            for close in view.close_messages() {
-                if edges.contains(&close.producer().edge) {
-                    let closed = self.store.propose(shard, close).await;
-                    closed.map_err(|error| error.to_string())?;
-                }
-            }
-            done.push(shard.0.into());
+        StatusAnswer {
+            cluster: roster.cluster.clone(),
+            version: env!("CARGO_PKG_VERSION").into(),
+            node: id_text(self.node.id),
+            level: roster.level,
+            settings: roster.settings.0.clone(),
+            warnings: warnings(&self.node, &cores),
+            cores,
+            shards,
+            state,
+            edges,
         }
-        Ok(done)
     }
 
-    /// Closes the producers of edges in all shards.
-    pub async fn close_edges(&self, ids: &[String]) -> Result<(), String> {
-        let mut done = self.close_edges_here(ids).await?;
-        let mut problem = "no core has a sound replica".to_owned();
-        let mut others = self.groups.node.others();
-        while let Some(missing) = (0..u32::from(self.store.shards())).find(|id| !done.contains(id))
-        {
-            let Some((core, _)) = others.next() else {
-                return Err(format!(
-                    "every shard has to forget the edge, but shard {missing} cannot: {problem}"
-                ));
+    async fn report_of(&self, core: u64) -> (u64, Result<StatusAnswer, String>) {
+        let silence = self.node.peer(core).map(|peer| peer.silence()).unwrap_or_default();
+        let report = if core == self.node.id {
+            Ok(self.own_status().await)
+        } else if silence > STATUS_TIMEOUT {
+            Err(format!("no answer for {} s", silence.as_secs()))
+        } else {
+            let asked = self.node.ask(core, Traffic::Bulk, StatusRequest {}, Bytes::new());
+            timeout(STATUS_TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer".into()))
+        };
+        (core, report)
+    }
+
+    /// Says which replicas a shard lacks, and which still have to move.
+    fn compare_with_ring(&self, shard: &mut ShardStatus, reports: &Reports) {
+        let (id, topology) = (RaftGroupId(shard.shard), self.node.topology());
+        let voters = self
+            .node
+            .state()
+            .placements
+            .get(&id)
+            .map(|placement| placement.voters.clone())
+            .unwrap_or_default();
+        let wanted = &topology.voters[&id];
+        let replica = |core| shard.replicas.iter().find(|replica| replica.node == id_text(core));
+        let fault = |core: &u64| {
+            let fault = match replica(*core) {
+                Some(replica) if replica.is_current => return None,
+                Some(replica) if !replica.failure.is_empty() => "has a damaged replica",
+                Some(_) if shard.leader.is_empty() => "has no leader",
+                Some(_) => "is catching up",
+                None if topology.roster.is_lost(*core) => "was lost",
+                None if reports.get(core).is_some_and(Result::is_ok) => "waits for a copy",
+                None => "is away",
             };
-            match self.groups.node.ask(core, CloseEdges { ids: ids.to_vec() }, Bytes::new()).await {
-                Ok(shards) => done.extend(shards),
-                Err(error) => problem = error,
-            }
-        }
-        Ok(())
+            Some(format!("{} {fault}", topology.roster.name(*core)))
+        };
+        let mut faults: Vec<_> = voters.iter().filter_map(fault).collect();
+        faults.sort();
+        faults.extend((voters.len() < wanted.len()).then(|| "new replicas are being added".into()));
+        let to_copy = wanted.iter().filter(|core| match replica(**core) {
+            Some(replica) => !replica.failure.is_empty(),
+            None => reports.get(core).is_some_and(Result::is_ok),
+        });
+        shard.bytes_to_copy = to_copy.count() as u64 * shard.bytes;
+        shard.shortage = faults.join(", ");
+        shard.is_moving = voters != wanted.iter().copied().collect();
     }
 }
 
-/// Unites what several cores say of the same shards.
-fn merge<'a>(shards: u16, reports: impl Iterator<Item = &'a ShardStatus>) -> Vec<ShardStatus> {
-    let missing = |shard| ShardStatus {
-        shard,
-        failure: "no core that answers has a sound replica".into(),
+fn own_replica(group: &RaftGroup, entries: u64, failure: String) -> ShardStatus {
+    let node = id_text(group.node.id);
+    let leads = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
+    ShardStatus {
+        shard: group.id.0,
+        entries,
+        leader: if leads { node.clone() } else { String::new() },
+        replicas: vec![ReplicaStatus {
+            node,
+            entries,
+            failure: failure.clone(),
+            is_current: group.is_current(),
+        }],
+        failure,
         ..ShardStatus::default()
+    }
+}
+
+fn in_words(departure: Option<&Departure>) -> &'static str {
+    match departure {
+        None => "",
+        Some(Departure::Draining) => "draining, sends its journal",
+        Some(Departure::JournalSent) => "draining",
+        Some(Departure::Lost) => "being replaced",
+    }
+}
+
+/// Unites what several cores say of the same Raft groups.
+fn merge<'a>(
+    ids: impl Iterator<Item = RaftGroupId>,
+    reports: impl Iterator<Item = &'a ShardStatus>,
+) -> Vec<ShardStatus> {
+    let missing = |RaftGroupId(shard)| {
+        let failure = "no core that answers has a sound replica".into();
+        (shard, ShardStatus { shard, failure, ..ShardStatus::default() })
     };
-    let mut all: Vec<_> = (0..u32::from(shards)).map(missing).collect();
+    let mut all: BTreeMap<_, _> = ids.map(missing).collect();
     for report in reports {
-        let Some(shard) = all.get_mut(report.shard as usize) else { continue };
+        let Some(shard) = all.get_mut(&report.shard) else { continue };
         if report.failure.is_empty() {
             shard.failure.clear();
         }
-        // The leader itself knows best.
-        let is_leader = report.replicas.iter().any(|replica| replica.node == report.leader);
-        if shard.leader.is_empty() || is_leader {
+        if !report.leader.is_empty() {
             shard.leader.clone_from(&report.leader);
         }
         shard.entries = shard.entries.max(report.entries);
+        shard.bytes = shard.bytes.max(report.bytes);
         shard.complete_to_ms = shard.complete_to_ms.max(report.complete_to_ms);
         shard.replicas.extend(report.replicas.iter().cloned());
     }
-    all
+    all.into_values().collect()
 }

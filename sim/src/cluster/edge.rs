@@ -9,11 +9,12 @@ use madsim::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
 use tributary_journal::DataDir;
-use tributary_link::{Identity, Link, Patience};
+use tributary_link::{Identity, Link};
+use tributary_proto::link::Levels;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 use tributary_spanmetrics::{Config, Labels};
 
-use super::identities::{core_address, edge_ip};
+use super::identities::edge_ip;
 use super::outage::{Machine, StopSlot};
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
@@ -30,7 +31,7 @@ const QUEUE_BYTES: usize = 32 << 10;
 /// Short, so that groups are retired while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);
 /// How long an edge waits for an answer.
-const PATIENCE: Patience = Patience { least: Duration::from_secs(3), most: Duration::from_secs(5) };
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How soon a process is started again whose disk failed it at its start.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
@@ -65,8 +66,8 @@ struct Setting {
     region: &'static str,
     id: EdgeId,
     dedup_window: Duration,
-    /// The number of cores.
-    cores: u8,
+    /// The addresses of the cores.
+    cores: Vec<String>,
 }
 
 impl EdgeNode {
@@ -74,7 +75,7 @@ impl EdgeNode {
         region: &'static str,
         dedup_window: Duration,
         number: u8,
-        cores: u8,
+        cores: Vec<String>,
         identity: Identity,
         observed: Observed,
         plant: Option<Plant>,
@@ -154,15 +155,16 @@ impl Setting {
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
         let files = Arc::new(self.disk.clone());
         let endpoint = udp::endpoint((self.ip, 0).into(), None).await?;
-        let cores = (1..=self.cores).map(|core| core_address(core).to_string()).collect();
+        let cores = self.cores.clone();
         let link = Link::new(
             endpoint,
             self.identity.clone(),
             cores,
-            PATIENCE,
+            ANSWER_TIMEOUT,
             self.observed.protocol_errors.clone(),
         );
-        let shards = RemoteShards::load(link, self.region.into(), files.clone()).await?;
+        let shards =
+            RemoteShards::load(link, self.region.into(), Levels::SUPPORTED, files.clone()).await?;
         let shards = Arc::new(shards);
         let (edge, handle) = Edge::open(options, fresh, files, clock, shards.clone()).await?;
         let reports = tokio::spawn(shards.report(handle.id(), handle.metrics().clone()));

@@ -10,9 +10,9 @@ use crate::clock::now_ms;
 
 const PORT: u16 = 7443;
 
-/// Where a core listens. The first one has the number 1.
-pub(crate) fn core_address(number: u8) -> SocketAddr {
-    (Ipv4Addr::new(10, 0, 0, number), PORT).into()
+/// Where a core listens. The first one has the number 1. Each has a second port, to which it can move.
+pub(crate) fn core_address(number: u8, has_moved: bool) -> SocketAddr {
+    (Ipv4Addr::new(10, 0, 0, number), PORT + u16::from(has_moved)).into()
 }
 
 /// The IP address of an edge.

@@ -3,9 +3,10 @@
 mod core;
 mod edge;
 mod identities;
+mod observed_service;
 mod outage;
 
 pub(crate) use self::core::{CoreLife, CoreNode};
 pub(crate) use edge::{EdgeNode, GRACE, Life, SEGMENT_BYTES};
-pub(crate) use identities::Authority;
+pub(crate) use identities::{Authority, core_address};
 pub(crate) use outage::{Machine, Outage};

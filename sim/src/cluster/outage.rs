@@ -80,6 +80,15 @@ impl Machine {
         }
     }
 
+    /// Runs a future in the node's present process. Returns `None` if that ends first.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        // `self.node` belongs to the node's first life.
+        Handle::current().get_node(self.node.id())?.spawn(future).await.ok()
+    }
+
     /// The power goes now.
     pub(crate) fn lose_power(&self) {
         self.kill();

@@ -1,4 +1,4 @@
-//! Flips bits in data that was synced.
+//! Flips bits in data that was synced, or takes it away.
 //!
 //! Only records in front of the last synced batch are damaged. In the last batch an edge cannot distinguish damage from
 //! a torn write, so it could not report the loss.
@@ -23,6 +23,37 @@ struct Place {
 }
 
 impl SimDisk {
+    /// Makes the disk as empty as a new one.
+    pub(crate) async fn erase(&self) {
+        let disk = self.memory.reopen();
+        for name in disk.list("").await.expect("the disk is sound") {
+            // The name is that of a file or that of a folder.
+            let _ = (disk.remove(&name).await, disk.remove_dir(&name).await);
+        }
+        disk.sync_dir("").await.expect("the disk is sound");
+    }
+
+    /// Flips a bit of a file, if the file exists.
+    pub(crate) async fn harm_file(&self, path: &str) -> Option<()> {
+        let disk = self.memory.reopen();
+        let mut bytes = disk.read(path).await.ok()??.to_vec();
+        *bytes.choose_mut(&mut thread_rng())? ^= 1 << thread_rng().gen_range(0..8);
+        disk.replace(path, bytes.into()).await.ok()
+    }
+
+    /// Takes the last records of the log in a folder away, although they were synced.
+    pub(crate) async fn lose_last_writes(&self, dir: &str) -> Option<()> {
+        let disk = self.memory.reopen();
+        let path = format!(
+            "{dir}/{}",
+            disk.list(dir).await.ok()?.into_iter().rfind(|name| name.ends_with(".log"))?
+        );
+        let bytes = disk.read(&path).await.ok()??;
+        let first_lost =
+            records(&path, &bytes).into_iter().nth_back(thread_rng().gen_range(0..8))?;
+        disk.replace(&path, bytes.slice(..first_lost.at)).await.ok()
+    }
+
     /// Flips a bit of a record of the log in a folder; answers which record that was.
     pub(crate) async fn harm(&self, dir: &str) -> Option<u64> {
         let disk = self.memory.reopen();

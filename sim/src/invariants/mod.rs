@@ -20,6 +20,7 @@ mod refused_leaves_no_trace;
 mod repeats_count_once;
 mod replicas_are_alike;
 mod same_answer_again;
+mod settles;
 mod starts_again;
 mod stays_readable;
 
@@ -38,6 +39,7 @@ pub(crate) use refused_leaves_no_trace::{refused_leaves_no_trace, refused_retrya
 pub(crate) use repeats_count_once::repeats_count_once;
 pub(crate) use replicas_are_alike::replicas_are_alike;
 pub(crate) use same_answer_again::same_answer_again;
+pub(crate) use settles::{is_settled, settles};
 pub(crate) use starts_again::cannot_start;
 pub(crate) use stays_readable::stays_readable;
 

@@ -13,10 +13,11 @@ use tokio::time::{Instant, sleep};
 use tributary_oracle::WINDOW_MS;
 use tributary_store::{StoreHandle, View};
 
+use super::changes;
 use super::summary::Summary;
 use crate::clients::{Clients, Habit};
 use crate::clock::{LONGEST_STEP_S, now_ms};
-use crate::cluster::{Authority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage};
+use crate::cluster::{Authority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage, core_address};
 use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
 use crate::invariants::{self, Counted, Healed, Observed, RECOVERY, Violation};
 use crate::oracle::{Tally, tally_of};
@@ -31,9 +32,10 @@ const MEMORIES: [Duration; 2] = [Duration::from_secs(600), Duration::from_secs(4
 struct World {
     /// Bits of edges' journals flip while they are down.
     is_damaged: bool,
+    is_changing: bool,
     trace: Trace,
     observed: Observed,
-    /// One; or three, which have all shards; or five, which have three replicas of each.
+    /// One; or three, which have all shards; or five, which have three replicas of each. A changing cluster also has spares.
     cores: Vec<CoreNode>,
     clients: Rc<Clients>,
     summary: Summary,
@@ -41,7 +43,10 @@ struct World {
 
 pub(crate) async fn run(course: Course, trace: &Trace, summary: &Summary) -> Result<(), Violation> {
     let world = Rc::new(World::start(course, trace, summary));
-    let verdict = storm_and_heal(Rc::clone(&world)).await;
+    let verdict = tokio::select! {
+        verdict = Box::pin(storm_and_heal(Rc::clone(&world))) => verdict,
+        () = changes::restart_replaced_cores(&world.cores, trace) => unreachable!("it never ends"),
+    };
     world.sum_up().await;
     verdict
 }
@@ -65,6 +70,10 @@ async fn storm_and_heal(world: Rc<World>) -> Result<(), Violation> {
     let troubles = (0..2).map(|edge| spawn_local(Rc::clone(&world).trouble_on_and_on(edge)));
     storm.extend(troubles);
     for _ in 0..ROUNDS {
+        if world.is_changing {
+            while !changes::change(&world.cores, &world.trace).await? {}
+            world.summary.count(|counts| &mut counts.changes);
+        }
         world.round().await;
         if watcher.is_finished() {
             break;
@@ -89,29 +98,59 @@ impl World {
         let of_core = plant.filter(is_of_core);
         let count =
             if course.is_replicated { *[3, 5].choose(&mut thread_rng()).expect("some") } else { 1 };
+        let machines = if course.is_changing { changes::MACHINES } else { count };
         let core = |number| {
-            let (identity, observed) =
-                (authority.issue(&format!("core/{number}")), observed.clone());
-            CoreNode::start(number, count, course.shards(), identity, observed, of_core)
+            let identity = authority.issue(&format!("core/core-{number}"));
+            CoreNode::start(
+                number,
+                count,
+                identity,
+                observed.clone(),
+                Course { plant: of_core, ..course },
+            )
         };
-        let cores = (1..=count).map(core).collect();
+        let cores = (1..=machines).map(core).collect();
+        let addresses =
+            |has_moved| (1..=machines).map(move |core| core_address(core, has_moved).to_string());
+        let addresses: Vec<_> =
+            addresses(false).chain(addresses(true).filter(|_| course.is_changing)).collect();
         let memory = *MEMORIES.choose(&mut thread_rng()).expect("some");
         let edges = [(1, "north"), (2, "south")].map(|(number, region)| {
             let identity = authority.issue(&format!("edge/{region}"));
-            EdgeNode::start(region, memory, number, count, identity, observed.clone(), plant)
+            EdgeNode::start(
+                region,
+                memory,
+                number,
+                addresses.clone(),
+                identity,
+                observed.clone(),
+                plant,
+            )
         });
         let clients = Clients::new(trace.clone(), observed.clone(), edges, memory, course);
         let (trace, summary) = (trace.clone(), summary.clone());
         let is_damaged = course.is_damaged;
-        World { is_damaged, trace, observed, cores, clients: Rc::new(clients), summary }
+        World {
+            is_damaged,
+            is_changing: course.is_changing,
+            trace,
+            observed,
+            cores,
+            clients: Rc::new(clients),
+            summary,
+        }
+    }
+
+    fn cores_in_use(&self) -> Vec<&CoreNode> {
+        self.cores.iter().filter(|core| core.state().is_in_use).collect()
     }
 
     /// One node goes down and, after a while, comes back.
     async fn round(&self) {
-        pause(500..9_000).await;
+        pause(if self.is_changing { 1..3_000 } else { 500..9_000 }).await;
         let down_ms = thread_rng().gen_range(1..12_000);
         self.summary.count(|counts| &mut counts.outages);
-        let which = thread_rng().gen_range(0..4);
+        let which = thread_rng().gen_range(0..if self.is_changing { 8 } else { 4 });
         match self.clients.edges.get(which) {
             Some(edge) => {
                 let outage = Outage::random(Some(FINGERPRINTS));
@@ -124,13 +163,13 @@ impl World {
                 self.up_after(&edge.machine, edge.region, down_ms).await;
             }
             None => {
-                let number = thread_rng().gen_range(0..self.cores.len());
-                let (core, name) = (&self.cores[number], format!("core {}", number + 1));
+                let core @ CoreNode { name, .. } =
+                    *self.cores_in_use().choose(&mut thread_rng()).expect("some");
                 let outage = Outage::random(None);
                 self.trace.event(format_args!("{name}: {outage:?}"));
                 core.machine.go_down(outage).await;
                 core.unplug();
-                self.up_after(&core.machine, &name, down_ms).await;
+                self.up_after(&core.machine, name, down_ms).await;
             }
         }
     }
@@ -291,9 +330,10 @@ impl World {
             edge.clock.step_to(0);
         }
         self.clients.calm_down();
-        while self.cores.iter().any(|core| core.store().is_none()) {
-            pause(1..100).await;
-        }
+        let settled =
+            invariants::settles(&self.cores, |status| invariants::is_settled(&self.cores, status))
+                .await;
+        self.observed.check().and(settled)?;
         let unfinished = self.clients.are_done(RECOVERY).await.err().unwrap_or(0);
         self.observed.check()?;
         invariants::clients_get_through(unfinished)?;
@@ -309,7 +349,7 @@ impl World {
         let live = lives.iter().map(|life| life.producer).collect();
         let healed =
             Healed { complete_to_ms, live, flushed_at_ms: all_flushed_at_ms(complete_to_ms) };
-        for core in &self.cores {
+        for core in self.cores_in_use() {
             let store = core.store().expect("the core has long come up");
             let took = invariants::heals(&store, &healed).await;
             // An earlier violation says more than its consequences.
@@ -330,7 +370,7 @@ impl World {
             }
         }
         let exact = if self.is_damaged { held } else { oracle.borrow().exact_tally(&held) };
-        for core in &self.cores {
+        for core in self.cores_in_use() {
             let life = core.life().expect("the core has long come up");
             invariants::closed_refuses_batches(&self.observed, &life.store).await?;
             invariants::promql_agrees(life, &exact, complete_to_ms).await?;

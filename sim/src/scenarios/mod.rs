@@ -1,5 +1,6 @@
 //! The scenarios, one in each file.
 
+mod changes;
 pub(crate) mod crash_and_heal;
 mod summary;
 

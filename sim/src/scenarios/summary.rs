@@ -25,6 +25,8 @@ pub(crate) struct Counts {
     pub(crate) clock_steps: usize,
     /// The number of damaged journal records.
     pub(crate) damaged: usize,
+    /// Changes of the cluster: cores that joined, left, moved, or lost data.
+    pub(crate) changes: usize,
     /// Repeats to an edge that has just started.
     pub(crate) remembered: usize,
     /// The number of records that were trimmed from the journals.
@@ -54,7 +56,7 @@ impl Summary {
 }
 
 impl Counts {
-    fn named(&self) -> [(&'static str, u64); 12] {
+    fn named(&self) -> [(&'static str, u64); 13] {
         [
             ("requests", self.requests as u64),
             ("tries", self.tries as u64),
@@ -66,6 +68,7 @@ impl Counts {
             ("troubles", self.troubles as u64),
             ("steps", self.clock_steps as u64),
             ("damaged", self.damaged as u64),
+            ("changes", self.changes as u64),
             ("trimmed", self.trimmed),
             ("forgotten", self.forgotten),
         ]

@@ -19,7 +19,7 @@
 //!
 //! After a failed flush or write the database is closed and opened again, as after a crash: see `database`.
 //!
-//! A shard whose data is damaged fails as a whole, and other shards continue: see `failed`.
+//! A shard whose data is damaged fails as a whole, and other shards continue: see `closed`.
 //!
 //! An export is a checkpoint whose files are hard-linked into another folder before anything else is written. All
 //! data of a shard can be replaced by an export, or dropped: see `place`.

@@ -89,8 +89,18 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
-        let (mut views, mut failed) = self.store.views_and_failures();
+        // This comes before the views are taken, so that none is from the time when its replica still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
+        let (mut views, mut failed) = self.store.views_and_failures();
+        let others = others.map(|(others, mut elsewhere)| {
+            // A replica may have been deleted in between.
+            let lacks_view =
+                |shard: &ShardId| views.binary_search_by_key(shard, View::shard).is_err();
+            elsewhere.extend((0..self.store.shards()).map(ShardId).filter(lacks_view));
+            elsewhere.sort_unstable();
+            elsewhere.dedup();
+            (others, elsewhere)
+        });
         let Some((others, elsewhere)) = others.filter(|(_, elsewhere)| !elsewhere.is_empty())
         else {
             return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });

@@ -119,6 +119,15 @@ impl View {
         Ok(bytes)
     }
 
+    /// The approximate size of the rows of all tenants and of the head, in bytes.
+    pub async fn total_bytes(&self) -> disk::Result<u64> {
+        let mut bytes = self.head.bytes() as u64;
+        for tenant in self.tenants() {
+            bytes += self.bytes(&tenant).await?;
+        }
+        Ok(bytes)
+    }
+
     /// All tenants with data in this shard.
     pub fn tenants(&self) -> Vec<Tenant> {
         let mut tenants: Vec<_> = self.layouts.keys().map(|(tenant, _)| tenant.clone()).collect();

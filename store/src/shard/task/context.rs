@@ -14,7 +14,7 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::ShardRequest;
 use crate::shard::task::writer_permits::WriterPermits;
 
-/// What an open shard and a failed shard both need.
+/// What an open shard and a closed shard both need.
 pub(crate) struct Context {
     pub(crate) options: ShardOptions,
     pub(crate) requests: mpsc::Receiver<ShardRequest>,
@@ -24,8 +24,9 @@ pub(crate) struct Context {
     pub(crate) metrics: Arc<StoreMetrics>,
 }
 
-/// What queries get from a shard: the current view, or the reason why there is none.
-pub(crate) type PublishedView = Result<View, ShardFailure>;
+/// What queries get from a shard: the current view, or the reason why the shard has failed. It is `None` while
+/// the node has no replica of the shard.
+pub(crate) type PublishedView = Option<Result<View, ShardFailure>>;
 
 /// Why a shard's data is unavailable.
 #[derive(Clone, Debug, Error)]

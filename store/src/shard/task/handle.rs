@@ -30,14 +30,13 @@ pub struct ShardHandle {
     proposals: mpsc::Sender<ProposerRequest>,
     requests: mpsc::Sender<ShardRequest>,
     queue_bytes: Arc<Semaphore>,
-    /// `None` if the node has no replica of the shard.
-    published: Option<watch::Receiver<PublishedView>>,
+    published: watch::Receiver<PublishedView>,
 }
 
 impl ShardHandle {
     pub(crate) fn new(
         shard: ShardId,
-        published: Option<watch::Receiver<PublishedView>>,
+        published: watch::Receiver<PublishedView>,
     ) -> (Self, mpsc::Receiver<ProposerRequest>, mpsc::Receiver<ShardRequest>) {
         let (proposals, proposed) = mpsc::channel(MAX_REQUESTS);
         let (requests, received) = mpsc::channel(MAX_REQUESTS);
@@ -45,13 +44,13 @@ impl ShardHandle {
         (ShardHandle { shard, proposals, requests, queue_bytes, published }, proposed, received)
     }
 
-    pub(crate) fn published(&self) -> &Option<watch::Receiver<PublishedView>> {
+    pub(crate) fn published(&self) -> &watch::Receiver<PublishedView> {
         &self.published
     }
 
     /// Whether the node has a replica of the shard.
     pub(crate) fn is_here(&self) -> bool {
-        self.published.is_some()
+        self.published.borrow().is_some()
     }
 
     pub(crate) fn requests(&self) -> &mpsc::Sender<ShardRequest> {
@@ -135,7 +134,7 @@ impl ShardHandle {
     /// The current view. It contains at least everything acknowledged before this call. `None` if the node has no replica
     /// of the shard.
     pub fn view(&self) -> Option<Result<View, ShardFailure>> {
-        Some(self.published.as_ref()?.borrow().clone())
+        self.published.borrow().clone()
     }
 
     pub(crate) fn unavailable(&self, reason: impl ToString) -> ProposeError {

@@ -1,7 +1,7 @@
 //! The task that owns a shard, and the handle through which others use it.
 
+mod closed;
 pub(crate) mod context;
-mod failed;
 pub(crate) mod handle;
 pub(crate) mod open;
 pub(crate) mod proposer;

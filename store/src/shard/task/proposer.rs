@@ -9,9 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use tributary_proto::{Ack, ProposeError, ShardId, Shutdown};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shutdown};
 use tributary_spanmetrics::Tenant;
 use tributary_spanmetrics::codec::Writer;
 
@@ -24,7 +24,9 @@ use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
 use crate::shard::model::view::View;
 use crate::shard::read::find::DeleteCandidates;
 use crate::shard::task::context::PublishedView;
-use crate::shard::task::request::{Proposal, ProposerRequest, ShardRequest, payload_bytes};
+use crate::shard::task::request::{
+    NOT_HERE, Proposal, ProposerRequest, ShardRequest, payload_bytes,
+};
 
 /// How often a search for expired series is repeated because of other nodes' entries.
 const EXPIRE_ATTEMPTS: usize = 8;
@@ -42,14 +44,22 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Deletes data of a shard that this node cannot read.
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
+
+    /// Whether the cluster has other nodes, from which lost data can be copied.
+    fn has_peers(&self) -> bool;
+
+    /// Whether the shard's disks have room for batches. Other commands always pass, since they are small or free space.
+    fn has_room(&self, shard: ShardId) -> bool;
+
+    /// How long watermarks wait for more commands with which they can share an entry.
+    fn watermark_delay(&self) -> Duration;
 }
 
 pub(crate) struct Proposer {
     pub(crate) shard: ShardId,
     pub(crate) requests: mpsc::Receiver<ProposerRequest>,
     pub(crate) shard_task: mpsc::Sender<ShardRequest>,
-    /// `None` if the node has no replica of the shard.
-    pub(crate) published: Option<watch::Receiver<PublishedView>>,
+    pub(crate) published: watch::Receiver<PublishedView>,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) metrics: Arc<StoreMetrics>,
     /// Time of the next warning that commands are rejected.
@@ -58,8 +68,7 @@ pub(crate) struct Proposer {
 
 /// An entry ends with the command that reaches this size in bytes, so that it can be sent to replicas quickly.
 const ENTRY_BYTES: usize = 512 << 10;
-/// Why a node cannot read a shard of which only others have replicas.
-pub(crate) const NOT_HERE: &str = "this core has no replica of the shard";
+const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// Most commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
 /// Least time between two warnings that commands are rejected. Edges propose them again every few seconds.
@@ -86,6 +95,9 @@ impl Proposer {
             };
             // A caller may have gone away; it will propose its command again.
             match request {
+                ProposerRequest::Proposal(proposal) if self.lacks_room_for(&proposal) => {
+                    let _ = proposal.answer.send(Err(self.unavailable(&NO_ROOM)));
+                }
                 ProposerRequest::Proposal(first) => next = self.propose_waiting(first).await,
                 ProposerRequest::Delete(deletion, candidates, waiter) => {
                     let _ = waiter.send(self.delete(&deletion, candidates).await);
@@ -104,14 +116,19 @@ impl Proposer {
         let mut waiting = Vec::new();
         let mut next = None;
         let mut is_full = is_alone(&first.command.command);
+        let delay = self.consensus.watermark_delay();
+        let mut deadline =
+            (is_watermark(&first) && !delay.is_zero()).then(|| Instant::now() + delay);
         push_command(&first.command, &mut w);
         waiting.push((first.answer, first._queue_permit));
-        while !is_full && let Ok(request) = self.requests.try_recv() {
+        while !is_full && let Some(request) = self.next_request(deadline).await {
             match request {
                 ProposerRequest::Proposal(proposal)
                     if !is_alone(&proposal.command.command)
-                        && payload_bytes(&proposal.command.command) < ENTRY_BYTES =>
+                        && payload_bytes(&proposal.command.command) < ENTRY_BYTES
+                        && !self.lacks_room_for(&proposal) =>
                 {
+                    deadline = deadline.filter(|_| is_watermark(&proposal));
                     push_command(&proposal.command, &mut w);
                     waiting.push((proposal.answer, proposal._queue_permit));
                 }
@@ -130,12 +147,27 @@ impl Proposer {
         next
     }
 
+    /// Returns a request that is in the queue, or arrives before `deadline`.
+    async fn next_request(&mut self, deadline: Option<Instant>) -> Option<ProposerRequest> {
+        let Some(deadline) = deadline else { return self.requests.try_recv().ok() };
+        tokio::select! {
+            biased;
+            request = self.requests.recv() => request,
+            () = sleep_until(deadline) => None,
+        }
+    }
+
+    fn lacks_room_for(&self, proposal: &Proposal) -> bool {
+        matches!(proposal.command.command, ShardCommand::FromEdge(ProducerMessage::Batch(_)))
+            && !self.consensus.has_room(self.shard)
+    }
+
     /// Proposes an entry, and returns the answer to each of its commands.
     async fn propose(&mut self, commands: Writer, count: usize) -> Vec<Answer> {
         match self.consensus.propose(self.shard, commands.into_bytes().into()).await {
             Ok(answers) => answers,
             Err(error) => {
-                let failure = self.published.as_ref().and_then(|view| view.borrow().clone().err());
+                let failure = self.published.borrow().clone().and_then(Result::err);
                 // The reason why the shard has failed says what to do.
                 let error = failure.map_or(error, |failure| self.unavailable(&failure));
                 let now = Instant::now();
@@ -155,8 +187,9 @@ impl Proposer {
     }
 
     fn view(&self) -> Result<View, ProposeError> {
-        let published = self.published.as_ref().ok_or_else(|| self.unavailable(&NOT_HERE))?;
-        published.borrow().clone().map_err(|failure| self.unavailable(&failure))
+        let published =
+            self.published.borrow().clone().ok_or_else(|| self.unavailable(&NOT_HERE))?;
+        published.map_err(|failure| self.unavailable(&failure))
     }
 
     fn unavailable(&self, reason: &impl ToString) -> ProposeError {
@@ -225,4 +258,8 @@ impl Proposer {
         self.metrics.series_expired.add(if is_applied { count } else { 0 });
         Ok(is_applied)
     }
+}
+
+fn is_watermark(proposal: &Proposal) -> bool {
+    matches!(proposal.command.command, ShardCommand::FromEdge(ProducerMessage::Watermark { .. }))
 }

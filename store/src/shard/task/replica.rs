@@ -10,6 +10,7 @@ use tributary_proto::{ProposeError, ShardId};
 use crate::export::{ExportError, Part, ReadExported};
 use crate::log_position::LogPosition;
 use crate::shard::apply::log_entry::Answer;
+use crate::shard::task::context::PublishedView;
 use crate::shard::task::request::{
     ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest, ask,
 };
@@ -27,8 +28,9 @@ pub struct ReplicaState {
 pub struct Replica {
     pub shard: ShardId,
     pub log: StreamsHandle,
-    /// `None` while the shard has failed.
+    /// `None` while the shard is absent or has failed.
     pub state: watch::Receiver<Option<ReplicaState>>,
+    pub(crate) published: watch::Receiver<PublishedView>,
     pub(crate) requests: mpsc::Sender<ShardRequest>,
 }
 
@@ -61,6 +63,17 @@ impl Replica {
         let mode = ReplaceMode::AsReplica;
         let request = |answer| ShardRequest::Replace(ReplaceShard { import, mode, answer });
         ask(self.shard, &self.requests, request).await?
+    }
+
+    /// Whether the node has no data of the shard, not even damaged data.
+    pub fn is_absent(&self) -> bool {
+        self.published.borrow().is_none()
+    }
+
+    /// Deletes this replica, and waits until queries no longer get it.
+    pub async fn discard(&self) {
+        drop(self.requests.send(ShardRequest::Discard).await);
+        let _ = self.state.clone().wait_for(Option::is_none).await;
     }
 
     /// Whether the shard's task has ended.

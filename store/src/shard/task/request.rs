@@ -42,6 +42,8 @@ pub(crate) enum ShardRequest {
     Scrub(ScrubCursor, ScrubReply),
     Export(ExportRequest),
     Replace(ReplaceShard),
+    /// The shard deletes its data, since other nodes hold all its replicas now.
+    Discard,
 }
 
 /// Entries that the shard's task is to apply.
@@ -86,6 +88,9 @@ pub(crate) struct ImportSource {
 }
 
 pub(crate) type ScrubReply = oneshot::Sender<Result<ScrubPage, ProposeError>>;
+
+/// Why a node cannot read a shard of which only others have replicas.
+pub(crate) const NOT_HERE: &str = "this core has no replica of the shard";
 
 /// Most requests in the queue.
 pub(crate) const MAX_REQUESTS: usize = 256;

@@ -23,8 +23,8 @@ use crate::shard::model::options::ShardOptions;
 use crate::shard::model::scrub_page::ScrubCursor;
 use crate::shard::model::view::View;
 use crate::shard::storage::shard_log::ShardLog;
+use crate::shard::task::closed::ClosedShard;
 use crate::shard::task::context::{Context, PublishedView};
-use crate::shard::task::failed::FailedShard;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
@@ -104,8 +104,8 @@ impl ShardService {
     }
 
     /// Runs until `shutdown` is requested or every handle is dropped, and then writes a last checkpoint. Returns a
-    /// failed shard if the data turns out to be damaged.
-    pub(crate) async fn run(mut self: Box<Self>, shutdown: Shutdown) -> Option<Box<FailedShard>> {
+    /// closed shard if the data turns out to be damaged, or is discarded.
+    pub(crate) async fn run(mut self: Box<Self>, shutdown: Shutdown) -> Option<Box<ClosedShard>> {
         let mut requests = Vec::new();
         loop {
             self.begin_work().await;
@@ -117,7 +117,7 @@ impl ShardService {
                 // Shutdown comes before new work. A command without an acknowledgement is proposed again later.
                 biased;
                 () = shutdown.requested() => break,
-                error = damage.found() => return Some(self.fail(error).await),
+                error = damage.found() => return Some(self.close(Some(error)).await),
                 (writer, done) = self.writer.ended() => self.end_work(writer, done).await,
                 () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
                     self.retry = None;
@@ -128,7 +128,13 @@ impl ShardService {
                     if received == 0 {
                         break;
                     }
+                    let is_discarded = requests.iter().any(|request| matches!(request, ShardRequest::Discard));
                     self.handle_requests(&mut requests).await;
+                    if is_discarded {
+                        let mut closed = self.close(None).await;
+                        closed.discard().await;
+                        return Some(closed);
+                    }
                 }
             }
         }
@@ -139,9 +145,9 @@ impl ShardService {
         None
     }
 
-    async fn fail(mut self: Box<Self>, error: DiskError) -> Box<FailedShard> {
+    async fn close(mut self: Box<Self>, error: Option<DiskError>) -> Box<ClosedShard> {
         self.wait_for_writer().await;
-        let unavailable = self.unavailable(&error.clone().into());
+        let unavailable = self.unavailable(&error.clone().map_or(ShardError::Replaced, Into::into));
         self.waiting.append(&mut self.next_waiting);
         self.answer_waiting(&Err(unavailable.clone()));
         if let Some((_, waiter)) = self.scrub.take() {
@@ -154,7 +160,7 @@ impl ShardService {
             options, storage, requests, published, replica, permits, metrics, ..
         } = *self;
         let context = Context { options, requests, published, replica, permits, metrics };
-        Box::new(FailedShard::new(context, storage, dir, error))
+        Box::new(ClosedShard::new(context, storage, dir, error))
     }
 
     async fn handle_requests(&mut self, requests: &mut Vec<ShardRequest>) {
@@ -183,6 +189,8 @@ impl ShardService {
                     self.replace(replace).await;
                 }
                 ShardRequest::Scrub(cursor, waiter) => self.scrub = Some((cursor, waiter)),
+                // The caller closes the shard.
+                ShardRequest::Discard => {}
             }
         }
     }
@@ -267,6 +275,6 @@ impl ShardService {
             applied: LogPosition { entries: view.applied, leader: *leader },
             checkpoint: self.checkpoint,
         }));
-        drop(self.published.send_replace(Ok(self.state.view.clone())));
+        drop(self.published.send_replace(Some(Ok(self.state.view.clone()))));
     }
 }

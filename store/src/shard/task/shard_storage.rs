@@ -27,6 +27,8 @@ pub(crate) struct ShardStorage {
     /// Whether the next start may use the next folder, since an attempt to switch failed. Until this is settled,
     /// nothing may be acknowledged.
     is_uncertain: bool,
+    /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
+    pub(crate) may_create: bool,
     old: Vec<OldFolder>,
 }
 
@@ -48,16 +50,24 @@ impl ShardStorage {
     /// Starts with the first folder; `find` looks for the current one.
     pub(crate) fn new(disk: Arc<dyn Disk>, streams: StreamsHandle, shard: ShardId) -> Self {
         let place = Place::first(shard);
-        ShardStorage { disk, streams, place, is_uncertain: false, old: Vec::new() }
+        ShardStorage {
+            disk,
+            streams,
+            place,
+            is_uncertain: false,
+            may_create: false,
+            old: Vec::new(),
+        }
     }
 
-    /// Opens the shard's current data, as of its last checkpoint.
-    pub(crate) async fn find(&mut self) -> disk::Result<OpenShard> {
+    /// Opens the shard's current data, as of its last checkpoint. Returns `None` if the shard is absent.
+    pub(crate) async fn find(&mut self) -> disk::Result<Option<OpenShard>> {
         let place = Place::find(&*self.disk, self.place.shard()).await?;
         self.place = place;
         // An earlier attempt to switch folders may have failed with an unknown result.
         self.confirm_current().await?;
-        let opened = self.open(place).await?;
+        let is_here = self.may_create || Place::all(&*self.disk).await?.contains(&place);
+        let opened = if is_here { Some(self.open(place).await?) } else { None };
         // Only after the data could be opened: until then, other folders may help to repair the shard by hand.
         place.remove_others(&*self.disk, &self.streams).await;
         Ok(opened)
@@ -81,7 +91,12 @@ impl ShardStorage {
         mode: ReplaceMode,
         dir: Arc<str>,
     ) -> Result<OpenShard, ExportError> {
+        if mode == ReplaceMode::AsReplica {
+            // Without this file, the next start would take half a copy for the only folder of an absent shard.
+            self.place.make_current(&*self.disk).await?;
+        }
         let next = self.next_unused().await?;
+        self.streams.drop_stream(next.stream()).await?;
         let written = self.write_new(next, import, mode).await;
         if written.is_err() {
             next.remove(&*self.disk).await;
@@ -91,6 +106,21 @@ impl ShardStorage {
         // An error does no harm: the next start drops the stream as well.
         let _ = self.streams.drop_lazily(before.stream()).await;
         Ok(opened)
+    }
+
+    /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the views of the old data.
+    pub(crate) async fn discard(&mut self, dir: Arc<str>) -> disk::Result<()> {
+        let (before, next) = (self.place, self.next_unused().await?);
+        self.may_create = false;
+        self.switch_to(next, dir).await?;
+        // An error does no harm: the next start drops the stream as well.
+        let _ = self.streams.drop_lazily(before.stream()).await;
+        self.remove_old_folders().await;
+        Ok(())
+    }
+
+    pub(crate) fn has_old_folders(&self) -> bool {
+        !self.old.is_empty()
     }
 
     /// Writes the new data completely into an unused folder and stream.
@@ -139,13 +169,12 @@ impl ShardStorage {
 
     /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start: if the file that
     /// states the current folder is lost, one of them may be the shard's.
-    async fn next_unused(&self) -> Result<Place, ExportError> {
+    async fn next_unused(&self) -> disk::Result<Place> {
         let used = Place::all(&*self.disk).await?;
         let mut next = self.place.next();
         while used.contains(&next) {
             next = next.next();
         }
-        self.streams.drop_stream(next.stream()).await?;
         Ok(next)
     }
 

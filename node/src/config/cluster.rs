@@ -1,0 +1,32 @@
+//! The section `cluster`: the timers that all cores share.
+
+use super::Duration;
+use super::checks::Checks;
+use super::yaml::section;
+
+section! {
+    /// The timers that all cores share.
+    pub struct Cluster {
+        /// The longest round trip between two cores. A leader that is silent for 700ms and three times this long is replaced.
+        pub max_round_trip: Duration = Duration::ms(100),
+        /// How long a core may be away before the others take over its shards. 0s: for ever.
+        pub replace_after: Duration = Duration::minutes(15),
+    }
+}
+
+impl Cluster {
+    pub(super) fn check(&self, checks: &mut Checks) {
+        checks.within(
+            "max_round_trip",
+            self.max_round_trip,
+            Duration::ms(1)..=Duration::seconds(1),
+        );
+        if self.replace_after != Duration::ZERO {
+            checks.within(
+                "replace_after",
+                self.replace_after,
+                Duration::seconds(10)..=Duration::days(366),
+            );
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! `tributary ctl node`.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
+
+use super::client::{AdminArgs, Output, print_json};
+use super::progress::wait_until;
+use super::status::{print_status, table_of_cores};
+use crate::admin::cluster_json::cores_to_json;
+
+#[derive(Subcommand)]
+pub enum NodeCommand {
+    /// Lists the cores of the cluster
+    List(AdminArgs),
+    /// Moves all data away from a running core, which then leaves the cluster and ends
+    Drain {
+        /// Drains the core even if fewer than three cores remain
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        leave: LeaveArgs,
+    },
+    /// Removes a core that is lost for good. The other cores take over its shards
+    Remove(LeaveArgs),
+}
+
+#[derive(Args)]
+pub struct LeaveArgs {
+    /// Name or id
+    core: String,
+    /// Returns at once. The cluster carries on by itself, as it does after Ctrl+C
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(super) async fn run(command: NodeCommand) -> Result<()> {
+    match command {
+        NodeCommand::List(admin) => {
+            let status = admin.status().await?;
+            match admin.output {
+                Output::Json => print_json(&cores_to_json(&status)),
+                Output::Table => print!("{}", table_of_cores(&status)),
+            }
+            Ok(())
+        }
+        NodeCommand::Drain { force, leave } => {
+            let request = DrainCoreRequest { core: leave.core.clone(), force };
+            let leaving = leave.admin.call(async |core| core.drain_core(request).await).await?;
+            follow(&leave, &leaving.node).await
+        }
+        NodeCommand::Remove(leave) => {
+            let request = RemoveCoreRequest { core: leave.core.clone() };
+            let leaving = leave.admin.call(async |core| core.remove_core(request).await).await?;
+            follow(&leave, &leaving.node).await
+        }
+    }
+}
+
+/// Shows the progress until the core with this id has left.
+async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Result<()> {
+    if *no_wait {
+        eprintln!(
+            "{core} is leaving the cluster. 'tributary ctl status --wait' shows the progress."
+        );
+        return Ok(());
+    }
+    let status =
+        wait_until(admin, |status| status.cores.iter().all(|core| core.node != id)).await?;
+    eprintln!(
+        "{core} has left the cluster, and may be switched off. Take it out of link.cores of the edges."
+    );
+    print_status(&status, admin.output);
+    Ok(())
+}

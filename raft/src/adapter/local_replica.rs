@@ -1,0 +1,53 @@
+//! The data of one Raft group on this core. Shards and the cluster's state are replicated in the same way.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tributary_journal::log::streams::StreamsHandle;
+use tributary_store::{Replica, ReplicaState};
+
+use crate::adapter::meta_replica::MetaReplica;
+use crate::state::raft_group_id::RaftGroupId;
+
+#[derive(Clone)]
+pub(crate) enum LocalReplica {
+    Shard(Arc<Replica>),
+    Meta(Arc<MetaReplica>),
+}
+
+impl LocalReplica {
+    pub(crate) fn id(&self) -> RaftGroupId {
+        match self {
+            LocalReplica::Shard(replica) => replica.shard.into(),
+            LocalReplica::Meta(_) => RaftGroupId::META,
+        }
+    }
+
+    /// What the replica holds. It is `None` while the replica is absent or has failed.
+    pub(crate) fn state(&self) -> Option<ReplicaState> {
+        *self.subscribe().borrow()
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<ReplicaState>> {
+        match self {
+            LocalReplica::Shard(replica) => replica.state.clone(),
+            LocalReplica::Meta(replica) => replica.state.subscribe(),
+        }
+    }
+
+    /// The log of the core, which all replicas share.
+    pub(crate) fn streams(&self) -> &StreamsHandle {
+        match self {
+            LocalReplica::Shard(replica) => &replica.log,
+            LocalReplica::Meta(replica) => &replica.log,
+        }
+    }
+
+    /// Has the replica fail, since its log cannot be read.
+    pub(crate) async fn log_is_damaged(&self, reason: String) {
+        match self {
+            LocalReplica::Shard(replica) => replica.log_is_damaged(reason).await,
+            LocalReplica::Meta(replica) => replica.fail(&reason),
+        }
+    }
+}

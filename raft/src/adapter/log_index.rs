@@ -1,0 +1,172 @@
+//! What a Raft group keeps in memory of each entry of its log.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+use openraft::{Entry, EntryPayload, LogId};
+use tracing::warn;
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
+use tributary_store::{EntryContent, Leader, LogEntry, LogPosition};
+
+use crate::adapter::types::{Members, Proposal, TypeConfig, decode_members, last_of, log_id};
+
+/// The size of one read of the log, in bytes.
+pub(crate) const READ_BYTES: usize = 1 << 20;
+
+/// How much of the log is kept for members that are away, although a checkpoint contains it. The lower limit counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogRetention {
+    pub(crate) entries: u64,
+    pub(crate) bytes: u64,
+}
+
+/// All entries that were not purged, without their contents.
+#[derive(Debug, Default)]
+pub(crate) struct LogIndex {
+    /// The last entry that was purged.
+    pub(crate) purged: Option<LogId<u64>>,
+    /// The last entry that may be purged.
+    released: Option<LogId<u64>>,
+    entries: VecDeque<Logged>,
+}
+
+#[derive(Clone, Debug)]
+struct Logged {
+    leader: Leader,
+    kind: Kind,
+    bytes: u32,
+}
+
+#[derive(Clone, Debug)]
+enum Kind {
+    Blank,
+    Members(Box<Members>),
+    Commands,
+}
+
+impl LogIndex {
+    /// Reads a stream. The entries that the checkpoint contains are only `for_others`, and damage among them is skipped.
+    pub(crate) async fn read(
+        reader: &StreamReader,
+        stream: StreamId,
+        checkpoint: LogPosition,
+        for_others: bool,
+    ) -> Result<Self, StreamError> {
+        let Range { start, end } = reader.bounds(stream).unwrap_or_default();
+        if !(start.0..=end.0).contains(&checkpoint.entries) {
+            return Err(StreamError::Unfit {
+                what: "the log does not reach to the last checkpoint",
+            });
+        }
+        let mut first = if for_others { start.0 } else { checkpoint.entries };
+        let mut entries = VecDeque::new();
+        while first + (entries.len() as u64) < end.0 {
+            match reader.read(stream, Index(first + entries.len() as u64)..end, READ_BYTES).await {
+                Err(StreamError::Lost { index, .. }) if index.0 < checkpoint.entries => {
+                    warn!(%stream, %index, "an old entry of the log is damaged; no data is lost, but check the disk");
+                    entries.clear();
+                    first = index.0 + 1;
+                }
+                records => {
+                    for (_, record) in records? {
+                        entries.push_back(logged(&record)?);
+                    }
+                }
+            }
+        }
+        // openraft needs the id of the entry in front of the first one.
+        let purged = match first {
+            0 => None,
+            _ if first == checkpoint.entries => last_of(checkpoint),
+            _ => entries.pop_front().map(|entry| log_id(entry.leader, first)),
+        };
+        Ok(LogIndex { purged, released: None, entries })
+    }
+
+    pub(crate) fn first(&self) -> u64 {
+        self.purged.map_or(0, |id| id.index + 1)
+    }
+
+    pub(crate) fn next(&self) -> u64 {
+        self.first() + self.entries.len() as u64
+    }
+
+    pub(crate) fn last(&self) -> Option<LogId<u64>> {
+        let last = self.entries.back();
+        last.map_or(self.purged, |last| Some(log_id(last.leader, self.next() - 1)))
+    }
+
+    /// Whether any entry changes the members.
+    pub(crate) fn has_membership(&self) -> bool {
+        self.entries.iter().any(|entry| matches!(entry.kind, Kind::Members(_)))
+    }
+
+    /// The entries of a range that were not purged, without their commands.
+    pub(crate) fn entries(&self, range: Range<u64>) -> Vec<Entry<TypeConfig>> {
+        let entry = |index: u64| {
+            let Logged { leader, kind, .. } = &self.entries[(index - self.first()) as usize];
+            let payload = match kind {
+                Kind::Blank => EntryPayload::Blank,
+                Kind::Members(members) => EntryPayload::Membership((**members).clone()),
+                Kind::Commands => EntryPayload::Normal(Proposal::Stored),
+            };
+            Entry { log_id: log_id(*leader, index), payload }
+        };
+        (range.start.max(self.first())..range.end.min(self.next())).map(entry).collect()
+    }
+
+    pub(crate) fn push(&mut self, record: &Bytes) -> Result<(), StreamError> {
+        self.entries.push_back(logged(record)?);
+        Ok(())
+    }
+
+    pub(crate) fn truncate(&mut self, from: u64) {
+        self.entries.truncate(from.saturating_sub(self.first()) as usize);
+    }
+
+    pub(crate) fn purge(&mut self, last: LogId<u64>) {
+        let gone = (last.index + 1).saturating_sub(self.first()) as usize;
+        self.entries.drain(..gone.min(self.entries.len()));
+        self.purged = Some(last);
+    }
+
+    /// Allows the purge of the first `durable` entries, except for those that are kept for other members.
+    pub(crate) fn release(&mut self, durable: u64, kept: LogRetention) {
+        let held = durable.saturating_sub(self.first()).min(self.entries.len() as u64);
+        let (mut entries, mut bytes) = (0, 0);
+        for entry in self.entries.range(..held as usize).rev() {
+            bytes += u64::from(entry.bytes);
+            if entries == kept.entries || bytes > kept.bytes {
+                break;
+            }
+            entries += 1;
+        }
+        if let Some(offset) = (held - entries).checked_sub(1) {
+            let last = log_id(self.entries[offset as usize].leader, self.first() + offset);
+            self.released = self.released.max(Some(last));
+        }
+    }
+
+    /// The last entry that was purged, or may be.
+    pub(crate) fn last_released(&self) -> Option<LogId<u64>> {
+        self.released.max(self.purged)
+    }
+}
+
+/// What is remembered of a record of the log.
+fn logged(record: &Bytes) -> Result<Logged, StreamError> {
+    let entry = LogEntry::decode(record);
+    let kind = entry.ok().and_then(|LogEntry { leader, content }| {
+        let kind = match content {
+            EntryContent::Blank => Kind::Blank,
+            EntryContent::Membership(encoded) => {
+                Kind::Members(Box::new(decode_members(&encoded)?.membership().clone()))
+            }
+            EntryContent::Commands(_) => Kind::Commands,
+        };
+        Some(Logged { leader, kind, bytes: record.len() as u32 })
+    });
+    kind.ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })
+}

@@ -1,0 +1,143 @@
+//! A local replica as openraft's state machine.
+//!
+//! A snapshot has no data: a member that needs it copies the leader's replica. The snapshot only names the members and the
+//! last entry that openraft may purge. That entry is usually earlier than the last checkpoint, on purpose: openraft waits
+//! until a member has all entries of the snapshot, and a copy of a busy shard is always older than the latest checkpoint.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::storage::RaftStateMachine;
+use openraft::{
+    AnyError, EmptyNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
+    SnapshotMeta, StorageIOError,
+};
+use tributary_journal::log::Index;
+use tributary_proto::Shutdown;
+use tributary_store::Replica;
+
+use crate::adapter::activity::Activity;
+use crate::adapter::local_replica::LocalReplica;
+use crate::adapter::log::RaftLog;
+use crate::adapter::types::{Response, StorageError, StoredMembers, TypeConfig, last_of};
+
+#[derive(Clone)]
+pub(crate) struct Machine {
+    pub(crate) replica: LocalReplica,
+    pub(crate) log: RaftLog,
+    pub(crate) members: StoredMembers,
+    pub(crate) activity: Arc<Activity>,
+    /// Ends the work of the state machine, which openraft lets go on after its own end.
+    pub(crate) shutdown: Shutdown,
+}
+
+/// The pause before `apply` tries again after an open shard has refused entries, as it does when it has no room.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+impl Machine {
+    fn snapshot(&self) -> Snapshot<TypeConfig> {
+        let last_log_id = self.log.index().last_released();
+        let snapshot_id = last_log_id.map_or_else(String::new, |id| id.to_string());
+        let last_membership = self.members.clone();
+        let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
+        Snapshot { meta, snapshot: Box::default() }
+    }
+
+    /// Has a shard apply `count` entries, which it reads from the log itself.
+    async fn apply_to_shard(
+        &self,
+        shard: &Replica,
+        count: usize,
+        until: Index,
+    ) -> Result<Vec<Response>, StorageError> {
+        let response = |commands| Response { commands, ..Response::default() };
+        let mut responses = Vec::new();
+        while responses.len() < count {
+            if self.shutdown.is_requested() {
+                return Err(self.error("openraft has ended"));
+            }
+            match shard.apply(self.log.stream, until).await {
+                Ok(answers) if answers.is_empty() => {
+                    return Err(self.error("the shard has applied later entries already"));
+                }
+                Ok(answers) => {
+                    self.activity.applying.record();
+                    responses.extend(answers.into_iter().map(response));
+                }
+                Err(_) if shard.is_current(self.log.stream) => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                // The shard is closed or has a different log now. openraft starts again once the shard is open.
+                Err(error) => return Err(self.error(&error.to_string())),
+            }
+        }
+        Ok(responses)
+    }
+
+    fn error(&self, reason: &str) -> StorageError {
+        let reason = format!("{}: {reason}", self.replica.id());
+        StorageIOError::write_state_machine(AnyError::error(reason)).into()
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembers), StorageError> {
+        let state = self.replica.state().ok_or_else(|| self.error("the replica has failed"))?;
+        Ok((last_of(state.applied), self.members.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    where
+        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let entries = Vec::from_iter(entries);
+        for entry in &entries {
+            // After a restart, entries come again that are older than the saved members.
+            if let EntryPayload::Membership(members) = &entry.payload
+                && Some(entry.log_id) > *self.members.log_id()
+            {
+                self.members = StoredMembers::new(Some(entry.log_id), members.clone());
+                self.log.save_members(&self.members).await?;
+            }
+        }
+        let until = Index(entries.last().map_or(0, |last| last.log_id.index + 1));
+        self.activity.applying.record();
+        let responses = match &self.replica {
+            LocalReplica::Shard(shard) => self.apply_to_shard(shard, entries.len(), until).await,
+            LocalReplica::Meta(meta) => {
+                meta.apply(entries).await.map_err(|error| self.error(&error.to_string()))
+            }
+        };
+        self.activity.applying.clear();
+        responses
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<()>, StorageError> {
+        Err(self.error("a replica is copied while openraft does not run"))
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        _: &SnapshotMeta<u64, EmptyNode>,
+        _: Box<()>,
+    ) -> Result<(), StorageError> {
+        Err(self.error("a replica is copied while openraft does not run"))
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
+        Ok(Some(self.snapshot()))
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for Machine {
+    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
+        Ok(self.snapshot())
+    }
+}

@@ -1,0 +1,192 @@
+//! Answers the requests of edges.
+//!
+//! An edge changes its core after the answer `Elsewhere`. So a core gives that answer only for reasons of its own, and never
+//! because one shard is unavailable.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::time::timeout;
+use tracing::info;
+use tributary_journal::decode_message;
+use tributary_link::pki::PeerName;
+use tributary_proto::link::{
+    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, Watermarks,
+    WatermarksAnswer,
+};
+use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
+
+use crate::cluster::edge_reports::EdgeReport;
+use crate::cluster::handle::Cluster;
+use crate::replication::proposals::NO_LEADER;
+use crate::replication::raft_groups::ChangeError;
+use crate::state::meta_command::MetaCommand;
+use crate::state::meta_state::EdgeMember;
+
+const NO_MAJORITY: &str = "this core does not hear most of its cluster";
+/// How long a new edge waits for its entry in the cluster's state. Then it tries another core.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The result of a step. An error is the refusal that the edge gets.
+type Answered<T> = Result<T, Refusal>;
+
+pub(super) enum Refusal {
+    Elsewhere(String),
+    Unavailable(String),
+    Rejected(String),
+}
+
+impl From<Refusal> for AnswerKind {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Elsewhere(reason) => AnswerKind::Elsewhere(reason),
+            Refusal::Unavailable(reason) => AnswerKind::Unavailable(reason),
+            Refusal::Rejected(reason) => AnswerKind::Rejected(reason),
+        }
+    }
+}
+
+/// The service for the edge that has this name in its certificate.
+pub(super) struct EdgeService<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) peer: &'a PeerName,
+}
+
+impl EdgeService<'_> {
+    pub(super) async fn hello(&self, hello: Hello) -> Answered<AnswerKind> {
+        let Hello { version, region, edge, waiting_messages, waiting_bytes, levels } = hello;
+        if version != LINK_VERSION {
+            return Err(Refusal::Elsewhere(format!(
+                "the edge speaks version {version} of the link, and this core {LINK_VERSION}: run the same release on both"
+            )));
+        }
+        self.check_serving()?;
+        self.check_majority()?;
+        let id = edge[..]
+            .try_into()
+            .map(EdgeId)
+            .map_err(|_| Refusal::Rejected("the edge's id is malformed".into()))?;
+        let (roster, name, levels) =
+            (self.cluster.node.roster(), self.peer.to_string(), levels.unwrap_or_default());
+        self.join(id, EdgeMember { name, region: region.clone(), levels }).await?;
+        if self.cluster.reports.add(id, EdgeReport { waiting_messages, waiting_bytes, at_ms: 0 }) {
+            info!(peer = %self.peer, region, "an edge has connected");
+        }
+        Ok(AnswerKind::Hello(HelloAnswer {
+            version: LINK_VERSION,
+            cluster: self.cluster_id().to_vec().into(),
+            shards: roster.shards.into(),
+            level: roster.level,
+        }))
+    }
+
+    pub(super) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
+        let message = decode_message(&encoded).map_err(|invalid| {
+            Refusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
+        })?;
+        self.admit(&request.cluster, message.producer().edge).await?;
+        Ok(AnswerKind::Propose(self.propose_to(request.shard, message).await?))
+    }
+
+    pub(super) async fn watermarks(&self, request: Watermarks) -> Answered<AnswerKind> {
+        let messages = request
+            .messages()
+            .filter(|messages| (1..=self.cluster.store.shards().into()).contains(&messages.len()));
+        let messages =
+            messages.ok_or_else(|| Refusal::Rejected("the watermarks are malformed".into()))?;
+        self.admit(&request.cluster, messages[0].1.producer().edge).await?;
+        let proposals = messages
+            .into_iter()
+            .map(|(ShardId(shard), message)| self.propose_to(shard.into(), message));
+        let answers = join_all(proposals).await.into_iter().collect::<Answered<_>>()?;
+        Ok(AnswerKind::Watermarks(WatermarksAnswer { answers }))
+    }
+
+    async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandAnswer> {
+        let shard = self.cluster.shard(shard).map_err(Refusal::Rejected)?;
+        tokio::select! {
+            biased;
+            () = self.cluster.groups.of(shard).unavailable() => {
+                self.check_majority()?;
+                Ok(Err(ProposeError::Unavailable { shard, reason: NO_LEADER.into() }).into())
+            }
+            answer = self.cluster.store.propose(shard, message) => Ok(answer.into()),
+        }
+    }
+
+    /// Checks that this core takes the messages of an edge.
+    async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
+        self.check_serving()?;
+        let (node, name) = (&self.cluster.node, self.peer.to_string());
+        if cluster != self.cluster_id() {
+            return Err(Refusal::Elsewhere(format!(
+                "this core belongs to cluster {}, and the edge to another one: correct link.cores of the edge",
+                node.roster().cluster
+            )));
+        }
+        if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
+            return Ok(());
+        }
+        // The edge's next report corrects the region and the levels.
+        let level = node.roster().level;
+        self.join(
+            edge,
+            EdgeMember {
+                name,
+                region: String::new(),
+                levels: Levels { oldest: level, newest: level },
+            },
+        )
+        .await
+    }
+
+    /// Enters an edge into the cluster's state. A refused edge keeps its data, so the refusal is not for good.
+    async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
+        let (id, state) = (id.to_string(), self.cluster.node.state());
+        state.check_edge(&id, &member).map_err(Refusal::Unavailable)?;
+        if state.edges.get(&id) == Some(&member) {
+            return Ok(());
+        }
+        let join = MetaCommand::JoinEdge { id, member };
+        match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.groups.change_state(&join))).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(ChangeError::Refused(reason))) => Err(Refusal::Unavailable(reason)),
+            Ok(Err(error)) => Err(Refusal::Elsewhere(error.to_string())),
+            Err(_) => Err(Refusal::Elsewhere(NO_MAJORITY.into())),
+        }
+    }
+
+    fn check_serving(&self) -> Answered<()> {
+        let node = &self.cluster.node;
+        let reason = if node.is_stopping() {
+            "this core is stopping"
+        } else if node.departure().is_some() {
+            "this core is leaving the cluster: list the others in link.cores of the edge"
+        } else if !self.cluster.groups.has_state() {
+            "this core has no copy of the cluster's state yet"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::Elsewhere(reason.into()))
+    }
+
+    /// Sends the edge away if this core hears less than half of the cores: the edge may reach the others.
+    fn check_majority(&self) -> Answered<()> {
+        let (node, roster) = (&self.cluster.node, self.cluster.node.roster());
+        let heard =
+            |core| !node.peer(core).is_ok_and(|peer| peer.silence() > 2 * node.election_timeout());
+        if 2 * roster.staying().filter(|(core, _)| heard(*core)).count() < roster.staying().count()
+        {
+            return Err(Refusal::Elsewhere(NO_MAJORITY.into()));
+        }
+        Ok(())
+    }
+
+    /// The id of the cluster, as edges send it.
+    fn cluster_id(&self) -> [u8; 16] {
+        u128::from_str_radix(&self.cluster.node.roster().cluster, 16)
+            .unwrap_or_default()
+            .to_be_bytes()
+    }
+}

@@ -1,0 +1,172 @@
+//! The cluster as one of its cores sees it, and the changes that an operator makes to it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tributary_proto::admin::StatusAnswer;
+use tributary_proto::link::{CloseEdges, Identify};
+use tributary_proto::{EdgeId, ShardId};
+use tributary_store::StoreHandle;
+
+use crate::adapter::types::is_majority;
+use crate::cluster::edge_reports::EdgeReports;
+use crate::node::peer::Traffic;
+use crate::node::raft_node::RaftNode;
+use crate::replication::raft_groups::{ChangeError, RaftGroups};
+use crate::state::meta_command::MetaCommand;
+use crate::state::raft_group_id::RaftGroupId;
+use crate::state::roster::id_text;
+
+#[derive(Clone)]
+pub struct Cluster {
+    pub store: StoreHandle,
+    pub node: Arc<RaftNode>,
+    pub groups: Arc<RaftGroups>,
+    pub(crate) reports: Arc<EdgeReports>,
+}
+
+impl Cluster {
+    pub fn new(store: StoreHandle, groups: Arc<RaftGroups>) -> Self {
+        let node = groups.node.clone();
+        Cluster { store, reports: Arc::new(EdgeReports::new(node.clock.clone())), node, groups }
+    }
+
+    /// Begins to drain the core with this name or id, and returns its id. Without `force`, three cores must remain,
+    /// and all cores must run.
+    pub async fn drain(&self, core: &str, force: bool) -> Result<String, ChangeError> {
+        let id = self.find_core(core)?;
+        if !self.node.is_up(id) {
+            return Err(ChangeError::Refused(format!(
+                "{core} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
+            )));
+        }
+        if let Some((_, away)) =
+            self.node.roster().staying().find(|(id, _)| !force && !self.node.is_up(*id))
+        {
+            return Err(ChangeError::Refused(format!(
+                "{} is away, and the drain would wait for it: start or remove it first, or use --force",
+                away.name
+            )));
+        }
+        self.groups.change_state(&MetaCommand::DrainCore { id, force }).await?;
+        Ok(id_text(id))
+    }
+
+    /// Waits until an operator drains this core. The caller then empties the journal of the core's own edge, and proposes
+    /// [`MetaCommand::JournalSent`].
+    pub async fn await_drain(&self) {
+        self.node.await_roster(|roster| roster.is_draining(self.node.id)).await;
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.node.roster().is_draining(self.node.id)
+    }
+
+    /// Begins to replace the replicas of the lost core with this name or id, and returns its id.
+    pub async fn remove(&self, core: &str) -> Result<String, ChangeError> {
+        let id = self.find_core(core)?;
+        self.check_removable(id).await.map_err(ChangeError::Refused)?;
+        self.groups.change_state(&MetaCommand::RemoveCore { id }).await?;
+        Ok(id_text(id))
+    }
+
+    /// Checks that no core hears this one, and that each of its Raft groups has a majority without it.
+    pub(super) async fn check_removable(&self, id: u64) -> Result<(), String> {
+        let (status, state, name) =
+            (self.status().await, self.node.state(), self.node.roster().name(id));
+        if is_heard(&status, id) || self.answers(id).await {
+            return Err(format!("{name} is running: use 'tributary ctl node drain {name}'"));
+        }
+        for shard in status.shards.iter().chain(&status.state) {
+            let group = RaftGroupId(shard.shard);
+            let works = |core| {
+                shard
+                    .replicas
+                    .iter()
+                    .any(|replica| replica.node == id_text(core) && replica.failure.is_empty())
+            };
+            if state.placements.get(&group).is_some_and(|placement| {
+                placement.voters.contains(&id) && !is_majority(&placement.voters, works)
+            }) {
+                return Err(format!(
+                    "{group} has no majority without {name} ({}): start the cores that are away first",
+                    shard.shortage
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a core answers this one now. It does so even while it opens its data.
+    pub(super) async fn answers(&self, id: u64) -> bool {
+        id == self.node.id
+            || self.node.ask(id, Traffic::Control, Identify {}, Bytes::new()).await.is_ok()
+    }
+
+    fn find_core(&self, wanted: &str) -> Result<u64, ChangeError> {
+        let (roster, name) = (self.node.roster(), wanted.strip_prefix("core/").unwrap_or(wanted));
+        let any = roster.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
+        let unknown = || {
+            ChangeError::Refused(format!(
+                "there is no core {wanted:?}: see 'tributary ctl node list'"
+            ))
+        };
+        roster.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
+    }
+
+    /// The shard that a request of another node names.
+    pub(super) fn shard(&self, number: u32) -> Result<ShardId, String> {
+        let shard = u16::try_from(number).ok().filter(|shard| *shard < self.store.shards());
+        shard.map(ShardId).ok_or_else(|| format!("there is no shard {number}"))
+    }
+
+    /// Closes the producers of edges in the shards of which this core has a replica. Returns these shards.
+    pub(crate) async fn close_edges_here(&self, ids: &[String]) -> Result<Vec<u32>, String> {
+        let edges: Vec<EdgeId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+        let mut done = Vec::new();
+        for view in self.store.views() {
+            let shard = view.shard();
+            // An old replica may not know the latest producers.
+            if !self.groups.is_current(shard) {
+                continue;
+            }
+            for close in view.close_messages() {
+                if edges.contains(&close.producer().edge) {
+                    let closed = self.store.propose(shard, close).await;
+                    closed.map_err(|error| error.to_string())?;
+                }
+            }
+            done.push(shard.0.into());
+        }
+        Ok(done)
+    }
+
+    /// Closes the producers of edges in all shards.
+    pub async fn close_edges(&self, ids: &[String]) -> Result<(), String> {
+        let mut done = self.close_edges_here(ids).await?;
+        let mut problem = "no core has a sound replica".to_owned();
+        let mut others = self.node.peers().into_iter();
+        while let Some(missing) = (0..u32::from(self.store.shards())).find(|id| !done.contains(id))
+        {
+            let Some(peer) = others.next() else {
+                return Err(format!(
+                    "every shard has to forget the edge, but shard {missing} cannot: {problem}"
+                ));
+            };
+            match self
+                .node
+                .ask(peer.id, Traffic::Bulk, CloseEdges { ids: ids.to_vec() }, Bytes::new())
+                .await
+            {
+                Ok(shards) => done.extend(shards),
+                Err(error) => problem = error,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a core has answered any other one within the last seconds.
+pub(super) fn is_heard(status: &StatusAnswer, id: u64) -> bool {
+    status.cores.iter().any(|core| core.round_trips_us.contains_key(&id_text(id)))
+}

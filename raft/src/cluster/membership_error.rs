@@ -1,0 +1,55 @@
+//! Why a core cannot take part in a cluster.
+
+use thiserror::Error;
+use tributary_journal::disk::DiskError;
+
+#[derive(Debug, Error)]
+pub enum MembershipError {
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(
+        "the file NODE in the data folder is damaged or missing. If the cluster has other cores, start this one with an \
+         empty folder, and it copies its data from them. Otherwise see docs/backup.md"
+    )]
+    Damaged,
+    #[error(
+        "the data folder belongs to {owner}, and the certificate to {name}: start {name} with its own folder, or with an empty one"
+    )]
+    FolderOfOther { owner: String, name: String },
+    #[error(
+        "another process runs as this core at {address}, so one of the two data folders is a copy: stop that process, or \
+         start this one with a certificate of its own and an empty folder"
+    )]
+    Twin { address: String },
+    #[error(
+        "the data folder belongs to a cluster of several cores: start it with 'tributary core'"
+    )]
+    NeedsLink,
+    #[error(
+        "the core at {address} belongs to another cluster than this data folder: correct link.initial_members, or start with an empty folder"
+    )]
+    OtherCluster { address: String },
+    #[error(
+        "the first cores of a cluster need the same {fields}, and the core at {address} differs from this one"
+    )]
+    OtherSettings { address: String, fields: String },
+    #[error(
+        "link.initial_members must list each core once. Each core needs a certificate with a name of its own, and a data \
+         folder that is no copy of another one"
+    )]
+    Duplicates,
+    #[error("{0}")]
+    Refused(String),
+    #[error(
+        "this core was drained and has left its cluster: switch it off, or start it with an empty data folder to join again"
+    )]
+    Drained,
+    #[error(
+        "the cluster has replaced this core while it was away; it joins under a new id at its next start"
+    )]
+    Replaced,
+    #[error(
+        "another core has taken the place of this one under the same name: switch this one off"
+    )]
+    NameTaken,
+}

@@ -1,0 +1,89 @@
+//! What a core does for its cluster without being asked.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use crate::cluster::handle::Cluster;
+use crate::cluster::linked_core::check_membership;
+use crate::cluster::membership_error::MembershipError;
+use crate::state::checked_json;
+use crate::state::meta_command::MetaCommand;
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Keeps the core's entry in the roster up to date, and replaces dead cores. Returns when this core has to end.
+    pub async fn keep_up(&self) -> MembershipError {
+        let node = &self.node;
+        let work = Box::pin(async {
+            loop {
+                self.announce().await;
+                self.look_for_moved_cores().await;
+                self.replace_dead_core().await;
+                sleep(LOOK_EVERY).await;
+            }
+        });
+        tokio::select! {
+            never = work => never,
+            () = node.await_roster(|roster| check_membership(node.id, &node.options, roster).is_err()) => {
+                check_membership(node.id, &node.options, &node.roster()).expect_err("a core never gets its place back")
+            }
+        }
+    }
+
+    /// Tells the cluster of a new address, zone or build.
+    async fn announce(&self) {
+        let (id, member) = (self.node.id, self.node.options.member());
+        if self.node.roster().cores.get(&id).is_some_and(|known| *known != member)
+            && let Err(error) = self.groups.change_state(&MetaCommand::PutCore { id, member }).await
+        {
+            debug!(%error, "the core's entry in the roster cannot be changed yet");
+        }
+    }
+
+    /// Asks the configured addresses while cores are missing. If all cores have moved at once, no other address is right.
+    async fn look_for_moved_cores(&self) {
+        let (node, roster) = (&self.node, self.node.roster());
+        let Some(links) =
+            node.links.as_ref().filter(|_| roster.staying().any(|(id, _)| !node.is_up(id)))
+        else {
+            return;
+        };
+        for address in &node.options.initial_members {
+            let is_known =
+                roster.cores.iter().any(|(id, core)| core.address == *address && node.is_up(*id));
+            if !is_known && let Ok(core) = links.identify(address).await {
+                node.suggest_address(core.node, address);
+                if let Some(theirs) = checked_json::decode(&core.roster) {
+                    node.offer_roster(&theirs);
+                }
+            }
+        }
+    }
+
+    /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of the cluster's state does so.
+    async fn replace_dead_core(&self) {
+        let roster = self.node.roster();
+        let Some(after) =
+            roster.settings.replace_after().filter(|_| self.groups.meta.leadership().is_some())
+        else {
+            return;
+        };
+        for peer in self.node.peers() {
+            let id = peer.id;
+            if peer.silence() >= after
+                && roster.may_replace(id).is_ok()
+                && self.check_removable(id).await.is_ok()
+                && self.groups.change_state(&MetaCommand::ReplaceCore { id }).await.is_ok()
+            {
+                warn!(
+                    core = roster.name(id),
+                    "a core has been silent for {} s, and the others take over its shards",
+                    after.as_secs()
+                );
+            }
+        }
+    }
+}

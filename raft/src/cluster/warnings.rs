@@ -1,0 +1,67 @@
+//! What an operator should attend to. Each warning says what to do.
+
+use tributary_proto::admin::CoreStatus;
+
+use crate::node::raft_node::RaftNode;
+use crate::state::roster::{Roster, id_text};
+use crate::state::settings::Settings;
+
+/// A clock may differ from that of the core that answers by this many milliseconds without a warning.
+const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
+
+pub(super) fn warnings(node: &RaftNode, cores: &[CoreStatus]) -> Vec<String> {
+    let roster = node.roster();
+    let mut warnings = Vec::from_iter(about_round_trips(&roster.settings, cores));
+    if roster.staying().count() == 2 {
+        warnings.push(
+            "every shard has only two replicas, and stops when one fails: add a third core".into(),
+        );
+    }
+    if roster.is_upgrading() {
+        warnings.push("an upgrade is under way: once all cores and edges run the new build, run 'tributary ctl upgrade finish'".into());
+    }
+    for id in roster.cores.keys().copied().filter(|id| !roster.is_lost(*id)) {
+        let name = roster.name(id);
+        if cores.iter().any(|status| status.node == id_text(id) && !status.problem.is_empty()) {
+            warnings.push(about_absence(node, &roster, id, &name));
+        }
+        if node.is_low_on_space(id) {
+            warnings.push(format!("the disk of {name} is nearly full: enlarge it, add cores, delete data or shorten the retention"));
+        }
+        let offset_ms =
+            node.report_of(id).map_or(0, |report| report.now_ms.abs_diff(node.clock.now_ms()));
+        if offset_ms > MAX_CLOCK_OFFSET_MS {
+            warnings.push(format!(
+                "the clocks of {name} and {} differ by {} s: correct the wrong one",
+                roster.name(node.id),
+                offset_ms / 1000
+            ));
+        }
+    }
+    warnings
+}
+
+fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String> {
+    let longest_ms = cores.iter().flat_map(|core| core.round_trips_us.values()).max()? / 1000;
+    let (name, allowed_ms) =
+        (Settings::MAX_ROUND_TRIP, settings.max_round_trip().as_millis() as u64);
+    let advised_ms = (longest_ms * 5 / 4).next_multiple_of(50);
+    (longest_ms > allowed_ms).then(|| format!(
+        "cores are up to {longest_ms} ms apart, and {name} is {allowed_ms} ms, so a lost packet can cause an election: run \
+         'tributary ctl settings set {name} {advised_ms}ms'"
+    ))
+}
+
+fn about_absence(node: &RaftNode, roster: &Roster, id: u64, name: &str) -> String {
+    if let Err(reason) = roster.may_replace(id) {
+        return format!(
+            "{name} is away, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
+        );
+    }
+    let silence = node.peer(id).map(|peer| peer.silence()).unwrap_or_default();
+    let left = roster.settings.replace_after().unwrap_or_default().saturating_sub(silence);
+    format!(
+        "{name} is away: unless it returns, the others replace it in about {} s, if its shards have a majority",
+        left.as_secs()
+    )
+}

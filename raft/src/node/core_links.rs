@@ -1,0 +1,32 @@
+//! What a core needs to make links to other cores.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tributary_link::quinn::Endpoint;
+use tributary_link::{Identity, Link, ProtocolErrors};
+use tributary_proto::link::{CoreIdentity, Identify};
+
+#[derive(Clone)]
+pub struct CoreLinks {
+    pub endpoint: Endpoint,
+    pub identity: Identity,
+    pub protocol_errors: ProtocolErrors,
+}
+
+/// How long a core may take for an answer that needs no more than a few writes to its log.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl CoreLinks {
+    /// Makes a link with a connection of its own.
+    pub(crate) fn to(&self, address: &str, answer_timeout: Duration) -> Link {
+        let CoreLinks { endpoint, identity, protocol_errors } = self.clone();
+        Link::new(endpoint, identity, vec![address.to_owned()], answer_timeout, protocol_errors)
+    }
+
+    /// Asks which core has an address.
+    pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, String> {
+        let answer = self.to(address, ANSWER_TIMEOUT).ask(Identify {}, Bytes::new()).await;
+        answer.map_err(|error| error.to_string())
+    }
+}

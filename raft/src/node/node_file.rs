@@ -1,0 +1,64 @@
+//! The file `NODE` in a core's data folder: the core's id, and its latest roster.
+//!
+//! A core draws its id when it starts with an empty folder. So a core whose disk was lost comes back with a new id: the others
+//! must not believe that it still has what it had acknowledged.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use serde::{Deserialize, Serialize};
+use tributary_journal::disk::{self, Disk};
+
+use crate::state::checked_json;
+use crate::state::roster::Roster;
+
+pub(crate) const NODE_FILE: &str = "NODE";
+
+pub(crate) struct NodeFile {
+    pub(crate) disk: Arc<dyn Disk>,
+    record: Mutex<NodeRecord>,
+    /// Held while the file is written, so that no change is lost.
+    writing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct NodeRecord {
+    pub(crate) id: u64,
+    /// `None` until the core belongs to a cluster.
+    pub(crate) roster: Option<Roster>,
+    /// The roster with which the cluster began, if this core is in it.
+    pub(crate) first_roster: Option<Roster>,
+    /// Whether the core has created its share of the cluster's first, empty replicas. It must never do that again, since it
+    /// would forget its votes.
+    pub(crate) has_first_replicas: bool,
+    /// The addresses of the cluster that has replaced this core, until the core has joined it again.
+    pub(crate) former_peers: Vec<String>,
+}
+
+impl NodeFile {
+    /// `record` must be what the file holds, unless an `update` follows.
+    pub(crate) fn new(disk: Arc<dyn Disk>, record: NodeRecord) -> Arc<Self> {
+        Arc::new(NodeFile {
+            disk,
+            record: Mutex::new(record),
+            writing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    pub(crate) fn record(&self) -> NodeRecord {
+        self.lock().clone()
+    }
+
+    /// Changes the file. `record` returns the change only once it is durable.
+    pub(crate) async fn update(&self, change: impl FnOnce(&mut NodeRecord)) -> disk::Result<()> {
+        let _writing = self.writing.lock().await;
+        let mut record = self.record();
+        change(&mut record);
+        self.disk.replace(NODE_FILE, checked_json::encode(&record)).await?;
+        *self.lock() = record;
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, NodeRecord> {
+        self.record.lock().expect("nothing panics while it is held")
+    }
+}

@@ -1,0 +1,106 @@
+//! Another core of the cluster: the links to it, and what its answers to heartbeats say about it.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+use tributary_link::{Link, LinkError};
+use tributary_proto::link::{HeartbeatAnswer, Request};
+
+use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
+
+/// How long a core may take for a query or an export. QUIC notices much earlier that a core is gone.
+const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
+
+pub(crate) struct Peer {
+    pub(crate) id: u64,
+    links: CoreLinks,
+    route: Mutex<Arc<Route>>,
+    /// When this process has learnt of the core.
+    known_since: Instant,
+    report: Mutex<Option<PeerReport>>,
+}
+
+/// A kind of traffic. Each has a connection of its own, so that large messages do not hold up urgent ones.
+#[derive(Clone, Copy)]
+pub(crate) enum Traffic {
+    /// Heartbeats and elections.
+    Control,
+    /// Entries of logs.
+    Entries,
+    /// Queries and copies.
+    Bulk,
+}
+
+struct Route {
+    address: String,
+    /// The link for each kind of [`Traffic`].
+    links: [Link; 3],
+}
+
+/// The latest answer of a core to a heartbeat.
+#[derive(Clone, Copy)]
+pub(crate) struct PeerReport {
+    pub(crate) at: Instant,
+    /// The core's clock at that time.
+    pub(crate) now_ms: i64,
+    pub(crate) is_low_on_space: bool,
+    pub(crate) is_stopping: bool,
+}
+
+impl Peer {
+    pub(crate) fn new(id: u64, address: &str, links: CoreLinks) -> Arc<Self> {
+        let route = Mutex::new(Route::new(id, address, &links));
+        Arc::new(Peer { id, links, route, known_since: Instant::now(), report: Mutex::default() })
+    }
+
+    pub(crate) async fn ask<R: Request>(
+        &self,
+        traffic: Traffic,
+        request: R,
+        bulk: Bytes,
+    ) -> Result<R::Answer, LinkError> {
+        let route = lock(&self.route).clone();
+        route.links[traffic as usize].ask(request, bulk).await
+    }
+
+    /// Sends later requests to this address. A wrong address does no harm, since only this id answers them.
+    pub(crate) fn set_address(&self, address: &str) {
+        let mut route = lock(&self.route);
+        if route.address != address {
+            *route = Route::new(self.id, address, &self.links);
+        }
+    }
+
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        lock(&self.route).links[Traffic::Control as usize].round_trip()
+    }
+
+    pub(crate) fn note_answer(&self, answer: &HeartbeatAnswer) {
+        let HeartbeatAnswer { now_ms, is_low_on_space, is_stopping, .. } = *answer;
+        *lock(&self.report) =
+            Some(PeerReport { at: Instant::now(), now_ms, is_low_on_space, is_stopping });
+    }
+
+    pub(crate) fn report(&self) -> Option<PeerReport> {
+        *lock(&self.report)
+    }
+
+    /// For how long the core has not answered this process.
+    pub(crate) fn silence(&self) -> Duration {
+        self.report().map_or(self.known_since, |report| report.at).elapsed()
+    }
+}
+
+impl Route {
+    fn new(id: u64, address: &str, links: &CoreLinks) -> Arc<Self> {
+        let links = [ANSWER_TIMEOUT, ANSWER_TIMEOUT, BULK_TIMEOUT]
+            .map(|timeout| links.to(address, timeout).only_to(id));
+        Arc::new(Route { address: address.to_owned(), links })
+    }
+}
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock().expect("nothing panics while it is held")
+}

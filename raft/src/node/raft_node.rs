@@ -1,0 +1,256 @@
+//! This core as a node of Raft groups: its id, its roster, and the other cores.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+use tributary_proto::Clock;
+use tributary_proto::link::Request;
+
+use crate::node::core_links::CoreLinks;
+use crate::node::node_file::NodeFile;
+use crate::node::options::CoreOptions;
+use crate::node::peer::{Peer, PeerReport, Traffic};
+use crate::state::meta_state::MetaState;
+use crate::state::roster::{Departure, Roster, id_text};
+use crate::state::topology::Topology;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A heartbeat and its answer wait for a processor about this many times.
+const WAITS_PER_HEARTBEAT: u32 = 10;
+/// How long the longest wait for a processor is remembered. The load comes in bursts, once in each window.
+const LAG_MEMORY: Duration = Duration::from_secs(20);
+/// A longer wait means that the process was paused, which says nothing about its load.
+const MAX_LAG: Duration = Duration::from_secs(2);
+
+pub struct RaftNode {
+    /// The node's id, which it keeps as long as its data.
+    pub id: u64,
+    pub(crate) options: CoreOptions,
+    /// `None` for a store that belongs to no cluster, as in benchmarks.
+    pub(crate) file: Option<Arc<NodeFile>>,
+    /// `None` if no other node can reach this one.
+    pub(crate) links: Option<CoreLinks>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// The roster that is in use, and what follows from it.
+    pub(crate) topology: watch::Sender<Arc<Topology>>,
+    /// The newest roster that the core has seen. It is used once it is saved.
+    newest_roster: watch::Sender<Arc<Roster>>,
+    /// The cluster's state as the local replica has applied it. It is empty until a new core has its copy.
+    pub(crate) state: watch::Sender<Arc<MetaState>>,
+    peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
+    /// The longest time that a task has lately waited for a processor, and when that was.
+    lag: Mutex<(Duration, Instant)>,
+    is_low_on_space: AtomicBool,
+    is_stopping: AtomicBool,
+}
+
+impl RaftNode {
+    pub(crate) fn new(
+        id: u64,
+        options: CoreOptions,
+        roster: Roster,
+        file: Option<Arc<NodeFile>>,
+        links: Option<CoreLinks>,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<Self> {
+        let roster = Arc::new(roster);
+        let node = RaftNode {
+            id,
+            options,
+            file,
+            links,
+            clock,
+            topology: watch::Sender::new(Arc::new(Topology::new(roster.clone()))),
+            newest_roster: watch::Sender::new(roster.clone()),
+            state: watch::Sender::default(),
+            peers: Mutex::default(),
+            lag: Mutex::new((Duration::ZERO, Instant::now())),
+            is_low_on_space: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
+        };
+        node.update_peers(&roster);
+        Arc::new(node)
+    }
+
+    pub fn state(&self) -> Arc<MetaState> {
+        self.state.borrow().clone()
+    }
+
+    pub fn roster(&self) -> Arc<Roster> {
+        self.topology.borrow().roster.clone()
+    }
+
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.topology.borrow().clone()
+    }
+
+    /// Waits until the roster meets a condition.
+    pub async fn await_roster(&self, is_met: impl Fn(&Roster) -> bool) {
+        // The sender is in `self`, so the wait cannot fail.
+        let _ = self.topology.subscribe().wait_for(|topology| is_met(&topology.roster)).await;
+    }
+
+    /// Whether this is the only core of its cluster.
+    pub fn is_alone(&self) -> bool {
+        self.roster().cores.keys().eq([&self.id])
+    }
+
+    /// Why this core is leaving its cluster, if it is.
+    pub fn departure(&self) -> Option<Departure> {
+        self.roster().departures.get(&self.id).copied()
+    }
+
+    /// How long another core may be silent. An overloaded core allows more: it may be late itself, and elections would add to
+    /// its load.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        let (lag, _) = *self.lag.lock().expect("nothing panics while it is held");
+        self.roster().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
+    }
+
+    /// Takes note that a task has woken this much too late.
+    pub(crate) fn note_lag(&self, lag: Duration) {
+        let (longest, at) = &mut *self.lag.lock().expect("nothing panics while it is held");
+        if lag < MAX_LAG && (lag > *longest || at.elapsed() > LAG_MEMORY) {
+            (*longest, *at) = (lag, Instant::now());
+        }
+    }
+
+    /// Says whether the disk is nearly full. A shard takes no batches while most of its disks are.
+    pub fn set_low_on_space(&self, is_low: bool) {
+        self.is_low_on_space.store(is_low, Ordering::Relaxed);
+    }
+
+    pub fn is_low_on_space(&self, core: u64) -> bool {
+        if core == self.id {
+            return self.is_low_on_space.load(Ordering::Relaxed);
+        }
+        self.report_of(core).is_some_and(|report| report.is_low_on_space)
+    }
+
+    pub(crate) fn begin_to_stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Has the core use a roster soon, if it is a newer one of this cluster.
+    pub(crate) fn offer_roster(&self, roster: &Roster) {
+        self.newest_roster.send_if_modified(|known| {
+            let is_newer = roster.cluster == known.cluster && roster.version > known.version;
+            if is_newer {
+                *known = Arc::new(roster.clone());
+            }
+            is_newer
+        });
+    }
+
+    /// Saves each new roster, and puts it to use.
+    pub(crate) async fn follow_rosters(&self) {
+        let mut newest = self.newest_roster.subscribe();
+        loop {
+            let roster = newest.borrow_and_update().clone();
+            if let Some(file) =
+                self.file.as_ref().filter(|_| roster.version > self.roster().version)
+            {
+                if let Err(error) =
+                    file.update(|record| record.roster = Some((*roster).clone())).await
+                {
+                    warn!(%error, "the list of the cluster's cores cannot be saved");
+                    // An old list does no harm, unless it makes the core believe after a restart that it is alone.
+                    if file.record().roster.is_none_or(|saved| saved.cores.len() == 1) {
+                        sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                }
+                self.update_peers(&roster);
+                self.topology.send_replace(Arc::new(Topology::new(roster)));
+            }
+            newest.changed().await.expect("the sender is in `self`");
+        }
+    }
+
+    fn update_peers(&self, roster: &Roster) {
+        let Some(links) = &self.links else { return };
+        let before = self.roster();
+        let mut peers = self.lock_peers();
+        peers.retain(|id, _| roster.cores.contains_key(id));
+        for (id, core) in roster.cores.iter().filter(|(id, _)| **id != self.id) {
+            let peer =
+                peers.entry(*id).or_insert_with(|| Peer::new(*id, &core.address, links.clone()));
+            if before.cores.get(id).is_some_and(|known| known.address != core.address) {
+                peer.set_address(&core.address);
+            }
+        }
+    }
+}
+
+/// The other cores.
+impl RaftNode {
+    pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
+        self.lock_peers().values().cloned().collect()
+    }
+
+    pub(crate) fn peer(&self, core: u64) -> Result<Arc<Peer>, String> {
+        let peer = self.lock_peers().get(&core).cloned();
+        peer.ok_or_else(|| format!("the core {} is unknown", id_text(core)))
+    }
+
+    pub(crate) async fn ask<R: Request>(
+        &self,
+        core: u64,
+        traffic: Traffic,
+        request: R,
+        bulk: Bytes,
+    ) -> Result<R::Answer, String> {
+        self.peer(core)?.ask(traffic, request, bulk).await.map_err(|error| error.to_string())
+    }
+
+    /// What another core has said about itself, if it has answered within the election timeout.
+    pub(crate) fn report_of(&self, core: u64) -> Option<PeerReport> {
+        let report = self.peer(core).ok()?.report()?;
+        (report.at.elapsed() < self.election_timeout()).then_some(report)
+    }
+
+    /// Whether a core is this one, or answers heartbeats.
+    pub(crate) fn is_up(&self, core: u64) -> bool {
+        core == self.id || self.report_of(core).is_some()
+    }
+
+    /// Tries another address for a core that does not answer at the known one.
+    pub(crate) fn suggest_address(&self, core: u64, address: &str) {
+        if let Ok(peer) = self.peer(core)
+            && !self.is_up(core)
+        {
+            peer.set_address(address);
+        }
+    }
+
+    /// The latest time that this core's clock and most clocks of the cluster have reached. It is `None` unless most cores
+    /// answer. One clock that is ahead cannot move it.
+    pub fn agreed_now_ms(&self) -> Option<i64> {
+        let (roster, own_ms) = (self.roster(), self.clock.now_ms());
+        let reports = roster.cores.keys().filter_map(|core| self.report_of(*core));
+        let mut clocks: Vec<_> = reports.map(|report| report.now_ms).chain([own_ms]).collect();
+        clocks.sort_unstable_by(|a, b| b.cmp(a));
+        clocks.get(roster.cores.len() / 2).map(|agreed_ms| own_ms.min(*agreed_ms))
+    }
+
+    /// Reports an error in a part of an answer that the link cannot check.
+    pub(crate) fn report_protocol_error(&self, core: u64, what: &str) {
+        if let Some(links) = &self.links {
+            links.protocol_errors.report(&self.roster().name(core), what);
+        }
+    }
+
+    fn lock_peers(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Peer>>> {
+        self.peers.lock().expect("nothing panics while it is held")
+    }
+}

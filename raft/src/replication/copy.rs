@@ -1,0 +1,158 @@
+//! The one way to get a replica, whether the core is new, was away for long, or has damaged data.
+//!
+//! ```text
+//! leader ── Heartbeat or CatchUp ──▶ core: stops openraft, if it runs
+//! leader ◀── Export, ReadFile … ──── core: writes the files to a new folder, switches to it, starts openraft
+//! leader ── AppendEntries ─────────▶ core: gets the entries behind the copy
+//! ```
+//!
+//! openraft could install a snapshot by itself, but the member would answer nothing meanwhile. To openraft, the copy looks like
+//! a restart of the member.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info};
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::streams::MetadataKey;
+use tributary_link::LinkError;
+use tributary_proto::Shutdown;
+use tributary_proto::link::{Export, ExportAnswer, ReadFile, ReleaseExport};
+use tributary_store::export::{Manifest, ReadExported};
+use tributary_store::{LogPosition, Replica};
+
+use crate::adapter::local_replica::LocalReplica;
+use crate::adapter::log::{MEMBERS, RaftLog, VOTE};
+use crate::adapter::meta_replica::MetaCheckpoint;
+use crate::adapter::network::required_vote;
+use crate::adapter::types::{encode_vote, last_of};
+use crate::node::peer::{Peer, Traffic};
+use crate::node::raft_node::RaftNode;
+use crate::replication::metrics::ReplicationMetrics;
+use crate::state::checked_json;
+
+/// How long a file is asked for again while the other core does not answer. The copies of other shards wait meanwhile.
+const FILE_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Replaces a local replica by a copy of the leader's. openraft must not run on the local one.
+pub(crate) struct ReplicaCopy<'a> {
+    pub(crate) replica: &'a LocalReplica,
+    /// `None` if the replica is absent or damaged.
+    pub(crate) log: Option<RaftLog>,
+    pub(crate) node: &'a Arc<RaftNode>,
+    pub(crate) from: Arc<Peer>,
+    pub(crate) metrics: &'a Arc<ReplicationMetrics>,
+    pub(crate) shutdown: &'a Shutdown,
+}
+
+impl ReplicaCopy<'_> {
+    pub(crate) async fn run(&self) -> Result<(), String> {
+        let request = Export {
+            raft_group: self.replica.id().0,
+            node: self.node.id,
+            has_no_log: self.log.is_none(),
+        };
+        let export = self.node.ask(self.from.id, Traffic::Bulk, request, Bytes::new()).await?;
+        match self.replica {
+            LocalReplica::Meta(meta) => {
+                let checkpoint: MetaCheckpoint =
+                    checked_json::decode(&export.content).ok_or("the export is damaged")?;
+                let metadata = self.metadata(&export, checkpoint.position())?;
+                meta.replace(checkpoint, metadata).await.map_err(|error| error.to_string())
+            }
+            LocalReplica::Shard(shard) => {
+                let imported = self.import(shard, &export).await;
+                self.metrics.bytes_to_copy.set(0);
+                // If the other core does not answer, it deletes the export later.
+                let _ = self
+                    .from
+                    .ask(Traffic::Bulk, ReleaseExport { export: export.name }, Bytes::new())
+                    .await;
+                imported
+            }
+        }
+    }
+
+    /// The metadata of the new log. A replica must never go back, neither with its vote nor with its entries.
+    fn metadata(
+        &self,
+        export: &ExportAnswer,
+        position: LogPosition,
+    ) -> Result<Vec<(MetadataKey, Bytes)>, String> {
+        let mut vote = required_vote(export.vote)?;
+        if let Some(log) = &self.log {
+            if last_of(position) < log.last() {
+                return Err("the export has fewer entries than this replica".into());
+            }
+            let own = log.vote().map_err(|error| error.to_string())?;
+            vote = own.filter(|own| *own > vote).unwrap_or(vote);
+        }
+        Ok(vec![(VOTE, encode_vote(&vote)), (MEMBERS, export.members.clone())])
+    }
+
+    async fn import(&self, replica: &Replica, export: &ExportAnswer) -> Result<(), String> {
+        let began = Instant::now();
+        let manifest = Manifest::parse(&export.content)?;
+        let part = manifest.parts.into_iter().find(|part| part.shard == replica.shard);
+        let part = part.ok_or("the export has another shard")?;
+        let (entries, bytes) = (part.entries, part.bytes());
+        let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
+        self.metrics.bytes_to_copy.set(bytes);
+        let replaced = replica.replace(part, self.file_reader(export.name.clone()), metadata).await;
+        replaced.map_err(|error| error.to_string())?;
+        self.metrics.copies.add(1);
+        let (from, seconds) =
+            (self.node.roster().name(self.from.id), began.elapsed().as_secs_f64());
+        info!(shard = replica.shard.0, from, entries, bytes, seconds, "the shard was copied");
+        Ok(())
+    }
+
+    /// Returns the function by which the store reads the files of an export.
+    fn file_reader(&self, export: String) -> ReadExported {
+        let shard = self.replica.id().0;
+        let (from, node) = (self.from.clone(), self.node.clone());
+        let metrics = self.metrics.clone();
+        let shutdown = self.shutdown.clone();
+        Arc::new(move |file: String| {
+            let request = ReadFile { shard, export: export.clone(), file: file.clone() };
+            let read = read_file(from.clone(), request, shutdown.clone());
+            let metrics = metrics.clone();
+            let is_low_on_space = node.is_low_on_space(node.id);
+            Box::pin(async move {
+                let failed = |reason| DiskError::new(ErrorKind::Io, file, "copy", reason);
+                if is_low_on_space {
+                    return Err(failed("the disk is nearly full".to_owned()));
+                }
+                let content = read.await.map_err(failed)?;
+                metrics.copied_bytes.add(content.len() as u64);
+                metrics.bytes_to_copy.sub(content.len() as u64);
+                Ok(Some(content))
+            })
+        })
+    }
+}
+
+/// Reads a file of an export. A link that breaks for a while does no harm.
+async fn read_file(
+    from: Arc<Peer>,
+    request: ReadFile,
+    shutdown: Shutdown,
+) -> Result<Bytes, String> {
+    let began = Instant::now();
+    loop {
+        let answer = tokio::select! {
+            answer = from.ask(Traffic::Bulk, request.clone(), Bytes::new()) => answer,
+            () = shutdown.requested() => return Err("the core is stopping".into()),
+        };
+        match answer {
+            Ok(content) => return Ok(content),
+            Err(LinkError::Rejected(reason)) => return Err(reason),
+            Err(error) if began.elapsed() >= FILE_TIMEOUT => return Err(error.to_string()),
+            Err(error) => debug!(%error, "a file of an export cannot be read yet"),
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

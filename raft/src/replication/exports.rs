@@ -1,0 +1,161 @@
+//! The exports from which other members copy the replicas of this core.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::LogIdOptionExt;
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::warn;
+use tributary_proto::ShardId;
+use tributary_proto::link::{Export, ExportAnswer, ForwardOutcome, ReadFile};
+use tributary_store::StoreHandle;
+
+use crate::adapter::local_replica::LocalReplica;
+use crate::adapter::network::vote_to_wire;
+use crate::adapter::types::encode_members;
+use crate::replication::proposals::{NO_LEADER, PROPOSE_TIMEOUT};
+use crate::replication::raft_group::RaftGroup;
+
+/// The beginning of the names of exports for other members. The shard and the member follow.
+const PREFIX: &str = "replica-";
+/// An export is deleted when no member has read it for this long.
+const UNUSED: Duration = Duration::from_secs(600);
+
+/// Exports the replicas of this core for other members.
+pub(crate) struct ReplicaExports {
+    store: StoreHandle,
+    exports: Exports,
+    /// Held while a shard is exported, which reads all its files.
+    exporting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// When each export was last read, by its name.
+type Exports = Arc<Mutex<HashMap<String, Instant>>>;
+
+impl ReplicaExports {
+    pub(crate) fn new(store: StoreHandle) -> Self {
+        ReplicaExports { store, exports: Arc::default(), exporting: Arc::default() }
+    }
+
+    /// Exports the replica of a Raft group that this core leads.
+    pub(crate) async fn export(
+        &self,
+        group: &RaftGroup,
+        request: Export,
+    ) -> Result<ExportAnswer, String> {
+        const DEPOSED: &str = "the core does not lead any more";
+        let instance = group.instance()?;
+        let vote = instance.leading_vote().ok_or(DEPOSED)?;
+        // From now on, the log keeps the entries that the member needs behind its copy.
+        group.activity.copy.record();
+        if request.has_no_log {
+            // A majority commits this entry without the member. So the export has all that the member can have acknowledged,
+            // and no candidate for which it may have voted can still win.
+            let written = timeout(PROPOSE_TIMEOUT, group.write(Bytes::new()))
+                .await
+                .map_err(|_| NO_LEADER)??;
+            if !matches!(written, ForwardOutcome::Applied(_)) {
+                return Err(DEPOSED.into());
+            }
+        }
+        let applied_members = || instance.log.members().map_err(|error| error.to_string());
+        let members = applied_members()?;
+        let name = format!("{PREFIX}{:05}-{:016x}", group.id.0, request.node);
+        let (entries, content) = match &instance.replica {
+            LocalReplica::Meta(meta) => meta.export().await,
+            LocalReplica::Shard(replica) => self.export_shard(replica.shard, name.clone()).await?,
+        };
+        if instance.vote() != vote
+            || applied_members()? != members
+            || members.log_id().next_index() > entries
+        {
+            self.release(&name).await;
+            return Err("the leader or the members have changed during the export".into());
+        }
+        Ok(ExportAnswer {
+            name,
+            content,
+            members: encode_members(&members),
+            vote: Some(vote_to_wire(&vote)),
+        })
+    }
+
+    /// Returns the number of entries in the export, and its manifest. An earlier export of this name is deleted.
+    async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), String> {
+        let (store, exports) = (self.store.clone(), self.exports.clone());
+        let turn = self.exporting.clone().lock_owned().await;
+        // The task goes on if the member gives up, so that no half of an export is left.
+        let exported = tokio::spawn(async move {
+            let _turn = turn;
+            if lock(&exports).remove(&name).is_some() {
+                release(&store, &name).await;
+            }
+            let manifest =
+                store.export(&name, &[shard]).await.map_err(|error| error.to_string())?;
+            lock(&exports).insert(name.clone(), Instant::now());
+            tokio::spawn(release_unused(store, exports, name));
+            Ok((manifest.parts[0].entries, manifest.text().into()))
+        });
+        exported.await.map_err(|error| error.to_string())?
+    }
+
+    pub(crate) async fn read(
+        &self,
+        shard: ShardId,
+        ReadFile { export, file, .. }: ReadFile,
+    ) -> Result<Bytes, String> {
+        *lock(&self.exports).get_mut(&export).ok_or("the export is gone")? = Instant::now();
+        let read = self.store.read_exported(&export, shard, file).await;
+        let content = read.map_err(|error| error.to_string())?;
+        content.ok_or_else(|| "the export has no such file".into())
+    }
+
+    pub(crate) async fn release(&self, name: &str) {
+        if lock(&self.exports).remove(name).is_some() {
+            let (store, name) = (self.store.clone(), name.to_owned());
+            // The task goes on if the member gives up.
+            let _ = tokio::spawn(async move { release(&store, &name).await }).await;
+        }
+    }
+}
+
+/// Deletes the exports that an earlier process has made for other members.
+pub(crate) async fn release_leftovers(store: &StoreHandle) {
+    for (name, _) in store.exports().await.unwrap_or_default() {
+        if is_of_member(&name) {
+            release(store, &name).await;
+        }
+    }
+}
+
+/// Whether an export was made for a member.
+fn is_of_member(name: &str) -> bool {
+    let parts = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-'));
+    let are_digits = |text: &str, count| {
+        text.len() == count && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    parts.is_some_and(|(shard, node)| are_digits(shard, 5) && are_digits(node, 16))
+}
+
+async fn release(store: &StoreHandle, name: &str) {
+    if let Err(error) = store.release(name).await {
+        warn!(name, %error, "an export for another core cannot be deleted; the next start tries again");
+    }
+}
+
+fn lock(exports: &Exports) -> MutexGuard<'_, HashMap<String, Instant>> {
+    exports.lock().expect("nothing panics while it is held")
+}
+
+async fn release_unused(store: StoreHandle, exports: Exports, name: String) {
+    loop {
+        let Some(last) = lock(&exports).get(&name).copied() else { return };
+        if last.elapsed() >= UNUSED {
+            lock(&exports).remove(&name);
+            return release(&store, &name).await;
+        }
+        sleep_until(last + UNUSED).await;
+    }
+}

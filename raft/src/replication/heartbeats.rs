@@ -1,0 +1,106 @@
+//! The heartbeats between two cores. One request stands for all Raft groups, so an idle shard costs no messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+use tributary_link::LinkError;
+use tributary_proto::link::{Heartbeat, HeartbeatAnswer, Lead};
+
+use crate::node::peer::{Peer, Traffic};
+use crate::replication::raft_groups::RaftGroups;
+use crate::state::checked_json;
+
+/// The pause between an answer and the next heartbeat. It is the shorter one if this core has won an election meanwhile.
+const PAUSE: Duration = Duration::from_millis(200);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+/// How long a core may be silent before that is logged.
+const LOG_AFTER: Duration = Duration::from_secs(3);
+
+impl RaftGroups {
+    /// Sends heartbeats to each core for as long as the roster lists it.
+    pub(super) async fn send_heartbeats(&self) {
+        let mut topologies = self.node.topology.subscribe();
+        let (mut known, mut senders) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            let new = self.node.peers().into_iter().filter(|peer| known.insert(peer.id));
+            senders.extend(new.map(|peer| self.send_heartbeats_to(peer)));
+            tokio::select! {
+                _ = topologies.changed() => {}
+                Some(()) = senders.next() => {}
+            }
+        }
+    }
+
+    async fn send_heartbeats_to(&self, peer: Arc<Peer>) {
+        let core = self.node.roster().name(peer.id);
+        let mut elected = self.elected.subscribe();
+        let mut is_logged = false;
+        while self.node.peer(peer.id).is_ok() {
+            match self.send_heartbeat(&peer).await {
+                Err(reason) if !is_logged && peer.silence() > LOG_AFTER => {
+                    warn!(core, %reason, "another core does not answer");
+                    is_logged = true;
+                }
+                Ok(()) if is_logged => {
+                    info!(core, "the other core answers again");
+                    is_logged = false;
+                }
+                Ok(()) | Err(_) => {}
+            }
+            let began = Instant::now();
+            sleep(SHORTEST_PAUSE).await;
+            let _ = timeout(PAUSE - SHORTEST_PAUSE, elected.changed()).await;
+            self.node.note_lag(began.elapsed().saturating_sub(PAUSE));
+        }
+    }
+
+    async fn send_heartbeat(&self, peer: &Peer) -> Result<(), LinkError> {
+        let roster = self.node.roster();
+        let led: Vec<_> =
+            self.all().filter_map(|group| Some((group, group.lead_for(peer.id)?))).collect();
+        let heartbeat = Heartbeat {
+            cluster: roster.cluster.clone(),
+            node: self.node.id,
+            address: self.node.options.address.clone(),
+            roster_version: roster.version,
+            leads: led.iter().map(|(_, lead)| *lead).collect(),
+        };
+        let answer = peer.ask(Traffic::Control, heartbeat, Bytes::new()).await?;
+        peer.note_answer(&answer);
+        if let Some(newer) = checked_json::decode(&answer.roster) {
+            self.node.offer_roster(&newer);
+        }
+        for ((group, lead), state) in led.into_iter().zip(Vec::from_iter(answer.followers())) {
+            group.note_follower(peer.id, &lead, state).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn answer_heartbeat(
+        &self,
+        heartbeat: &Heartbeat,
+    ) -> Result<HeartbeatAnswer, String> {
+        let (node, roster) = (&self.node, self.node.roster());
+        if heartbeat.cluster != roster.cluster {
+            return Err(format!("it belongs to another cluster, {}", roster.cluster));
+        }
+        node.suggest_address(heartbeat.node, &heartbeat.address);
+        let follow = |lead: &Lead| {
+            Ok(self.by_number(lead.raft_group)?.answer_lead(heartbeat.node, lead).into())
+        };
+        let is_newer = roster.version > heartbeat.roster_version;
+        Ok(HeartbeatAnswer {
+            followers: heartbeat.leads.iter().map(follow).collect::<Result<Vec<i32>, String>>()?,
+            roster: if is_newer { checked_json::encode(&*roster) } else { Bytes::new() },
+            now_ms: node.clock.now_ms(),
+            is_low_on_space: node.is_low_on_space(node.id),
+            is_stopping: node.is_stopping(),
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! What a heartbeat says about one Raft group, and what the leader learns from the answer.
+//!
+//! ```text
+//! leader ── Lead: term, applied entries, role of the receiver ──▶ every other core
+//! leader ◀─ FollowerState ─────────────────────────────────────── copies or deletes its replica, if its role says so
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::{LogIdOptionExt, Vote};
+use tokio::time::Instant;
+use tributary_proto::link::{FollowerState, Lead, Role};
+
+use crate::adapter::instance::Instance;
+use crate::adapter::types::{StoredMembers, is_quorum};
+use crate::replication::raft_group::{Order, RaftGroup, Stage};
+
+/// The least time between two appends without entries. Under overload all followers lag, and more appends would not help.
+const REMINDER_PAUSE: Duration = Duration::from_secs(1);
+
+/// This core as the leader of a Raft group, at one moment.
+pub(crate) struct Leadership {
+    pub(super) instance: Arc<Instance>,
+    pub(super) vote: Vote<u64>,
+    pub(super) members: Arc<StoredMembers>,
+    /// The number of applied entries, if a majority follows this core and it has applied all entries of earlier leaders.
+    pub(crate) applied: Option<u64>,
+}
+
+impl Leadership {
+    /// Whether `members` is known to be committed.
+    pub(super) fn is_settled(&self) -> bool {
+        self.applied.is_some_and(|applied| applied >= self.members.log_id().next_index())
+    }
+}
+
+/// The side of the leader.
+impl RaftGroup {
+    /// Returns `None` unless this core leads. A leader whose disk fails keeps silent, so that the others elect a new one.
+    /// If a majority has answered lately, this also records in `activity` that the Raft group works.
+    pub(crate) fn leadership(&self) -> Option<Leadership> {
+        let instance = self.running()?;
+        let vote = instance.leading_vote().filter(|_| !self.activity.is_stalled())?;
+        let (members, applied) = (instance.members(), instance.applied());
+        let follows = |core| self.follower(core) >= FollowerState::Behind;
+        let is_confirmed = applied.leader.term == vote.leader_id.term
+            && applied.leader.node == self.node.id
+            && is_quorum(members.membership(), follows);
+        if is_confirmed {
+            self.activity.leader.record();
+            self.activity.majority.record();
+            self.activity.current.record();
+        }
+        Some(Leadership {
+            instance,
+            vote,
+            members,
+            applied: is_confirmed.then_some(applied.entries),
+        })
+    }
+
+    /// The part of a heartbeat to `core`, if this core leads.
+    pub(super) fn lead_for(&self, core: u64) -> Option<Lead> {
+        let leadership = self.leadership()?;
+        let role = if leadership.members.membership().get_node(&core).is_some() {
+            Role::Member
+        } else if !leadership.is_settled() {
+            Role::Undecided
+        } else if self.node.topology().holders(self.id).contains(&core) {
+            Role::Invited
+        } else {
+            Role::Outsider
+        };
+        let term = leadership.vote.leader_id.term;
+        Some(Lead { raft_group: self.id.0, term, applied: leadership.applied, role: role.into() })
+    }
+
+    /// Takes note of how a core has answered `lead`.
+    pub(super) async fn note_follower(&self, core: u64, lead: &Lead, state: FollowerState) {
+        let before = self.heard().followers.insert(core, (state, Instant::now()));
+        if before.is_none_or(|(before, _)| before != state) {
+            self.follower_changed.notify_one();
+        }
+        match state {
+            FollowerState::Copying => self.activity.copy.record(),
+            // Without new entries, openraft would not tell a member that has restarted who leads and what is committed.
+            FollowerState::OtherVote | FollowerState::Behind if lead.role() == Role::Member => {
+                let lags = state == FollowerState::OtherVote || lead.applied.is_some();
+                if let Some(instance) = self.running()
+                    && lags
+                    && !self.activity.reminder.is_within(REMINDER_PAUSE)
+                {
+                    self.activity.reminder.record();
+                    // If openraft has ended, the runner notices it.
+                    let _ = instance.raft.trigger().heartbeat().await;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// How a core follows this one. The replica of a core that does not answer is missing.
+    pub(super) fn follower(&self, core: u64) -> FollowerState {
+        if core == self.node.id {
+            return FollowerState::Current;
+        }
+        let heard = self.heard().followers.get(&core).copied();
+        let recent = heard.filter(|(_, at)| at.elapsed() < self.node.election_timeout());
+        recent.map_or(FollowerState::Missing, |(state, _)| state)
+    }
+}
+
+/// The side of every other core.
+impl RaftGroup {
+    pub(super) fn answer_lead(&self, leader: u64, lead: &Lead) -> FollowerState {
+        let vote = Vote::new_committed(lead.term, leader);
+        self.note_leader(vote);
+        if *self.leaders_vote.borrow() == Some(vote) && lead.applied.is_some() {
+            self.activity.majority.record();
+            self.take_role(lead.role());
+        }
+        let stage = self.stage.borrow().clone();
+        match stage {
+            Stage::Running(instance) if !self.activity.is_stalled() => {
+                self.follow(&instance, vote, lead)
+            }
+            Stage::Copying => FollowerState::Copying,
+            Stage::Closed | Stage::Starting | Stage::Running(_) => FollowerState::Missing,
+        }
+    }
+
+    fn take_role(&self, role: Role) {
+        if role != Role::Member {
+            self.activity.current.clear();
+        }
+        let order = match role {
+            Role::Member | Role::Invited if self.running().is_none() => Order::Copy { entries: 0 },
+            Role::Outsider if !self.node.topology().holders(self.id).contains(&self.node.id) => {
+                Order::Discard
+            }
+            _ => return,
+        };
+        self.order.send_replace(Some(order));
+    }
+
+    fn follow(&self, instance: &Instance, vote: Vote<u64>, lead: &Lead) -> FollowerState {
+        if vote >= instance.vote() {
+            self.activity.leader.record();
+        }
+        if vote != instance.vote() {
+            return FollowerState::OtherVote;
+        }
+        let Some(applied) = lead.applied else { return FollowerState::Behind };
+        // A follower of a busy shard is always a little behind the latest heartbeat, so the one before counts.
+        let before = self.heard().applied.replace((applied, Instant::now()));
+        let before =
+            before.filter(|(_, at)| at.elapsed() < self.node.roster().settings.election_timeout());
+        if instance.applied().entries < before.map_or(applied, |(before, _)| before) {
+            return FollowerState::Behind;
+        }
+        if lead.role() == Role::Member {
+            self.activity.current.record();
+        }
+        FollowerState::Current
+    }
+}

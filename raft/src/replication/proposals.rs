@@ -1,0 +1,127 @@
+//! Brings an entry to the leader of its Raft group. Heartbeats tell every core which core that is.
+//!
+//! An entry whose answer was lost is proposed again, so every command must be safe to apply twice.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::EmptyNode;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use tributary_proto::link::{AppliedEntry, Empty, Forward, ForwardOutcome};
+
+use crate::adapter::types::Proposal;
+use crate::node::peer::Traffic;
+use crate::replication::raft_group::{RaftGroup, Stage};
+
+/// How long an entry may take. openraft itself would wait for ever.
+pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of election timeouts without a working leader after which a Raft group counts as unavailable.
+const UNAVAILABLE_AFTER: u32 = 4;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const NO_LEADER: &str =
+    "it has no leader that a majority follows: see 'tributary ctl status'";
+
+impl RaftGroup {
+    /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may or may not be applied.
+    pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, String> {
+        let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
+        proposed.unwrap_or_else(|_| {
+            let disk = "the entry cannot be written to the disk in time: see the log";
+            Err(if self.node.is_alone() { disk } else { NO_LEADER }.into())
+        })
+    }
+
+    /// Waits until the Raft group has been without a working leader for longer than an election takes.
+    pub(crate) async fn unavailable(&self) {
+        let limit = UNAVAILABLE_AFTER * self.node.election_timeout();
+        while self.node.is_alone() || self.activity.majority.is_within(limit) {
+            sleep(self.node.election_timeout()).await;
+        }
+    }
+
+    /// Waits until the local replica has applied an entry too. Returns false if that takes longer than `limit`.
+    pub(crate) async fn await_applied(&self, index: u64, limit: Duration) -> bool {
+        let Some(instance) = self.running() else { return false };
+        let mut state = instance.replica.subscribe();
+        let applied =
+            state.wait_for(|state| state.is_none_or(|state| state.applied.entries > index));
+        matches!(timeout(limit, applied).await, Ok(Ok(state)) if state.is_some())
+    }
+
+    /// Waits for the proposal that is under way, and refuses all later ones. Returns false if the wait exceeded `limit`.
+    pub(crate) async fn finish_proposals(&self, limit: Duration) -> bool {
+        let permit = timeout(limit, self.proposing.acquire()).await;
+        self.proposing.close();
+        permit.is_ok()
+    }
+
+    async fn propose_until_applied(&self, content: Bytes) -> Result<AppliedEntry, String> {
+        let mut leaders = self.leaders_vote.subscribe();
+        loop {
+            if self.node.is_alone() {
+                if let Stage::Closed = self.started().await {
+                    return Err(format!("{} has failed", self.id));
+                }
+                if let ForwardOutcome::Applied(entry) = self.write(content.clone()).await? {
+                    return Ok(entry);
+                }
+            }
+            let attempt = async {
+                match self.send_to_leader(content.clone()).await {
+                    Ok(ForwardOutcome::Applied(entry)) => return Some(entry),
+                    Ok(ForwardOutcome::NotLeader(_)) => {}
+                    Err(reason) => {
+                        debug!(reason, "an entry for {} will be proposed again", self.id);
+                    }
+                }
+                sleep(RETRY_PAUSE).await;
+                None
+            };
+            // A leader that has died never answers, but the others elect a new one.
+            tokio::select! {
+                biased;
+                applied = attempt => if let Some(entry) = applied { return Ok(entry) },
+                _ = leaders.changed() => {}
+            }
+        }
+    }
+
+    async fn send_to_leader(&self, content: Bytes) -> Result<ForwardOutcome, String> {
+        let leader = self.leader().ok_or("no leader is known")?;
+        if leader == self.node.id {
+            return self.write(content).await;
+        }
+        self.node.ask(leader, Traffic::Entries, Forward { raft_group: self.id.0 }, content).await
+    }
+
+    /// Hands an entry to the local replica, which takes it only as the leader.
+    pub(crate) async fn write(&self, content: Bytes) -> Result<ForwardOutcome, String> {
+        let permit = self.proposing.clone().acquire_owned().await;
+        let permit = permit.map_err(|_| "the core is stopping")?;
+        let instance = self.instance()?;
+        let mut leaders = self.leaders_vote.subscribe();
+        // The task keeps the permit if the caller stops waiting, since the entry is still in openraft's queue.
+        let written = tokio::spawn(async move {
+            let _permit = permit;
+            let own = instance.leading_vote()?;
+            tokio::select! {
+                biased;
+                // A deposed leader may never learn what has become of its entry.
+                _ = leaders.wait_for(|newest| *newest > Some(own)) => None,
+                written = instance.raft.client_write(Proposal::Inline(content)) => Some(written),
+            }
+        });
+        match written.await.map_err(|error| error.to_string())? {
+            Some(Ok(written)) => Ok(ForwardOutcome::Applied(AppliedEntry {
+                index: written.log_id.index,
+                commands: written.data.commands.into_iter().map(Into::into).collect(),
+                meta: written.data.meta,
+            })),
+            Some(Err(error)) if error.forward_to_leader::<EmptyNode>().is_none() => {
+                Err(error.to_string())
+            }
+            Some(Err(_)) | None => Ok(ForwardOutcome::NotLeader(Empty {})),
+        }
+    }
+}

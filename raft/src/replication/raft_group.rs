@@ -1,0 +1,178 @@
+//! One Raft group as this core knows it, whether or not the core has a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use openraft::Vote;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::Instant;
+use tributary_proto::link::{
+    AppendAnswer, AppendEntries, CatchUp, CatchUpAnswer, CatchUpOutcome, Empty, FollowerState,
+};
+
+use crate::adapter::activity::Activity;
+use crate::adapter::instance::Instance;
+use crate::adapter::network::{self, required_vote, vote_to_wire};
+use crate::node::raft_node::RaftNode;
+use crate::state::raft_group_id::RaftGroupId;
+
+pub(crate) struct RaftGroup {
+    pub(crate) id: RaftGroupId,
+    pub(crate) node: Arc<RaftNode>,
+    pub(crate) stage: watch::Sender<Stage>,
+    /// The vote of the newest leader of which this core has heard. That leader may be gone.
+    pub(super) leaders_vote: watch::Sender<Option<Vote<u64>>>,
+    pub(crate) activity: Arc<Activity>,
+    /// The leader's latest order for the runner of the local replica. The leader repeats it until it is carried out.
+    pub(super) order: watch::Sender<Option<Order>>,
+    heard: Mutex<Heard>,
+    /// Wakes this core as the leader when the state of a follower has changed.
+    pub(super) follower_changed: Notify,
+    /// One permit for the proposal that is under way, since openraft's queue has no limit.
+    pub(super) proposing: Arc<Semaphore>,
+    /// One permit for the leader's request that is being written, for the same reason.
+    appending: Arc<Semaphore>,
+}
+
+/// What the replica on this core is doing.
+#[derive(Clone)]
+pub(crate) enum Stage {
+    /// The replica is absent or has failed.
+    Closed,
+    Starting,
+    Running(Arc<Instance>),
+    /// The replica is being replaced by a copy of the leader's.
+    Copying,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    /// Copy the leader's replica, unless the local one is open and has applied this number of entries.
+    Copy { entries: u64 },
+    /// Delete the local replica.
+    Discard,
+}
+
+/// What the latest heartbeats and their answers have said, each with its time.
+#[derive(Default)]
+pub(super) struct Heard {
+    /// The number of entries that the leader had applied.
+    pub(super) applied: Option<(u64, Instant)>,
+    /// How each other core follows this one.
+    pub(super) followers: BTreeMap<u64, (FollowerState, Instant)>,
+}
+
+impl RaftGroup {
+    pub(crate) fn new(id: RaftGroupId, node: Arc<RaftNode>, stage: Stage) -> Self {
+        let activity = Arc::new(Activity::default());
+        // Proposals wait for the first election as for any other.
+        activity.majority.record();
+        RaftGroup {
+            id,
+            node,
+            stage: watch::Sender::new(stage),
+            leaders_vote: watch::Sender::default(),
+            activity,
+            order: watch::Sender::default(),
+            heard: Mutex::default(),
+            follower_changed: Notify::new(),
+            proposing: Arc::new(Semaphore::new(1)),
+            appending: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    pub(crate) fn running(&self) -> Option<Arc<Instance>> {
+        match &*self.stage.borrow() {
+            Stage::Running(instance) => Some(instance.clone()),
+            Stage::Closed | Stage::Starting | Stage::Copying => None,
+        }
+    }
+
+    /// The running replica, for a request that needs one.
+    pub(crate) fn instance(&self) -> Result<Arc<Instance>, String> {
+        self.running().ok_or_else(|| format!("no replica of {} runs on this core", self.id))
+    }
+
+    /// Waits while the local replica is starting, and returns its next stage.
+    pub(crate) async fn started(&self) -> Stage {
+        let mut stage = self.stage.subscribe();
+        let next = stage.wait_for(|stage| !matches!(stage, Stage::Starting)).await;
+        next.expect("the sender is in `self`").clone()
+    }
+
+    /// The newest leader of which this core has heard.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        self.leaders_vote.borrow().map(|vote| vote.leader_id.node_id)
+    }
+
+    /// Takes note of a leader, unless a newer one is known.
+    pub(super) fn note_leader(&self, vote: Vote<u64>) {
+        self.leaders_vote.send_if_modified(|known| {
+            // The terms begin again when a single core replaces the data of a shard.
+            let is_newer = Some(vote) > *known || self.node.is_alone();
+            is_newer && known.replace(vote) != Some(vote)
+        });
+    }
+
+    /// The other cores that may have a replica: those that were reported to have one, those that should, and the leader.
+    pub(crate) fn other_holders(&self) -> BTreeSet<u64> {
+        let mut holders = BTreeSet::from_iter(self.node.topology().holders(self.id));
+        holders.extend(
+            self.node
+                .state()
+                .placements
+                .get(&self.id)
+                .into_iter()
+                .flat_map(|placement| &placement.voters),
+        );
+        holders.extend(self.leader());
+        holders.remove(&self.node.id);
+        holders
+    }
+
+    /// Whether the local replica has all entries but those of the last seconds, so that it may answer queries.
+    pub(crate) fn is_current(&self) -> bool {
+        self.running().is_some() && (self.node.is_alone() || self.activity.current.is_recent())
+    }
+
+    pub(super) fn heard(&self) -> MutexGuard<'_, Heard> {
+        self.heard.lock().expect("nothing panics while it is held")
+    }
+
+    pub(crate) async fn answer_append(
+        &self,
+        request: AppendEntries,
+        bulk: Bytes,
+    ) -> Result<AppendAnswer, String> {
+        let permit = self.appending.clone().acquire_owned().await;
+        let (instance, activity) = (self.instance()?, self.activity.clone());
+        // The task keeps the permit if the leader stops waiting.
+        let answered = tokio::spawn(async move {
+            let _permit = permit;
+            network::answer_append(&instance.raft, &activity, request, bulk).await
+        });
+        answered.await.map_err(|error| error.to_string())?
+    }
+
+    pub(crate) fn answer_catch_up(
+        &self,
+        CatchUp { vote, entries, .. }: CatchUp,
+    ) -> Result<CatchUpAnswer, String> {
+        let vote = required_vote(vote)?;
+        let outcome = match self.running() {
+            Some(instance) if instance.vote() > vote => {
+                CatchUpOutcome::HigherVote(vote_to_wire(&instance.vote()))
+            }
+            Some(instance) if instance.applied().entries >= entries => {
+                CatchUpOutcome::CaughtUp(Empty {})
+            }
+            Some(_) | None => {
+                self.note_leader(vote);
+                self.order.send_replace(Some(Order::Copy { entries }));
+                CatchUpOutcome::Waiting(Empty {})
+            }
+        };
+        Ok(CatchUpAnswer { outcome: Some(outcome) })
+    }
+}

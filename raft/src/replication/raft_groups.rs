@@ -1,0 +1,238 @@
+//! All Raft groups of a core: those of the shards, through which the store proposes, and that of the cluster's state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use thiserror::Error;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use tributary_journal::log::MAX_RECORD_BYTES;
+use tributary_proto::link::Delete;
+use tributary_proto::{Metric, ProposeError, ShardId};
+use tributary_store::{Answer, Consensus, DeleteRequest, Options};
+
+use crate::adapter::log_index::LogRetention;
+use crate::adapter::types::is_majority;
+use crate::node::peer::Traffic;
+use crate::node::raft_node::RaftNode;
+use crate::replication::metrics::ReplicationMetrics;
+use crate::replication::proposals::PROPOSE_TIMEOUT;
+use crate::replication::raft_group::{RaftGroup, Stage};
+use crate::state::meta_command::{MetaAnswer, MetaCommand};
+use crate::state::raft_group_id::RaftGroupId;
+
+/// An upper bound for the bytes that an entry adds to its commands in the log.
+const ENTRY_OVERHEAD_BYTES: usize = 256;
+/// How long an entry that the leader has applied may take to reach this core. After that, it is acknowledged all the same.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// With this many watermarks in a window, each waits for a second. With fewer there is less to gain, and they wait less.
+const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
+
+/// Why the cluster's state was not changed.
+#[derive(Clone, Debug, Error)]
+pub enum ChangeError {
+    /// The change may or may not take effect, and can be repeated.
+    #[error("the cluster's state is not available: {0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Refused(String),
+}
+
+pub struct RaftGroups {
+    pub node: Arc<RaftNode>,
+    by_shard: Vec<RaftGroup>,
+    pub(crate) meta: RaftGroup,
+    /// Signals that this core has won an election, so that it tells the others at once.
+    pub(super) elected: watch::Sender<()>,
+    /// One permit, so that a core copies one shard at a time.
+    pub(crate) copying: Semaphore,
+    pub(crate) log_retention: LogRetention,
+    pub(crate) metrics: Arc<ReplicationMetrics>,
+    /// The size of the largest entry that the log takes.
+    max_entry_bytes: usize,
+}
+
+impl RaftGroups {
+    pub(crate) fn new(options: &Options, node: Arc<RaftNode>) -> Arc<Self> {
+        let by_shard = (0..options.shards)
+            .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
+        let meta_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
+        let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
+        // All shards together keep up to a quarter of the log for members that are away.
+        let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
+        let entries = node.options.entries_kept;
+        Arc::new(RaftGroups {
+            by_shard: by_shard.collect(),
+            meta: RaftGroup::new(RaftGroupId::META, node.clone(), meta_stage),
+            elected: watch::Sender::default(),
+            copying: Semaphore::new(1),
+            log_retention: LogRetention { entries, bytes },
+            metrics: Arc::default(),
+            max_entry_bytes: segment_bytes.min(MAX_RECORD_BYTES) - ENTRY_OVERHEAD_BYTES,
+            node,
+        })
+    }
+
+    /// Waits until every local replica is running, or has failed.
+    pub async fn ready(&self) {
+        for raft_group in self.all() {
+            raft_group.started().await;
+        }
+    }
+
+    /// Whether this core has a replica of a shard that may answer queries.
+    pub fn is_current(&self, shard: ShardId) -> bool {
+        self.of(shard).is_current()
+    }
+
+    /// The core that leads a shard, as far as this one knows.
+    pub fn leader(&self, shard: ShardId) -> Option<u64> {
+        self.of(shard).leader()
+    }
+
+    /// The index of the first entry of a shard that this core can still send to others.
+    pub fn first_entry(&self, shard: ShardId) -> u64 {
+        self.of(shard).running().map_or(0, |instance| instance.log.index().first())
+    }
+
+    pub fn collect(&self) -> Vec<Metric> {
+        self.metrics.collect(&self.node, &self.by_shard)
+    }
+
+    pub(crate) fn of(&self, shard: ShardId) -> &RaftGroup {
+        &self.by_shard[usize::from(shard.0)]
+    }
+
+    /// The Raft group that a request of another core names.
+    pub(crate) fn by_number(&self, number: u32) -> Result<&RaftGroup, String> {
+        match RaftGroupId(number) {
+            RaftGroupId::META => Ok(&self.meta),
+            id => self.by_shard.get(number as usize).ok_or_else(|| format!("there is no {id}")),
+        }
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &RaftGroup> {
+        self.by_shard.iter().chain([&self.meta])
+    }
+}
+
+/// The cluster's state.
+impl RaftGroups {
+    /// Whether a replica of the cluster's state runs on this core.
+    pub fn has_state(&self) -> bool {
+        self.meta.running().is_some()
+    }
+
+    /// Changes the cluster's state, and waits until this core has the change, also in its roster.
+    pub async fn change_state(&self, command: &MetaCommand) -> Result<(), ChangeError> {
+        let encoded = serde_json::to_vec(command).expect("text and numbers can be encoded");
+        let entry = self.meta.propose(encoded.into()).await.map_err(ChangeError::Unavailable)?;
+        let lags = || ChangeError::Unavailable("this core lags behind the others".into());
+        if !self.meta.await_applied(entry.index, PROPOSE_TIMEOUT).await {
+            return Err(lags());
+        }
+        let version = self.node.state().roster.version;
+        timeout(PROPOSE_TIMEOUT, self.node.await_roster(|roster| roster.version >= version))
+            .await
+            .map_err(|_| lags())?;
+        let answer: MetaAnswer = serde_json::from_slice(&entry.meta).map_err(|error| {
+            let what = format!("the answer to {command:?} cannot be read: {error}");
+            self.node.report_protocol_error(self.meta.leader().unwrap_or_default(), &what);
+            ChangeError::Unavailable(what)
+        })?;
+        answer.map_err(ChangeError::Refused)
+    }
+
+    /// Changes the cluster's state as soon as a majority takes part, however long that takes. An error is a refusal.
+    pub async fn change_state_eventually(&self, command: &MetaCommand) -> Result<(), String> {
+        loop {
+            match self.change_state(command).await {
+                Ok(()) => return Ok(()),
+                Err(ChangeError::Refused(reason)) => return Err(reason),
+                Err(error) => {
+                    debug!(%error, "the cluster's state cannot be changed yet; will retry");
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Consensus for RaftGroups {
+    async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError> {
+        if commands.len() > self.max_entry_bytes {
+            let (bytes, most) = (commands.len(), self.max_entry_bytes);
+            let reason = format!("an entry of {bytes} bytes is larger than the limit of {most}");
+            return Err(ProposeError::Malformed { shard, reason });
+        }
+        let entry = self.of(shard).propose(commands).await;
+        let entry = entry.map_err(|reason| ProposeError::Unavailable { shard, reason })?;
+        if self.is_current(shard) {
+            self.of(shard).await_applied(entry.index, APPLY_TIMEOUT).await;
+        }
+        Ok(entry.commands.into_iter().map(|answer| answer.into_ack(shard)).collect())
+    }
+
+    async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError> {
+        const LAGS: &str = "this core has not caught up with the shard's log: do most cores run?";
+        let raft_group = self.of(shard);
+        let caught_up = async {
+            match raft_group.started().await {
+                Stage::Closed if self.node.is_alone() => Err("the shard has failed".to_owned()),
+                Stage::Closed | Stage::Starting | Stage::Copying => Ok(false),
+                Stage::Running(_) if self.node.is_alone() => Ok(true),
+                // A replica that has applied a new, empty entry has all that was acknowledged before.
+                Stage::Running(_) => {
+                    let entry = raft_group.propose(Bytes::new()).await?;
+                    let is_applied = raft_group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
+                    if is_applied { Ok(true) } else { Err(LAGS.into()) }
+                }
+            }
+        };
+        let caught_up =
+            timeout(PROPOSE_TIMEOUT, caught_up).await.unwrap_or_else(|_| Err(LAGS.into()));
+        caught_up.map_err(|reason| ProposeError::Unavailable { shard, reason })
+    }
+
+    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer {
+        let unavailable = |reason| ProposeError::Unavailable { shard, reason };
+        let encoded = Bytes::from(request.encode());
+        let mut answer = Err(unavailable("no other core has a replica".to_owned()));
+        for core in self.of(shard).other_holders() {
+            let deleted = self.node.ask(
+                core,
+                Traffic::Bulk,
+                Delete { shard: shard.0.into() },
+                encoded.clone(),
+            );
+            answer = deleted.await.map_err(unavailable).and_then(|answer| answer.into_ack(shard));
+            if answer.is_ok() {
+                break;
+            }
+        }
+        answer
+    }
+
+    fn has_peers(&self) -> bool {
+        !self.node.is_alone()
+    }
+
+    fn has_room(&self, shard: ShardId) -> bool {
+        let state = self.node.state();
+        let placement = state.placements.get(&shard.into());
+        placement.is_none_or(|placement| {
+            is_majority(&placement.voters, |core| !self.node.is_low_on_space(core))
+        })
+    }
+
+    fn watermark_delay(&self) -> Duration {
+        let watermarks = (self.node.state().edges.len() * self.by_shard.len()) as u32;
+        Duration::from_secs(1) * watermarks.min(WATERMARKS_FOR_LONGEST_DELAY)
+            / WATERMARKS_FOR_LONGEST_DELAY
+    }
+}

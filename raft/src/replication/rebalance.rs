@@ -1,0 +1,98 @@
+//! Takes the steps of `plan` while this core leads a Raft group.
+
+use std::time::Duration;
+
+use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt};
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use tributary_proto::link::FollowerState;
+
+use crate::adapter::instance::Instance;
+use crate::replication::leads::Leadership;
+use crate::replication::plan::{Situation, Step};
+use crate::replication::proposals::PROPOSE_TIMEOUT;
+use crate::replication::raft_group::RaftGroup;
+use crate::replication::raft_groups::RaftGroups;
+use crate::state::meta_command::MetaCommand;
+use crate::state::meta_state::Placement;
+
+/// The longest time between two looks at a Raft group.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The pause after a step that has failed. A handover that fails holds up proposals, so it must be rare.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+impl RaftGroups {
+    /// Returns when openraft has ended.
+    pub(super) async fn rebalance(&self, group: &RaftGroup, instance: &Instance) {
+        let mut server = instance.server.clone();
+        while server.wait_for(|server| server.state.is_leader()).await.is_ok() {
+            if self.node.is_alone() && instance.members().nodes().count() == 1 {
+                self.node.await_roster(|roster| roster.cores.len() > 1).await;
+            }
+            match timeout(PROPOSE_TIMEOUT, self.take_next_step(group)).await {
+                Ok(Ok(true)) | Err(_) => {}
+                Ok(Ok(false)) => drop(timeout(LOOK_EVERY, group.follower_changed.notified()).await),
+                Ok(Err(reason)) => {
+                    debug!(reason, "{} cannot be rebalanced now", group.id);
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Returns whether there was a step to take.
+    async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, String> {
+        let leadership = group
+            .leadership()
+            .filter(|leadership| leadership.is_settled() && !self.node.is_stopping());
+        let Some(leadership) = leadership else { return Ok(false) };
+        self.report_members(group, &leadership).await?;
+        let topology = self.node.topology();
+        let step = Situation {
+            leader: self.node.id,
+            members: leadership.members.membership(),
+            wanted_voters: &topology.voters[&group.id],
+            wanted_holders: &topology.holders(group.id),
+            has_replica: &|core| group.follower(core) >= FollowerState::OtherVote,
+            is_healthy: &|core| group.is_healthy(core),
+            is_being_copied: group.activity.copy.is_recent(),
+        }
+        .next_step();
+        // The report takes a while, in which another core may have led.
+        let Some(step) = step.filter(|_| leadership.instance.vote() == leadership.vote) else {
+            return Ok(false);
+        };
+        debug!(?step, "rebalancing {}", group.id);
+        let change = match step {
+            Step::HandOver(core) => return group.hand_over(&leadership, core).await.map(|()| true),
+            Step::AddLearner(core) => ChangeMembers::AddNodes([(core, EmptyNode {})].into()),
+            Step::RemoveLearner(core) => ChangeMembers::RemoveNodes([core].into()),
+            Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
+        };
+        // A former voter does not stay as a learner. It could be the only one with the last entry of the change, and would
+        // then refuse its vote to all candidates without being one itself.
+        let changed = leadership.instance.raft.change_membership(change, false).await;
+        changed.map(|_| true).map_err(|error| error.to_string())
+    }
+
+    /// Tells the cluster's state who the members are. This comes before each step, so that the roster keeps every core that
+    /// may become a voter by the step.
+    async fn report_members(
+        &self,
+        group: &RaftGroup,
+        Leadership { members, .. }: &Leadership,
+    ) -> Result<(), String> {
+        let entries = members.log_id().next_index();
+        if self.node.state().placements.get(&group.id).is_some_and(|known| known.entries >= entries)
+        {
+            return Ok(());
+        }
+        let placement = Placement {
+            entries,
+            voters: members.voter_ids().collect(),
+            learners: members.membership().learner_ids().collect(),
+        };
+        let placed = MetaCommand::Placed { raft_group: group.id, placement };
+        self.change_state(&placed).await.map_err(|error| error.to_string())
+    }
+}

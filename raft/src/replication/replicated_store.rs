@@ -1,0 +1,170 @@
+//! A store together with the Raft groups of its core: how both open, run and stop.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::sleep;
+use tracing::warn;
+use tributary_journal::disk::{self, Disk};
+use tributary_journal::log::streams::{StreamError, StreamsHandle};
+use tributary_proto::{Clock, ShardId, Shutdown};
+use tributary_store::{Options, Store, StoreHandle};
+
+use crate::adapter::local_replica::LocalReplica;
+use crate::adapter::log::MEMBERS;
+use crate::adapter::meta_replica::MetaReplica;
+use crate::adapter::types::{encode_members, first_members};
+use crate::node::options::CoreOptions;
+use crate::node::raft_node::RaftNode;
+use crate::replication::exports::release_leftovers;
+use crate::replication::raft_group::RaftGroup;
+use crate::replication::raft_groups::RaftGroups;
+use crate::replication::runner::{Runner, STOP_TIMEOUT};
+use crate::state::meta_state::{MetaState, Placement};
+use crate::state::roster::Roster;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub struct ReplicatedStore {
+    store: Store,
+    groups: Arc<RaftGroups>,
+    replicas: Vec<LocalReplica>,
+    log: StreamsHandle,
+    /// The state of a new cluster, if this core still has to create its first replicas.
+    first_state: Option<MetaState>,
+}
+
+/// The clock of a node that has no other cores to tell the time to.
+struct UnusedClock;
+
+impl Clock for UnusedClock {
+    fn now_ns(&self) -> u64 {
+        0
+    }
+}
+
+impl ReplicatedStore {
+    /// Opens a store with the number of shards that the node's cluster has. Until [`run`](Self::run) has started their Raft
+    /// groups, the shards are as of their last checkpoints, and proposals wait.
+    pub async fn open(
+        disk: &(impl Disk + Clone),
+        options: Options,
+        node: Arc<RaftNode>,
+    ) -> disk::Result<(Self, StoreHandle)> {
+        let options = Options { shards: node.roster().shards, ..options };
+        let groups = RaftGroups::new(&options, node.clone());
+        let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
+        let first_state =
+            record.first_roster.filter(|_| !record.has_first_replicas).map(MetaState::first);
+        let begins_here = |shard: &ShardId| {
+            node.is_alone()
+                || first_state.as_ref().is_some_and(|state| {
+                    state.placements[&(*shard).into()].voters.contains(&node.id)
+                })
+        };
+        let to_create: Vec<_> = (0..options.shards).map(ShardId).filter(begins_here).collect();
+        let (store, handle, log, shards) =
+            Store::open(disk, options, groups.clone(), &to_create).await?;
+        release_leftovers(&handle).await;
+        let mut replicas: Vec<_> =
+            shards.into_iter().map(Arc::new).map(LocalReplica::Shard).collect();
+        if let Some(file) = &node.file {
+            let meta = MetaReplica::open(
+                node.clone(),
+                file.disk.clone(),
+                log.clone(),
+                first_state.clone(),
+            );
+            replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
+        }
+        Ok((ReplicatedStore { store, groups, replicas, log, first_state }, handle))
+    }
+
+    /// Opens a store that belongs to no cluster, for tests and benchmarks. Its Raft groups have one member with a fixed id.
+    pub async fn open_alone(
+        disk: &(impl Disk + Clone),
+        options: Options,
+    ) -> disk::Result<(Self, StoreHandle)> {
+        let core = CoreOptions::default();
+        let roster =
+            Roster::first([(1, core.member())].into(), options.shards, core.settings.clone());
+        Self::open(disk, options, RaftNode::new(1, core, roster, None, None, Arc::new(UnusedClock)))
+            .await
+    }
+
+    pub fn groups(&self) -> &Arc<RaftGroups> {
+        &self.groups
+    }
+
+    /// The log of the core, which all Raft groups share.
+    pub fn log(&self) -> StreamsHandle {
+        self.log.clone()
+    }
+
+    /// Runs until a shutdown is requested. Returns when other cores lead, and all data is written.
+    pub async fn run(self, shutdown: Shutdown) {
+        let ReplicatedStore { store, groups, replicas, first_state, .. } = self;
+        let (stop_store, store_stops) = Shutdown::channel();
+        let mut store = tokio::spawn(store.run(store_stops));
+        let replicate = Box::pin(async {
+            while let Some(state) = &first_state
+                && let Err(error) = create_first_replicas(&groups.node, &replicas, state).await
+            {
+                warn!(%error, "the Raft groups of the new cluster cannot be created; will retry");
+                sleep(RETRY_PAUSE).await;
+                if shutdown.is_requested() {
+                    return;
+                }
+            }
+            run_replicas(&groups, replicas, shutdown).await;
+        });
+        tokio::select! {
+            // Without the store, nothing can be acknowledged.
+            ended = &mut store => panic!("the store has ended: {ended:?}"),
+            () = groups.node.follow_rosters() => {}
+            () = groups.send_heartbeats() => {}
+            () = replicate => {}
+        }
+        stop_store.send_replace(true);
+        store.await.expect("the store does not panic");
+    }
+}
+
+/// Gives the empty replicas of a new cluster their members. Every later replica is a copy.
+async fn create_first_replicas(
+    node: &RaftNode,
+    replicas: &[LocalReplica],
+    state: &MetaState,
+) -> Result<(), StreamError> {
+    let writes = replicas.iter().filter_map(|replica| {
+        let Placement { voters, learners, .. } = state.placements[&replica.id()].clone();
+        let members = encode_members(&first_members(voters, learners));
+        Some(replica.streams().put_metadata(replica.state()?.stream, MEMBERS, members))
+    });
+    join_all(Vec::from_iter(writes)).await.into_iter().collect::<Result<(), _>>()?;
+    let file = node.file.as_ref().expect("the first state is from this file");
+    Ok(file.update(|record| record.has_first_replicas = true).await?)
+}
+
+async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shutdown: Shutdown) {
+    let (stop_runners, runners_stop) = Shutdown::channel();
+    let runners = join_all(replicas.into_iter().map(|replica| {
+        let runner = Runner { replica, groups: groups.clone(), shutdown: runners_stop.clone() };
+        let running = tokio::spawn(runner.run());
+        async { running.await.expect("the runner of a replica does not panic") }
+    }));
+    // The leads go first, then the proposals end, and then the Raft groups.
+    let stopping = async {
+        shutdown.requested().await;
+        groups.node.begin_to_stop();
+        join_all(Vec::from_iter(groups.all().map(RaftGroup::resign))).await;
+        let finished =
+            Vec::from_iter(groups.all().map(|group| group.finish_proposals(STOP_TIMEOUT)));
+        if join_all(finished).await.contains(&false) {
+            warn!("some shards do not finish their last entries; edges will propose them again");
+        }
+        stop_runners.send_replace(true);
+    };
+    tokio::join!(runners, stopping);
+}

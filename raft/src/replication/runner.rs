@@ -1,0 +1,299 @@
+//! Keeps openraft running for a local replica, and carries out the leader's orders to copy or delete the replica.
+//!
+//! ```text
+//! Closed ── the leader wants a replica here ──▶ Copying ──▶ Starting ──▶ Running
+//!    ▲                                             ▲            ▲           │
+//!    │                                             │            └───────────┤ openraft has ended
+//!    │                                             └────────────────────────┤ the leader has purged what it lacks
+//!    └──────────────────────────────────────────────────────────────────────┘ it is damaged, or no member any more
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::SemaphorePermit;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+use tributary_proto::Shutdown;
+use tributary_store::{LogPosition, Replica, ReplicaState};
+
+use crate::adapter::instance::Instance;
+use crate::adapter::local_replica::LocalReplica;
+use crate::adapter::log::RaftLog;
+use crate::adapter::log_index::LogRetention;
+use crate::replication::copy::ReplicaCopy;
+use crate::replication::raft_group::{Order, RaftGroup, Stage};
+use crate::replication::raft_groups::RaftGroups;
+
+/// How long a stopping core waits for openraft, which waits for the disk.
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before openraft is started again after an error. It doubles with each attempt, up to `LONGEST_PAUSE`.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// The pause before a copy that has failed is tried again. It doubles with each attempt, up to `LONGEST_COPY_PAUSE`.
+const FIRST_COPY_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_COPY_PAUSE: Duration = Duration::from_secs(60);
+/// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off until the next checkpoint.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The log of a shard keeps this many times as many bytes while another member copies the shard.
+const RETENTION_FACTOR_FOR_COPIES: u64 = 8;
+
+pub(super) struct Runner {
+    pub(super) replica: LocalReplica,
+    pub(super) groups: Arc<RaftGroups>,
+    pub(super) shutdown: Shutdown,
+}
+
+/// Work on the replica for which openraft must not run.
+enum Job<'a> {
+    /// The cluster's state is small and urgent, so its copy needs no permit.
+    Copy {
+        _permit: Option<SemaphorePermit<'a>>,
+    },
+    Discard(&'a Replica),
+}
+
+impl Runner {
+    pub(super) async fn run(self) {
+        let (mut pause, mut copy_pause, mut copy_at) =
+            (FIRST_PAUSE, FIRST_COPY_PAUSE, Instant::now());
+        let id = self.replica.id();
+        while !self.shutdown.is_requested() && self.replica.subscribe().has_changed().is_ok() {
+            let opened = self.replica.state();
+            let (job, log) = match opened {
+                None => (self.stay_closed(copy_at).await, None),
+                Some(opened) => match self.start(opened).await {
+                    Ok(instance) => {
+                        let began = Instant::now();
+                        let job = Box::pin(self.serve(&instance, opened, copy_at)).await;
+                        if began.elapsed() > LONGEST_PAUSE {
+                            pause = FIRST_PAUSE;
+                        }
+                        (self.stop(&instance, job).await, Some(instance.log.clone()))
+                    }
+                    Err(reason) => {
+                        warn!(reason, "the Raft group of {id} cannot start");
+                        // Other cores stand in, so nothing has to wait for this replica.
+                        if !self.groups.node.is_alone() {
+                            self.enter(Stage::Closed);
+                        }
+                        (None, None)
+                    }
+                },
+            };
+            match job {
+                Some(Job::Copy { .. }) => match self.copy(log).await {
+                    Ok(()) => copy_pause = FIRST_COPY_PAUSE,
+                    Err(reason) => {
+                        warn!(reason, "{id} cannot be copied from its leader; will retry");
+                        copy_at = Instant::now() + copy_pause;
+                        copy_pause = (2 * copy_pause).min(LONGEST_COPY_PAUSE);
+                    }
+                },
+                Some(Job::Discard(shard)) => {
+                    info!("{id} has moved to other cores, and is deleted here");
+                    shard.discard().await;
+                }
+                // With the same data, the same error may come again at once.
+                None if opened
+                    .zip(self.replica.state())
+                    .is_some_and(|(then, now)| then.stream == now.stream) =>
+                {
+                    let mut state = self.replica.subscribe();
+                    let changed = state.wait_for(|now| {
+                        now.map(|now| now.stream) != opened.map(|then| then.stream)
+                    });
+                    tokio::select! {
+                        _ = timeout(pause, changed) => pause = (2 * pause).min(LONGEST_PAUSE),
+                        () = self.shutdown.requested() => {}
+                    }
+                }
+                None => {}
+            }
+        }
+        self.enter(Stage::Closed);
+    }
+
+    /// Waits until the replica is open, there is a job, or the core stops.
+    async fn stay_closed(&self, copy_at: Instant) -> Option<Job<'_>> {
+        self.enter(Stage::Closed);
+        let mut state = self.replica.subscribe();
+        tokio::select! {
+            () = self.shutdown.requested() => None,
+            _ = state.wait_for(Option::is_some) => None,
+            job = self.await_job(copy_at) => Some(job),
+        }
+    }
+
+    async fn start(&self, opened: ReplicaState) -> Result<Arc<Instance>, String> {
+        self.enter(Stage::Starting);
+        Instance::start(
+            &self.groups.node,
+            self.replica.clone(),
+            opened,
+            self.group().activity.clone(),
+        )
+        .await
+    }
+
+    /// Puts the replica into service, and returns when openraft has to stop.
+    async fn serve(
+        &self,
+        instance: &Arc<Instance>,
+        opened: ReplicaState,
+        copy_at: Instant,
+    ) -> Option<Job<'_>> {
+        let serve = async {
+            // A sole member leads at once, and its whole log is committed. With others, only a leader can say how much is.
+            let own_vote = instance
+                .log
+                .first_vote
+                .filter(|vote| vote.committed && vote.leader_id.node_id == self.groups.node.id);
+            if let Some(vote) = own_vote {
+                let _ = instance.server.clone().wait_for(|server| server.state.is_leader()).await;
+                let end = instance.log.end();
+                let _ = self
+                    .replica
+                    .subscribe()
+                    .wait_for(|state| state.is_some_and(|state| state.applied.entries >= end))
+                    .await;
+                self.group().note_leader(vote);
+            }
+            self.enter(Stage::Running(instance.clone()));
+            tokio::join!(
+                self.group().campaign(instance),
+                self.groups.rebalance(self.group(), instance)
+            );
+        };
+        tokio::select! {
+            biased;
+            () = self.shutdown.requested() => None,
+            () = self.follow_changes(instance, opened) => None,
+            () = serve => None,
+            job = self.await_job(copy_at) => Some(job),
+        }
+    }
+
+    /// Notes new leaders, and purges the log after each checkpoint. Returns when openraft has ended, the replica has failed, or
+    /// its data was replaced.
+    async fn follow_changes(&self, instance: &Instance, opened: ReplicaState) {
+        let mut state = self.replica.subscribe();
+        let mut server = instance.server.clone();
+        let mut checkpoint = opened.checkpoint;
+        let mut leaders_vote = None;
+        loop {
+            let now = *state.borrow_and_update();
+            let Some(now) = now.filter(|now| now.stream == opened.stream) else { return };
+            let vote = server.borrow_and_update().vote;
+            if vote.committed && Some(vote) != leaders_vote {
+                self.groups.metrics.leader_changes.add(leaders_vote.replace(vote).is_some().into());
+                self.group().note_leader(vote);
+                if vote.leader_id.node_id == self.groups.node.id {
+                    self.groups.elected.send_replace(());
+                }
+            }
+            if now.checkpoint != checkpoint {
+                checkpoint = now.checkpoint;
+                self.purge(instance, checkpoint).await;
+            }
+            tokio::select! {
+                changed = state.changed() => if changed.is_err() {
+                    return;
+                },
+                changed = server.changed() => if changed.is_err() {
+                    let reason = instance.raft.metrics().borrow().running_state.clone().err().map(|error| error.to_string());
+                    warn!(reason, "the Raft group of {} has ended, and starts again", self.replica.id());
+                    return;
+                },
+            }
+        }
+    }
+
+    /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept for other members.
+    async fn purge(&self, Instance { raft, log, .. }: &Instance, checkpoint: LogPosition) {
+        let mut retention = self.groups.log_retention;
+        if self.groups.node.is_alone() {
+            retention.entries = 0;
+        } else if self.group().activity.copy.is_recent() {
+            retention = LogRetention {
+                entries: u64::MAX,
+                bytes: RETENTION_FACTOR_FOR_COPIES * retention.bytes,
+            };
+        }
+        log.index().release(checkpoint.entries, retention);
+        let released = log.index().last_released();
+        // If openraft has ended, the caller notices it. It ignores a trigger while it works on the last one, hence the wait.
+        let _ = raft.trigger().snapshot().await;
+        let wait = raft.wait(Some(SNAPSHOT_TIMEOUT));
+        let _ = wait.metrics(|metrics| metrics.snapshot >= released, "a snapshot").await;
+    }
+
+    /// Waits for an order of the leader that the replica can carry out. A copy does not begin before `copy_at`.
+    async fn await_job(&self, copy_at: Instant) -> Job<'_> {
+        let node = &self.groups.node;
+        let mut orders = self.group().order.subscribe();
+        let needs_copy = |order| matches!(order, Some(Order::Copy { entries }) if self.replica.state().is_none_or(|state| state.applied.entries < entries));
+        loop {
+            orders.changed().await.expect("the sender is in `self`");
+            let order = *orders.borrow();
+            match (order, &self.replica) {
+                (Some(Order::Discard), LocalReplica::Shard(shard)) if !shard.is_absent() => {
+                    return Job::Discard(shard);
+                }
+                _ if !needs_copy(order) || Instant::now() < copy_at => {}
+                (_, LocalReplica::Meta(_)) => return Job::Copy { _permit: None },
+                (_, LocalReplica::Shard(_)) => {
+                    let _permit = self.groups.copying.acquire().await.ok();
+                    // Much can change while other shards are copied.
+                    let has_leader = self.group().leader().is_some_and(|leader| node.is_up(leader));
+                    if needs_copy(*orders.borrow()) && has_leader && !node.is_low_on_space(node.id)
+                    {
+                        return Job::Copy { _permit };
+                    }
+                }
+            }
+        }
+    }
+
+    /// Stops openraft. Returns `job` unless the stop hangs: other shards must not wait for that.
+    async fn stop<'a>(&self, instance: &Instance, job: Option<Job<'a>>) -> Option<Job<'a>> {
+        self.enter(Stage::Starting);
+        self.group().activity.current.clear();
+        let mut stopped = Box::pin(instance.stop());
+        tokio::select! {
+            () = &mut stopped => return job,
+            () = sleep(STOP_TIMEOUT) => drop(job),
+        }
+        warn!("the Raft group of {} still waits for the disk", self.replica.id());
+        // Two instances must never write one log. If the core is stopping, this one ends when the log is closed.
+        tokio::select! {
+            () = stopped => {}
+            () = self.shutdown.requested() => {}
+        }
+        None
+    }
+
+    async fn copy(&self, log: Option<RaftLog>) -> Result<(), String> {
+        self.enter(Stage::Copying);
+        let copy = ReplicaCopy {
+            replica: &self.replica,
+            log,
+            node: &self.groups.node,
+            from: self.groups.node.peer(self.group().leader().ok_or("no leader is known")?)?,
+            metrics: &self.groups.metrics,
+            shutdown: &self.shutdown,
+        };
+        tokio::select! {
+            copied = Box::pin(copy.run()) => copied,
+            () = self.shutdown.requested() => Ok(()),
+        }
+    }
+
+    fn enter(&self, stage: Stage) {
+        self.group().stage.send_replace(stage);
+    }
+
+    fn group(&self) -> &RaftGroup {
+        self.groups.by_number(self.replica.id().0).expect("each replica has a Raft group")
+    }
+}

@@ -1,0 +1,193 @@
+//! The commands that change the state of the cluster. Each is safe to apply twice.
+
+use serde::{Deserialize, Serialize};
+use tributary_proto::link::CoreMember;
+use tributary_ring::REPLICAS;
+
+use crate::state::meta_state::{EdgeMember, MetaState, Placement};
+use crate::state::raft_group_id::RaftGroupId;
+use crate::state::roster::{Departure, newest_level};
+use crate::state::settings::Settings;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MetaCommand {
+    /// Changes nothing. A core that has applied it knows all earlier changes.
+    Barrier,
+    /// Adds an edge, or changes the region or the levels of the same edge.
+    JoinEdge {
+        id: String,
+        member: EdgeMember,
+    },
+    RemoveEdges {
+        ids: Vec<String>,
+    },
+    /// Adds a core, or changes its address, zone or build. A new core takes the place of an earlier one with its name.
+    PutCore {
+        id: u64,
+        member: CoreMember,
+    },
+    /// Begins to drain a core. Without `force`, three cores must remain.
+    DrainCore {
+        id: u64,
+        force: bool,
+    },
+    /// Says that a draining core has sent all that its journal held.
+    JournalSent {
+        id: u64,
+    },
+    /// Declares a core lost, on the word of an operator.
+    RemoveCore {
+        id: u64,
+    },
+    /// Declares a core lost, if the rules for doing that without an operator allow it.
+    ReplaceCore {
+        id: u64,
+    },
+    Placed {
+        raft_group: RaftGroupId,
+        placement: Placement,
+    },
+    /// Replaces the settings, unless another change came first.
+    ChangeSettings {
+        from: Settings,
+        to: Settings,
+    },
+    /// Raises the format level to the newest one that any core reads, if all nodes read it.
+    FinishUpgrade,
+}
+
+/// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
+pub(crate) type MetaAnswer = Result<(), String>;
+
+impl MetaState {
+    pub(crate) fn apply(&mut self, command: MetaCommand) -> MetaAnswer {
+        let before = self.roster.clone();
+        self.carry_out(command)?;
+        self.forget_departed_cores();
+        self.roster.version += u64::from(self.roster != before);
+        Ok(())
+    }
+
+    fn carry_out(&mut self, command: MetaCommand) -> MetaAnswer {
+        match command {
+            MetaCommand::Barrier => {}
+            MetaCommand::JoinEdge { id, member } => {
+                self.check_edge(&id, &member)?;
+                self.roster.edges_of_cores.extend(member.is_core().then(|| id.clone()));
+                self.edges.insert(id, member);
+            }
+            MetaCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
+            MetaCommand::PutCore { id, member } => self.put_core(id, member)?,
+            MetaCommand::DrainCore { id, .. } if self.roster.departures.contains_key(&id) => {}
+            MetaCommand::DrainCore { id, force } => {
+                if !force && self.roster.staying().count() <= REPLICAS {
+                    return Err("fewer than three cores would remain, and the next failure would stop the cluster: add a core first, or use --force".into());
+                }
+                self.depart(id, Departure::Draining)?;
+            }
+            MetaCommand::JournalSent { id } => {
+                if let Some(departure @ Departure::Draining) = self.roster.departures.get_mut(&id) {
+                    *departure = Departure::JournalSent;
+                }
+            }
+            MetaCommand::RemoveCore { id } => self.depart(id, Departure::Lost)?,
+            MetaCommand::ReplaceCore { id } => {
+                self.roster.may_replace(id)?;
+                self.depart(id, Departure::Lost)?;
+            }
+            MetaCommand::Placed { raft_group, placement } => {
+                let known = self.placements.entry(raft_group).or_default();
+                if placement.entries >= known.entries {
+                    *known = placement;
+                }
+            }
+            MetaCommand::ChangeSettings { from, to } => {
+                if ![&from, &to].contains(&&self.roster.settings) {
+                    return Err("the settings were changed meanwhile: try again".into());
+                }
+                self.roster.settings = to;
+            }
+            MetaCommand::FinishUpgrade => self.finish_upgrade()?,
+        }
+        Ok(())
+    }
+
+    /// Checks that an edge may send under this id, and that its build fits the cluster.
+    pub(crate) fn check_edge(
+        &self,
+        id: &str,
+        EdgeMember { name, levels, .. }: &EdgeMember,
+    ) -> MetaAnswer {
+        match self.edges.get(id) {
+            Some(EdgeMember { name: owner, .. }) if owner != name => Err(format!(
+                "the data folder of {name} is a copy of that of {owner}: start {name} with an empty folder, or stop \
+                 {owner} and give its certificate to the process with the copy"
+            )),
+            Some(_) | None => levels.check(name, self.roster.level),
+        }
+    }
+
+    fn put_core(&mut self, id: u64, member: CoreMember) -> MetaAnswer {
+        let roster = &mut self.roster;
+        member.levels.unwrap_or_default().check(&member.name, roster.level)?;
+        if !roster.cores.contains_key(&id) {
+            if roster.departures.contains_key(&id) {
+                return Err(format!(
+                    "{} has left the cluster: start it with an empty data folder",
+                    member.name
+                ));
+            }
+            if let Some(earlier) = roster.id_of(&member.name) {
+                roster.departures.insert(earlier, Departure::Lost);
+            }
+            if roster.cores.len() == 1 {
+                // A single core may have replaced the data of a shard, whose log has then begun again.
+                self.placements.values_mut().for_each(|placement| placement.entries = 0);
+            }
+        }
+        roster.cores.insert(id, member);
+        Ok(())
+    }
+
+    fn depart(&mut self, id: u64, departure: Departure) -> MetaAnswer {
+        if self.roster.staying().all(|(other, _)| other == id) {
+            return Err("the last core of a cluster cannot leave".into());
+        }
+        if self.roster.cores.contains_key(&id) {
+            self.roster.departures.insert(id, departure);
+        }
+        Ok(())
+    }
+
+    /// Takes the leaving cores out of the roster that no Raft group needs any more.
+    fn forget_departed_cores(&mut self) {
+        // A learner of a shard may have become a voter since the report. Of the cluster's state, every core is a learner.
+        let is_needed = |core: &u64| {
+            self.placements.iter().any(|(id, placement)| {
+                placement.voters.contains(core)
+                    || (*id != RaftGroupId::META && placement.learners.contains(core))
+            })
+        };
+        self.roster.cores.retain(|id, _| match self.roster.departures.get(id) {
+            None | Some(Departure::Draining) => true,
+            Some(Departure::JournalSent | Departure::Lost) => is_needed(id),
+        });
+    }
+
+    fn finish_upgrade(&mut self) -> MetaAnswer {
+        let cores = self.roster.cores.values().map(|core| (&*core.name, newest_level(core)));
+        let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
+        let edges = self.edges.values().filter(|edge| !edge.is_core());
+        let nodes = cores.chain(edges.map(|edge| (&*edge.name, edge.levels.newest)));
+        let behind: Vec<_> =
+            nodes.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
+        if !behind.is_empty() {
+            return Err(format!(
+                "these nodes cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good",
+                behind.join(", ")
+            ));
+        }
+        self.roster.level = self.roster.level.max(level);
+        Ok(())
+    }
+}

@@ -1,0 +1,74 @@
+//! The state of the cluster: its roster, its edges, and where the replicas are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tributary_proto::EdgeId;
+use tributary_proto::link::Levels;
+
+use crate::state::raft_group_id::RaftGroupId;
+use crate::state::roster::Roster;
+use crate::state::topology::Topology;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetaState {
+    pub(crate) roster: Roster,
+    /// The edges by their ids, in hexadecimal digits.
+    pub edges: BTreeMap<String, EdgeMember>,
+    pub(crate) placements: BTreeMap<RaftGroupId, Placement>,
+}
+
+/// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one step further.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// The length of the log with the entry of this membership. It puts the reports in order.
+    pub(crate) entries: u64,
+    pub(crate) voters: BTreeSet<u64>,
+    pub(crate) learners: BTreeSet<u64>,
+}
+
+/// What the cluster knows of an edge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EdgeMember {
+    /// The name in its certificate. Each edge id belongs to the name that used it first: another one has a copy of that
+    /// edge's data folder.
+    pub name: String,
+    pub region: String,
+    pub levels: Levels,
+}
+
+impl EdgeMember {
+    /// Cores also have an edge, for their own metrics and for the spans that are sent to them. Queries do not wait for it.
+    pub fn is_core(&self) -> bool {
+        self.name.starts_with("core/")
+    }
+}
+
+impl MetaState {
+    /// The state of a new cluster, in which each replica is where it should be.
+    pub(crate) fn first(roster: Roster) -> Self {
+        let topology = Topology::new(Arc::new(roster.clone()));
+        let place = |(id, voters): (&RaftGroupId, &Vec<u64>)| {
+            let learners =
+                topology.holders(*id).into_iter().filter(|core| !voters.contains(core)).collect();
+            (*id, Placement { entries: 0, voters: voters.iter().copied().collect(), learners })
+        };
+        MetaState {
+            roster,
+            edges: BTreeMap::new(),
+            placements: topology.voters.iter().map(place).collect(),
+        }
+    }
+
+    /// The name and the region of an edge, or its id if it is unknown.
+    pub fn edge_name(&self, edge: EdgeId) -> String {
+        match self.edges.get(&edge.to_string()) {
+            Some(EdgeMember { name, region, .. }) => {
+                let name = name.strip_prefix("edge/").unwrap_or(name);
+                if region.is_empty() { name.to_owned() } else { format!("{name} ({region})") }
+            }
+            None => edge.to_string(),
+        }
+    }
+}

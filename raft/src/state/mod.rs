@@ -1,0 +1,11 @@
+//! The state of the cluster, and the rules by which it changes. No IO.
+
+pub(crate) mod checked_json;
+pub(crate) mod meta_command;
+#[cfg(test)]
+mod meta_command_test;
+pub(crate) mod meta_state;
+pub(crate) mod raft_group_id;
+pub(crate) mod roster;
+pub(crate) mod settings;
+pub(crate) mod topology;

@@ -1,0 +1,127 @@
+//! The part of the cluster's state that a core needs before any Raft group runs: the cores, the settings and the format level.
+//!
+//! Only commands of the cluster's state change the roster, and each change raises its version. So a core can take a newer
+//! roster from any other core.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use tributary_proto::EdgeId;
+use tributary_proto::link::{CoreMember, Cores};
+use tributary_ring::REPLICAS;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::state::checked_json;
+use crate::state::settings::Settings;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roster {
+    /// The id of the cluster, in 32 hexadecimal digits.
+    pub cluster: String,
+    pub version: u64,
+    pub shards: u16,
+    /// The format level that all nodes use.
+    pub level: u32,
+    pub settings: Settings,
+    /// All cores, also those that are leaving.
+    pub cores: Cores,
+    /// The cores that are leaving or have left. An id stays here for ever, so that it cannot join again.
+    pub departures: BTreeMap<u64, Departure>,
+    /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
+    pub(crate) edges_of_cores: BTreeSet<String>,
+}
+
+/// Why a core gives up its replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Departure {
+    /// An operator drains the core, which still has to send what the journal of its own edge holds.
+    Draining,
+    /// An operator drains the core, whose journal is empty. Its replicas may still have to move.
+    JournalSent,
+    /// The core or its disk is lost.
+    Lost,
+}
+
+impl Roster {
+    /// The roster of a new cluster. Each of the first cores computes the same one. Their random ids make the cluster's id.
+    pub(crate) fn first(cores: Cores, shards: u16, settings: Settings) -> Self {
+        let ids = checked_json::encode(&Vec::from_iter(cores.keys()));
+        Roster {
+            cluster: format!("{:032x}", xxh3_128(&ids)),
+            version: 1,
+            shards,
+            level: cores.values().map(newest_level).min().unwrap_or_default(),
+            settings,
+            cores,
+            ..Roster::default()
+        }
+    }
+
+    /// Whether queries wait for the data of an edge.
+    pub fn is_awaited(&self, edge: EdgeId) -> bool {
+        !self.edges_of_cores.contains(&edge.to_string())
+    }
+
+    /// The cores that are not leaving.
+    pub fn staying(&self) -> impl Iterator<Item = (u64, &CoreMember)> {
+        let cores = self.cores.iter().map(|(id, core)| (*id, core));
+        cores.filter(|(id, _)| !self.departures.contains_key(id))
+    }
+
+    /// The id of the core that has this name, and is not lost.
+    pub(crate) fn id_of(&self, name: &str) -> Option<u64> {
+        self.cores
+            .iter()
+            .find(|(id, core)| core.name == name && !self.is_lost(**id))
+            .map(|(id, _)| *id)
+    }
+
+    pub(crate) fn is_lost(&self, id: u64) -> bool {
+        self.departures.get(&id) == Some(&Departure::Lost)
+    }
+
+    pub(crate) fn is_draining(&self, id: u64) -> bool {
+        self.departures.contains_key(&id) && !self.is_lost(id)
+    }
+
+    /// The name of a core, or its id if it has none.
+    pub fn name(&self, id: u64) -> String {
+        let name = self.cores.get(&id).map(|core| core.name.clone());
+        name.filter(|name| !name.is_empty()).unwrap_or_else(|| id_text(id))
+    }
+
+    /// Whether the cores run different builds, or could use a newer format level.
+    pub(crate) fn is_upgrading(&self) -> bool {
+        let releases: BTreeSet<_> = self.staying().map(|(_, core)| &core.release).collect();
+        releases.len() > 1 || self.staying().any(|(_, core)| newest_level(core) > self.level)
+    }
+
+    /// Checks whether the cluster may replace a dead core without an operator. The error says why it may not.
+    pub(crate) fn may_replace(&self, dead: u64) -> Result<(), &'static str> {
+        let others = || self.staying().filter(|(id, _)| *id != dead);
+        let zones: BTreeSet<_> = self.cores.values().map(|core| &core.zone).collect();
+        let zones_left: BTreeSet<_> = others().map(|(_, core)| &core.zone).collect();
+        if self.settings.replace_after().is_none() {
+            Err("cluster.replace_after is off")
+        } else if others().count() < REPLICAS {
+            Err("fewer than three cores would remain")
+        } else if self.cores.keys().any(|id| self.is_lost(*id)) {
+            Err("another core is being replaced")
+        } else if zones_left.len() < zones.len().min(REPLICAS) {
+            Err("its shards would be in fewer zones")
+        } else if self.is_upgrading() {
+            Err("an upgrade is under way")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+pub(crate) fn newest_level(core: &CoreMember) -> u32 {
+    core.levels.unwrap_or_default().newest
+}
+
+/// The id of a core as operators see it.
+pub(crate) fn id_text(id: u64) -> String {
+    format!("{id:016x}")
+}

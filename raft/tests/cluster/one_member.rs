@@ -1,0 +1,127 @@
+//! Groups with this node as their only member: what they acknowledged survives restarts, crashes and replaced data.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
+use tributary_raft::{CoreOptions, LinkedCore, MetaCommand, RaftGroups, ReplicatedStore};
+use tributary_store::{Options, StoreHandle};
+
+use crate::support::{batch, join_edge};
+
+const SHARDS: u16 = 4;
+
+struct Node {
+    disk: MemoryDisk,
+    store: StoreHandle,
+    groups: Arc<RaftGroups>,
+    stop: watch::Sender<bool>,
+    running: JoinHandle<()>,
+}
+
+impl Node {
+    async fn start(disk: MemoryDisk) -> Self {
+        // A checkpoint after each entry, so that the log is purged.
+        let options = Options { shards: SHARDS, head_bytes: 0, ..Options::default() };
+        let core = CoreOptions { shards: SHARDS, ..CoreOptions::default() };
+        let core = LinkedCore::open(Arc::new(disk.clone()), core, None).await.expect("opens");
+        let node = core.join(Arc::new(ManualClock::at_ms(0))).await.expect("is alone");
+        let (opened, store) = ReplicatedStore::open(&disk, options, node).await.expect("opens");
+        let groups = opened.groups().clone();
+        let (stop, stopped) = Shutdown::channel();
+        let running = tokio::spawn(opened.run(stopped));
+        groups.ready().await;
+        Node { disk, store, groups, stop, running }
+    }
+
+    async fn stop(self) -> MemoryDisk {
+        self.stop.send_replace(true);
+        self.running.await.expect("ends");
+        self.disk.reopen()
+    }
+
+    fn crash(self, seed: u64) -> MemoryDisk {
+        self.disk.crash(seed);
+        self.running.abort();
+        self.disk.reopen()
+    }
+
+    async fn propose(&self, shard: u16, message: ProducerMessage) -> Ack {
+        self.store.propose(ShardId(shard), message).await.expect("the shard answers")
+    }
+
+    fn watermark(&self, shard: u16) -> Option<i64> {
+        self.store.views()[usize::from(shard)].completeness().complete_to_ms
+    }
+}
+
+#[tokio::test]
+async fn acknowledged_entries_survive_stops_and_crashes() {
+    let mut disk = MemoryDisk::new();
+    for life in 0..6 {
+        let node = Node::start(disk).await;
+        for shard in 0..SHARDS {
+            let before = (life > 0).then_some(life * 5 * 1000);
+            assert_eq!(node.watermark(shard), before, "life {life}, shard {shard}");
+            for seq in 5 * life as u64 + 1..=5 * life as u64 + 5 {
+                assert_eq!(node.propose(shard, batch(shard, seq)).await, Ack::Applied);
+                assert_eq!(node.propose(shard, batch(shard, seq)).await, Ack::Duplicate);
+            }
+        }
+        disk = if life % 2 == 0 { node.crash(life as u64) } else { node.stop().await };
+    }
+}
+
+#[tokio::test]
+async fn a_shard_whose_data_was_dropped_goes_on() {
+    let node = Node::start(MemoryDisk::new()).await;
+    for seq in 1..=3 {
+        assert_eq!(node.propose(1, batch(1, seq)).await, Ack::Applied);
+    }
+    node.store.drop_shard(ShardId(1)).await.expect("drops");
+    assert_eq!(node.watermark(1), None);
+    assert_eq!(node.propose(1, batch(1, 1)).await, Ack::Applied);
+    let node = Node::start(node.crash(7)).await;
+    assert_eq!(node.watermark(1), Some(1000));
+    assert_eq!(node.propose(1, batch(1, 2)).await, Ack::Applied);
+}
+
+#[tokio::test]
+async fn an_export_is_imported_into_another_node() {
+    let node = Node::start(MemoryDisk::new()).await;
+    assert_eq!(node.propose(2, batch(2, 1)).await, Ack::Applied);
+    node.store.export("backup", &[ShardId(2)]).await.expect("exports");
+    let other = Node::start(MemoryDisk::new()).await;
+    let from = Arc::new(node.disk.clone());
+    other.store.import(ShardId(2), from, "exports/backup").await.expect("imports");
+    assert_eq!(other.watermark(2), Some(1000));
+    assert_eq!(other.propose(2, batch(2, 2)).await, Ack::Applied);
+    let other = Node::start(other.crash(3)).await;
+    assert_eq!(other.watermark(2), Some(2000));
+}
+
+#[tokio::test]
+async fn the_clusters_state_survives_and_an_edge_id_belongs_to_one_name() {
+    let mut disk = MemoryDisk::new();
+    for life in 0..3 {
+        let node = Node::start(disk).await;
+        assert_eq!(node.groups.node.state().edges.len(), 600 * life);
+        // More than stay in the log.
+        for id in 600 * life..600 * (life + 1) {
+            node.groups.change_state(&join_edge(id, "edge/a")).await.expect("answers");
+        }
+        let refusal =
+            node.groups.change_state(&join_edge(7, "edge/b")).await.expect_err("the id is taken");
+        assert!(refusal.to_string().contains("a copy of that of edge/a"), "{refusal}");
+        disk = node.crash(life as u64);
+    }
+    let node = Node::start(disk).await;
+    node.groups
+        .change_state(&MetaCommand::RemoveEdges { ids: vec!["7".into()] })
+        .await
+        .expect("answers");
+    assert_eq!(node.groups.node.state().edges.len(), 1799);
+}

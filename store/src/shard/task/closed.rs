@@ -1,0 +1,153 @@
+//! A shard without open data: it is absent from this node, could not be opened, or is damaged. It answers every request
+//! with the reason, and the other shards continue.
+//!
+//! If the disk could not be read, opening is tried again at intervals. Damaged data stays damaged until all data of
+//! the shard is replaced. Then the shard continues as if it had just been opened.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+use tracing::{error, info};
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_proto::{ProposeError, Shutdown};
+
+use crate::export::ExportError;
+use crate::shard::task::context::{Context, ShardFailure};
+use crate::shard::task::request::{NOT_HERE, ReplaceMode, ReplaceShard, ShardRequest};
+use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
+
+/// Time between two attempts to open the shard, or to delete the folders of an absent one.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) struct ClosedShard {
+    context: Context,
+    storage: ShardStorage,
+    /// `None` if the shard is absent.
+    failure: Option<ShardFailure>,
+    /// The path of the shard's folder. Views that queries still hold share it.
+    dir: Arc<str>,
+    /// When to try again. `None` if another attempt would change nothing.
+    retry: Option<Instant>,
+}
+
+/// A shard that was closed, and whose data is open again.
+pub(crate) struct Reopened {
+    pub(crate) context: Context,
+    pub(crate) storage: ShardStorage,
+    pub(crate) opened: OpenShard,
+    /// The caller that had the data replaced, if any.
+    pub(crate) waiter: Option<ReplaceReply>,
+}
+
+type ReplaceReply = oneshot::Sender<Result<(), ExportError>>;
+
+impl ClosedShard {
+    /// Without an `error`, the shard is absent.
+    pub(crate) fn new(
+        context: Context,
+        storage: ShardStorage,
+        dir: Arc<str>,
+        error: Option<DiskError>,
+    ) -> Self {
+        let mut shard = ClosedShard { context, storage, failure: None, dir, retry: None };
+        shard.publish(error);
+        if let Some(failure) = &shard.failure {
+            error!(%failure, "the shard has failed; other shards continue");
+        }
+        shard
+    }
+
+    fn publish(&mut self, error: Option<DiskError>) {
+        let has_work = match &error {
+            Some(error) => error.kind != ErrorKind::Corrupt,
+            None => self.storage.has_old_folders(),
+        };
+        self.retry = has_work.then(|| Instant::now() + RETRY_INTERVAL);
+        self.failure = error.map(|error| ShardFailure { shard: self.context.options.shard, error });
+        drop(self.context.published.send_replace(self.failure.clone().map(Err)));
+        self.context.replica.send_replace(None);
+    }
+
+    async fn try_again(&mut self) -> Option<OpenShard> {
+        let found = if self.failure.is_some() {
+            self.storage.find().await
+        } else {
+            self.storage.remove_old_folders().await;
+            Ok(None)
+        };
+        if let Ok(Some(opened)) = found {
+            return Some(opened);
+        }
+        self.publish(found.err());
+        None
+    }
+
+    /// Deletes the shard's data. After an error the shard stays failed until the next attempt to open it.
+    pub(crate) async fn discard(&mut self) {
+        let discarded = self.storage.discard(std::mem::replace(&mut self.dir, Arc::from(""))).await;
+        self.publish(discarded.err());
+    }
+
+    /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was dropped.
+    pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Reopened> {
+        let (opened, waiter) = loop {
+            let retry = self.retry;
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => return None,
+                () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
+                    if let Some(opened) = self.try_again().await {
+                        break (opened, None);
+                    }
+                }
+                request = self.context.requests.recv() => {
+                    if let Some((opened, waiter)) = self.answer(request?).await {
+                        break (opened, Some(waiter));
+                    }
+                }
+            }
+        };
+        if let Some(failure) = self.failure {
+            info!(shard = failure.shard.0, "the shard is open again");
+        }
+        Some(Reopened { context: self.context, storage: self.storage, opened, waiter })
+    }
+
+    /// Answers a request, or replaces the shard's data. Replies may fail, since a caller may have gone away.
+    async fn answer(&mut self, request: ShardRequest) -> Option<(OpenShard, ReplaceReply)> {
+        let shard = self.context.options.shard;
+        let reason = self.failure.as_ref().map_or(NOT_HERE.to_owned(), ToString::to_string);
+        let unavailable = ProposeError::Unavailable { shard, reason };
+        match request {
+            ShardRequest::Apply(request) => drop(request.answer.send(Err(unavailable))),
+            ShardRequest::Export(export) => drop(export.answer.send(Err(unavailable))),
+            ShardRequest::Scrub(_, waiter) => drop(waiter.send(Err(unavailable))),
+            ShardRequest::Discard => self.discard().await,
+            // A closed shard holds nothing in memory, so there is nothing to write.
+            ShardRequest::LogIsFull | ShardRequest::LogIsDamaged(_) => {}
+            ShardRequest::Checkpoint(waiter) => drop(waiter.send(Ok(()))),
+            ShardRequest::Replace(ReplaceShard { import, mode, answer }) => {
+                if let Some(ShardFailure { error, .. }) = &self.failure
+                    && mode == ReplaceMode::OnlyIfFailed
+                    && error.kind != ErrorKind::Corrupt
+                {
+                    drop(
+                        answer.send(Err(ExportError::MayBeIntact {
+                            shard,
+                            reason: error.to_string(),
+                        })),
+                    );
+                    return None;
+                }
+                let dir = self.dir.clone();
+                match self.storage.replace(import, mode, dir).await {
+                    Ok(opened) => return Some((opened, answer)),
+                    Err(error) => drop(answer.send(Err(error))),
+                }
+            }
+        }
+        None
+    }
+}
