@@ -32,7 +32,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install test conformance e2e crash clients faults dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-queries bench-storage fmt lint
+.PHONY: help dev cluster build install test conformance e2e crash clients faults changes dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-queries bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -74,6 +74,11 @@ clients: $(BINARY) ## SDKs and Collectors while the edge is killed, its disk ful
 
 faults: $(BINARY) ## SDKs and Collectors while the processes of a cluster are killed, paused, cut off; root: FAULTS=30
 	@.ci/setup faults; $(WITH_ENV); testing/clients/faults --faults $(FAULTS) $(ARGS)
+
+changes: $(BINARY) ## SDKs and Collectors while a cluster grows, shrinks, loses a disk and a zone, and is upgraded: MINUTES=60
+	@.ci/setup release; .ci/setup clients; $(WITH_ENV); \
+	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features previous-level --target-dir "$$CARGO_TARGET_DIR/previous"; \
+	    testing/clients/changes --minutes $(or $(MINUTES),60) --previous "$$CARGO_TARGET_DIR/previous/release/tributary"
 
 dashboards: $(BINARY) ## the same dashboard queries to Tributary and to Prometheus; root: MINUTES=60 ARGS="--dashboard FILE"
 	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(or $(MINUTES),60) $(ARGS)
