@@ -1,13 +1,19 @@
 //! `tributary ctl node`.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use tokio::time::timeout;
 use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::wait_until;
 use super::status::{print_status, table_of_cores};
-use crate::admin::cluster_json::cores_to_json;
+use crate::admin::cluster_json::{cores_to_json, is_well};
+
+/// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
@@ -72,6 +78,7 @@ async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Res
     eprintln!(
         "{core} has left the cluster, and may be switched off. Take it out of link.cores of the edges."
     );
-    print_status(&status, admin.output);
+    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_well)).await;
+    print_status(&settled.ok().and_then(Result::ok).unwrap_or(status), admin.output);
     Ok(())
 }
