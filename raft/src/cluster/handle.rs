@@ -35,18 +35,20 @@ impl Cluster {
     /// and all cores must run.
     pub async fn drain(&self, core: &str, force: bool) -> Result<String, ChangeError> {
         let id = self.find_core(core)?;
-        if !self.node.is_up(id) {
+        // The cores are asked, since one that has just joined or started has answered no heartbeat yet.
+        if !self.answers(id).await {
             return Err(ChangeError::Refused(format!(
                 "{core} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
             )));
         }
-        if let Some((_, away)) =
-            self.node.roster().staying().find(|(id, _)| !force && !self.node.is_up(*id))
-        {
-            return Err(ChangeError::Refused(format!(
-                "{} is away, and the drain would wait for it: start or remove it first, or use --force",
-                away.name
-            )));
+        let roster = self.node.roster();
+        for other in roster.staying().map(|(other, _)| other).collect::<Vec<_>>() {
+            if !force && !self.answers(other).await {
+                return Err(ChangeError::Refused(format!(
+                    "{} is away, and the drain would wait for it: start or remove it first, or use --force",
+                    roster.name(other)
+                )));
+            }
         }
         self.groups.change_state(&MetaCommand::DrainCore { id, force }).await?;
         Ok(id_text(id))
