@@ -1,5 +1,6 @@
 //! The binary `tributary`. Its first argument selects the command.
 
+use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -86,7 +87,7 @@ struct NodeArgsWithDemo {
     demo_seed: u64,
 }
 
-fn main() -> ExitCode {
+fn main() {
     let ended = match Cli::parse().command {
         Command::Dev(args) => run(args.node, args.demo.then_some(args.demo_seed), core::run_dev),
         Command::Core(args) => run(args, None, core::run),
@@ -95,10 +96,19 @@ fn main() -> ExitCode {
         Command::Restore { export, data } => restore(&export, &data),
         Command::Check { file } => check_config(&file),
     };
-    ended.unwrap_or_else(|error| {
+    exit(ended.unwrap_or_else(|error| {
         eprintln!("tributary: {error:#}");
         ExitCode::FAILURE
-    })
+    }));
+}
+
+/// Ends the process without the destructors of RocksDB's globals. A thread may still be deleting a replica, and would abort
+/// the process at a mutex that no longer exists.
+#[allow(unsafe_code, reason = "_exit has no safe interface")]
+fn exit(code: ExitCode) -> ! {
+    let _ = std::io::stdout().flush();
+    // SAFETY: it takes no pointers and does not return.
+    unsafe { libc::_exit((code != ExitCode::SUCCESS).into()) }
 }
 
 fn control(command: ctl::Command) -> Result<()> {
