@@ -32,7 +32,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install test conformance e2e crash clients faults changes dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-queries bench-storage fmt lint
+.PHONY: help dev cluster build install test conformance e2e crash clients faults changes access dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -79,6 +79,9 @@ changes: $(BINARY) ## SDKs and Collectors while a cluster grows, shrinks, loses 
 	@.ci/setup release; .ci/setup clients; $(WITH_ENV); \
 	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features previous-level --target-dir "$$CARGO_TARGET_DIR/previous"; \
 	    testing/clients/changes --minutes $(or $(MINUTES),60) --previous "$$CARGO_TARGET_DIR/previous/release/tributary"
+
+access: $(BINARY) ## SDKs, Collectors, Prometheus and promtool over TLS, while their key is exchanged
+	@.ci/setup clients; $(WITH_ENV); testing/clients/tls
 
 dashboards: $(BINARY) ## the same dashboard queries to Tributary and to Prometheus; root: MINUTES=60 ARGS="--dashboard FILE"
 	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(or $(MINUTES),60) $(ARGS)
@@ -128,6 +131,10 @@ bench-peers: $(BINARY) ## against the Collector: SCENARIOS="512 idle", ROUNDS=3,
 	@.ci/setup bench-peers; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-bench; \
 	    testing/bench/peers/run --rounds $(or $(ROUNDS),3) --seconds $(or $(SECONDS),30) \
 	    --dimensions "$(DIMENSIONS)" $(ARGS) $(or $(SCENARIOS),512 50 gzip 20k steady idle)
+
+bench-access: $(BINARY) ## what keys, TLS, limits and rules cost, and a noisy tenant: SCENARIOS="hot-path noisy-neighbour"
+	@.ci/setup bench-peers; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-bench; \
+	    for scenario in $(or $(SCENARIOS),hot-path noisy-neighbour); do testing/bench/peers/access "$$scenario" $(ARGS); done
 
 bench-queries: $(BINARY) ## query times beside VictoriaMetrics with the same samples: SCENARIOS="many long" ROUNDS=7, ARGS="--groups N --alone --keep"
 	@.ci/setup bench-queries; $(WITH_ENV); \

@@ -15,10 +15,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     // A decoded field of bytes then shares the buffer in which it arrived.
     messages.bytes(["."]);
     messages.btree_map(["."]);
-    // The data folder of a core lists the members of its cluster as JSON.
-    for stored in ["CoreMember", "Levels"] {
+    // Data folders hold these as JSON.
+    for stored in ["CoreAddress", "CoreMember", "Levels", "NodeCredentials"] {
         messages.type_attribute(stored, "#[derive(serde::Serialize, serde::Deserialize)]");
     }
+    // This message holds a private key, which must not reach a log.
+    messages.skip_debug([".tributary.admin.v1.NodeCredentials"]);
     let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
         .build_client(has_grpc)

@@ -1,6 +1,7 @@
 //! How an edge answers a request: with the number of spans that it counted, or with the reason for a rejection.
 
 use thiserror::Error;
+use tributary_access::OverLimit;
 use tributary_spanmetrics::{WalkError, Walked};
 
 /// What became of the spans of an accepted request.
@@ -39,6 +40,8 @@ pub enum IngestError {
     Unfinished,
     #[error("the edge is stopping; try again")]
     Stopping,
+    #[error(transparent)]
+    OverLimit(#[from] OverLimit),
 }
 
 impl IngestError {

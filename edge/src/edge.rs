@@ -24,8 +24,8 @@ use crate::record::Record;
 use crate::replay::replay;
 use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs};
 use crate::shard_sender::{Latest, ShardSender};
+use crate::tenants::Tenants;
 use crate::totals::{MAX_WAITING, TotalsHandle};
-use crate::walker_pool::WalkerPool;
 
 /// The random values of a new process, which the node generates.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ impl Edge {
         let (totals_requests_in, totals_requests) = mpsc::channel(MAX_WAITING);
         let inputs = SequencerInputs { commands, totals_requests };
         let opened = Self::start(
-            options,
+            options.clone(),
             Some(producer),
             identity.seed,
             files,
@@ -83,14 +83,21 @@ impl Edge {
         .await?;
         let sequencer = &opened.sequencer;
         let groups = sequencer.groups().clone();
+        let (metrics, dedup) = (sequencer.metrics().clone(), sequencer.dedup().clone());
         let handle = EdgeHandle {
             producer,
-            walkers: Arc::new(WalkerPool::new(config.clone(), groups, identity.seed)),
+            tenants: Arc::new(Tenants::new(
+                &options,
+                groups,
+                identity.seed,
+                metrics.clone(),
+                dedup.clone(),
+            )),
             config,
             clock,
-            running: RunningTime::resume_from(sequencer.dedup().latest()),
-            metrics: sequencer.metrics().clone(),
-            dedup: sequencer.dedup().clone(),
+            running: RunningTime::resume_from(dedup.latest()),
+            metrics,
+            dedup,
             commands: commands_in,
             totals: TotalsHandle { requests: totals_requests_in },
             queue_permits: Arc::new(Semaphore::new(queue_bytes)),
@@ -166,7 +173,7 @@ impl Edge {
         let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
         let dir = format!("{}/outbox", options.dir);
         let (outbox_service, outbox) = Outbox::open(files, dir, options.outbox_limit_bytes).await?;
-        let groups = Arc::new(GroupTable::new(options.groups, options.config.external.clone()));
+        let groups = Arc::new(GroupTable::new(options.groups));
         let mut journal_state = JournalState::new(groups.clone());
         let replayed = replay(&log, &recovered, &mut journal_state, &dedup).await?;
         metrics.observe_damage(
@@ -174,7 +181,6 @@ impl Edge {
             replayed.unreadable,
             journal_state.dropped_deltas(),
         );
-        journal_state.add_layout(&options.config.layout);
         let damaged = journal_state.damaged_producers();
         let mut checkpoint_at = None;
         if let Some(producer) = current {

@@ -87,14 +87,14 @@ impl OpenExemplars {
 #[cfg(test)]
 mod tests {
     use tributary_spanmetrics::{
-        GroupIndex, GroupNumber, Labels, Layout, SpanIds, Tenant, WindowEnd, decode_exemplars,
+        GroupIndex, GroupNumber, Layout, SpanIds, Tenant, WindowEnd, decode_exemplars,
     };
 
     use super::*;
 
     /// A table with this number of groups, whose indexes start at 0.
     fn groups(count: u32) -> GroupTable {
-        let groups = GroupTable::new(usize::MAX, Labels::default());
+        let groups = GroupTable::new(usize::MAX);
         let encoded: Vec<_> = (0..count).map(u32::to_be_bytes).collect();
         let wanted = (0..).map(GroupId).zip(encoded.iter().map(|encoded| &encoded[..]));
         groups.intern(&Tenant::default(), wanted, |_, _| {});

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tributary_access::{OverLimit, Volume};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_journal::plants::{self, Plant};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
@@ -20,8 +21,8 @@ use crate::dedup::{
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::{EdgeMetrics, RequestCounts};
 use crate::record::{Record, RequestHeader};
+use crate::tenants::{EdgeTenant, Tenants};
 use crate::totals::TotalsHandle;
-use crate::walker_pool::WalkerPool;
 
 /// A trace request, decompressed.
 #[derive(Clone, Debug)]
@@ -47,7 +48,7 @@ pub struct EdgeHandle {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) running: RunningTime,
     pub(crate) metrics: Arc<EdgeMetrics>,
-    pub(crate) walkers: Arc<WalkerPool>,
+    pub(crate) tenants: Arc<Tenants>,
     pub(crate) dedup: Dedup,
     /// Records for the journal. `queue_permits` limits their size.
     pub(crate) commands: mpsc::UnboundedSender<Command>,
@@ -84,6 +85,8 @@ pub enum SampleDelivery {
 /// A request whose record is being written. It is merged into the open windows after the sync.
 pub(crate) struct PendingRequest {
     pub(crate) deltas: RequestDeltas,
+    /// The configuration of the request's tenant, which has the layout of the deltas.
+    pub(crate) config: Arc<Config>,
     pub(crate) exemplars: Vec<Exemplar>,
     pub(crate) counts: RequestCounts,
     pub(crate) uptime: Uptime,
@@ -169,6 +172,11 @@ impl EdgeHandle {
         answer
     }
 
+    /// Checks that a tenant may send samples now. Call it before the request is read.
+    pub fn admit_samples(&self, tenant: &Tenant) -> Result<(), OverLimit> {
+        self.tenants.admit(&self.tenants.get(tenant), Volume::Samples)
+    }
+
     /// Stores samples as they are. They go through the journal, like spans.
     pub async fn ingest_samples(
         &self,
@@ -186,7 +194,8 @@ impl EdgeHandle {
             of_tenant.sample(tenant, sample.labels, sample.time_ms, sample.value);
         }
         let record = Record::Samples { producer: self.producer, content };
-        let encoded = record.encode().into();
+        let encoded: Bytes = record.encode().into();
+        self.tenants.add_record(&self.tenants.get(tenant), Volume::Samples, encoded.len());
         let Record::Samples { content, .. } = record else { unreachable!("made above") };
         wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
     }
@@ -200,7 +209,8 @@ impl EdgeHandle {
                 Ok(IngestStage::Answered(answer))
             }
             Registration::InFlight(_) if plants::is(Plant::WaiterAckedEarly) => {
-                let walked = self.walk(&request, self.clock.now_ns())?;
+                let walked =
+                    walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns())?;
                 Ok(IngestStage::Answered(TraceAnswer::of(&walked)))
             }
             Registration::InFlight(first) => Ok(IngestStage::Duplicate(first)),
@@ -217,7 +227,8 @@ impl EdgeHandle {
         registered: RegistrationGuard,
     ) -> Result<IngestStage, IngestError> {
         let arrival_ns = self.clock.now_ns();
-        let walked = match self.check_limits().and_then(|()| self.walk(&request, arrival_ns)) {
+        let sender = self.tenants.get(&request.tenant);
+        let walked = match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns)) {
             Ok(walked) => walked,
             Err(error) => {
                 registered.refuse(error.clone());
@@ -232,8 +243,8 @@ impl EdgeHandle {
             self.metrics.requests_accepted.add(1);
             return Ok(IngestStage::Answered(answer));
         }
-        let Walked { shortened, clamped, overflowed, slow, .. } = walked;
-        let counts = RequestCounts { shortened, clamped, overflowed, slow, answer };
+        let Walked { shortened, clamped, overflowed, left_out, slow, .. } = walked;
+        let counts = RequestCounts { shortened, clamped, overflowed, left_out, slow, answer };
         let header = RequestHeader {
             producer: self.producer,
             tenant,
@@ -245,21 +256,21 @@ impl EdgeHandle {
         };
         let record = header.record(&walked.partial);
         let Walked { partial: deltas, exemplars, .. } = walked;
-        let pending = PendingRequest { deltas, exemplars, counts, uptime, registered };
+        let (config, bytes) = (sender.walkers.config.clone(), record.len());
+        let pending = PendingRequest { deltas, config, exemplars, counts, uptime, registered };
         let synced = self.send(record, CommandPayload::Request(Box::new(pending)))?;
+        self.tenants.add_record(&sender, Volume::Spans, bytes);
+        sender.account.add(Volume::Spans, answer.accepted);
         Ok(IngestStage::Queued(answer, synced))
     }
 
-    fn walk(&self, request: &TraceRequest, arrival_ns: u64) -> Result<Walked, IngestError> {
-        let TraceRequest { tenant, encoding, body } = request;
-        Ok(self.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns))?)
-    }
-
-    /// Whether a new request is accepted at all. Receivers check it before they read a body; it is checked again once
-    /// the body is there.
+    /// Whether a new request is accepted at all. Receivers check it before they read a body; the edge's own limits are
+    /// checked again once the body is there.
     #[cfg(feature = "receivers")]
-    pub(crate) fn admit(&self) -> Result<(), IngestError> {
-        self.check_limits().inspect_err(|error| self.metrics.count_error(error))
+    pub(crate) fn admit(&self, sender: &EdgeTenant) -> Result<(), IngestError> {
+        let admitted =
+            self.check_limits().and_then(|()| Ok(self.tenants.admit(sender, Volume::Spans)?));
+        admitted.inspect_err(|error| self.metrics.count_error(error))
     }
 
     fn check_limits(&self) -> Result<(), IngestError> {
@@ -299,6 +310,15 @@ impl EdgeHandle {
         self.commands.send(command).map_err(|_| IngestError::Stopping)?;
         Ok(synced)
     }
+}
+
+fn walk(
+    sender: &EdgeTenant,
+    request: &TraceRequest,
+    arrival_ns: u64,
+) -> Result<Walked, IngestError> {
+    let TraceRequest { tenant, encoding, body } = request;
+    Ok(sender.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns))?)
 }
 
 /// Receives the outcome once a record is synced to disk, or could not be.

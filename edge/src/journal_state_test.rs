@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use tributary_proto::{BootId, EdgeId};
-use tributary_spanmetrics::{ConfigVersion, Group, Labels, Tenant};
+use tributary_spanmetrics::{ConfigVersion, Group, Tenant};
 
 use super::*;
 use crate::answer::TraceAnswer;
@@ -70,7 +70,7 @@ fn request(boot: u8, spans: &[(&str, i64)]) -> Record {
 }
 
 fn state() -> JournalState {
-    JournalState::new(Arc::new(GroupTable::new(10, Labels::default())))
+    JournalState::new(Arc::new(GroupTable::new(10)))
 }
 
 impl TestEdge {

@@ -22,6 +22,7 @@
 
 mod answer;
 mod dedup;
+mod directory_file;
 mod edge;
 mod edge_id;
 mod error;
@@ -44,6 +45,7 @@ mod replay;
 mod segment_definitions;
 mod sequencer;
 mod shard_sender;
+mod tenants;
 mod totals;
 mod walker_pool;
 mod watermark_bundles;
@@ -57,5 +59,5 @@ pub use membership::{ClusterId, Membership};
 pub use memory_limits::MemoryLimits;
 pub use metrics::EdgeMetrics;
 pub use options::Options;
-pub use remote_shards::RemoteShards;
+pub use remote_shards::{RemoteShards, Removed};
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};

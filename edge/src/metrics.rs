@@ -24,6 +24,7 @@ pub struct EdgeMetrics {
     pub spans_overflowed_limit: Counter,
     /// Spans of new groups, while the groups used all memory that they may have.
     pub spans_overflowed_memory: Counter,
+    pub spans_left_out: Counter,
     pub spans_slow: Counter,
     pub groups: Gauge,
     pub groups_bytes: Gauge,
@@ -55,6 +56,9 @@ pub struct EdgeMetrics {
     pub refused_journal: Counter,
     pub refused_unfinished: Counter,
     pub refused_memory: Counter,
+    /// The request had no valid key for what it asked.
+    pub refused_key: Counter,
+    pub refused_tenant_limit: Counter,
     /// Items of unsupported signals: metric points and log records.
     pub rejected_data_points: Counter,
     pub rejected_log_records: Counter,
@@ -84,6 +88,7 @@ pub struct EdgeMetrics {
     pub connections_ended_malformed: Counter,
     pub connections_ended_not_http: Counter,
     pub connections_ended_flood: Counter,
+    pub connections_ended_tls: Counter,
     pub flow_control_bytes: Gauge,
     pub buffered_bytes: Gauge,
     pub(crate) unacked_since: UnackedSince,
@@ -100,6 +105,8 @@ pub(crate) struct RequestCounts {
     pub(crate) clamped: u64,
     /// Spans that count in an overflow group.
     pub(crate) overflowed: u64,
+    /// Spans that the rules of their tenant leave out.
+    pub(crate) left_out: u64,
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
     pub(crate) answer: TraceAnswer,
@@ -163,6 +170,7 @@ impl EdgeMetrics {
         self.spans_future.add(counts.answer.future);
         self.spans_shortened.add(counts.shortened);
         self.spans_clamped.add(counts.clamped);
+        self.spans_left_out.add(counts.left_out);
         self.spans_slow.add(counts.slow);
         if is_group_memory_full {
             self.spans_overflowed_memory.add(counts.overflowed);
@@ -179,6 +187,7 @@ impl EdgeMetrics {
             IngestError::Memory { .. } => &self.refused_memory,
             IngestError::Journal(_) => &self.refused_journal,
             IngestError::Unfinished => &self.refused_unfinished,
+            IngestError::OverLimit(_) => &self.refused_tenant_limit,
         };
         counter.add(1);
     }
@@ -245,6 +254,8 @@ impl EdgeMetrics {
             refused(&self.refused_journal, "journal"),
             refused(&self.refused_unfinished, "unfinished"),
             refused(&self.refused_memory, "memory"),
+            refused(&self.refused_key, "key"),
+            refused(&self.refused_tenant_limit, "tenant_limit"),
             self.rejected_data_points.labelled(REJECTED, REJECTED_HELP, &[("signal", "metrics")]),
             self.rejected_log_records.labelled(REJECTED, REJECTED_HELP, &[("signal", "logs")]),
         ]
@@ -266,6 +277,10 @@ impl EdgeMetrics {
                 OVERFLOWED,
                 OVERFLOWED_HELP,
                 &[("reason", "memory")],
+            ),
+            self.spans_left_out.metric(
+                "tributary_edge_spans_left_out_total",
+                "Accepted spans that the rules of their tenant leave out.",
             ),
             self.spans_slow.metric(
                 "tributary_edge_spans_slow_total",
@@ -326,6 +341,7 @@ impl EdgeMetrics {
             ended(&self.connections_ended_malformed, "malformed"),
             ended(&self.connections_ended_not_http, "not_http"),
             ended(&self.connections_ended_flood, "flood"),
+            ended(&self.connections_ended_tls, "tls"),
             self.flow_control_bytes.metric(
                 "tributary_edge_flow_control_bytes",
                 "Bytes that clients may send at any time: HTTP/2 flow control windows and read buffers.",

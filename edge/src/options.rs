@@ -1,7 +1,9 @@
 //! The settings of an edge.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tributary_access::Access;
 use tributary_spanmetrics::Config;
 
 use crate::memory_limits::MemoryLimits;
@@ -10,7 +12,10 @@ use crate::memory_limits::MemoryLimits;
 pub struct Options {
     /// The edge's folder on its disk.
     pub dir: String,
+    /// How spans are counted, unless their tenant has rules of its own.
     pub config: Config,
+    /// The tenants, with their limits and rules.
+    pub access: Arc<Access>,
     /// Time between a window's end and its flush.
     pub grace: Duration,
     /// Size of the journal, in bytes, above which requests are rejected until the outbox has taken older data.
@@ -42,6 +47,7 @@ impl Default for Options {
         Options {
             dir: "edge".into(),
             config: Config::default(),
+            access: Arc::default(),
             grace: Duration::from_secs(6),
             journal_limit_bytes: 1 << 30,
             outbox_limit_bytes: 10 << 30,

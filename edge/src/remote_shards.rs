@@ -1,4 +1,4 @@
-//! The shards of a cluster, as an edge sees them.
+//! A cluster as an edge sees it: its shards, its tenants and keys, and the addresses of its cores.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,15 +6,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryFutureExt;
+use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
+use tributary_access::Access;
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
-use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, Welcome};
+use tributary_proto::admin::CoreAddress;
+use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, Watch, Welcome};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
+use crate::directory_file;
 use crate::membership::{ClusterId, Membership};
 use crate::metrics::EdgeMetrics;
 use crate::watermark_bundles::{BundleKey, WatermarkBundles};
@@ -32,18 +36,30 @@ pub struct RemoteShards {
     membership: watch::Sender<Option<Membership>>,
     /// Why no core answers, if none does.
     problem: watch::Sender<Option<String>>,
+    access: Arc<Access>,
+    /// It is empty until a core has named them.
+    cores: watch::Sender<Vec<CoreAddress>>,
 }
 
+/// The cluster has ended the edge's enrolment.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct Removed(String);
+
 impl RemoteShards {
+    /// `access` gets the directory that the edge has received last, and all later ones.
     pub async fn load(
-        link: Link,
+        link: Arc<Link>,
         region: String,
         levels: Levels,
         files: Arc<dyn Files>,
+        access: Arc<Access>,
     ) -> disk::Result<Self> {
+        if let Some(directory) = directory_file::load(&*files).await? {
+            access.offer(&Arc::new(directory));
+        }
         let membership = watch::Sender::new(Membership::load(&*files).await?);
         let problem = watch::Sender::new(Some("none was reached yet".into()));
-        let link = Arc::new(link);
         let watermarks = WatermarkBundles::new(link.clone());
         Ok(RemoteShards {
             link,
@@ -54,11 +70,69 @@ impl RemoteShards {
             files,
             membership,
             problem,
+            access,
+            cores: watch::Sender::default(),
         })
     }
 
-    /// Introduces the edge to its cluster, and reports how it is every ten seconds.
-    pub async fn report(self: Arc<Self>, edge: EdgeId, metrics: Arc<EdgeMetrics>) {
+    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not hear of revoked keys any more.
+    pub async fn keep_in_touch(
+        self: Arc<Self>,
+        edge: EdgeId,
+        metrics: Arc<EdgeMetrics>,
+    ) -> Removed {
+        tokio::select! {
+            never = Box::pin(self.report(edge, metrics)) => never,
+            removed = Box::pin(self.watch()) => removed,
+        }
+    }
+
+    /// Follows the cluster's directory and its cores.
+    async fn watch(&self) -> Removed {
+        let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
+        let (mut roster_version, mut saved_version) = (0, self.access.directory().version);
+        loop {
+            let request = Watch {
+                cluster: cluster.clone(),
+                directory_version: self.access.directory().version,
+                roster_version,
+            };
+            let answer = match self.link.ask(request, Bytes::new()).await {
+                Ok(answer) => answer,
+                Err(LinkError::Rejected(reason)) => return Removed(reason),
+                Err(_) => {
+                    sleep(WATCH_PAUSE).await;
+                    continue;
+                }
+            };
+            if answer.roster_version > roster_version {
+                roster_version = answer.roster_version;
+                self.cores.send_replace(answer.cores);
+            }
+            match serde_json::from_slice(&answer.directory) {
+                // The edge uses it even if its disk is full, since a key may have been revoked.
+                Ok(directory) => self.access.offer(&directory),
+                Err(_) if answer.directory.is_empty() => {}
+                Err(error) => {
+                    error!(%error, "the cluster's tenants and keys cannot be read: run the same release on all nodes");
+                    sleep(LOG_EVERY).await;
+                }
+            }
+            let directory = self.access.directory();
+            if directory.version > saved_version {
+                match directory_file::save(&*self.files, &directory).await {
+                    Ok(()) => saved_version = directory.version,
+                    Err(error) => {
+                        warn!(%error, "the cluster's tenants and keys cannot be saved; will retry")
+                    }
+                }
+            }
+        }
+    }
+
+    /// Introduces the edge to its cluster, and reports how it is: every ten seconds, and when it has a new directory.
+    async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
+        let mut directories = self.access.subscribe();
         loop {
             let hello = Hello {
                 version: LINK_VERSION,
@@ -67,6 +141,8 @@ impl RemoteShards {
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
                 levels: Some(self.levels),
+                directory_version: directories.borrow_and_update().version,
+                tenants: self.access.current_use(),
             };
             let found = self.join(hello.clone()).await;
             let known = *self.membership.borrow();
@@ -88,13 +164,27 @@ impl RemoteShards {
                 },
             }
             // Otherwise the edges would gather on the cores that have been running for the longest time.
-            let returned = tokio::time::timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
-            let _ = tokio::join!(returned, tokio::time::sleep(REPORT_EVERY));
+            let returned = timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
+            tokio::select! {
+                _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
+                _ = directories.changed() => {}
+            }
         }
     }
 
     pub fn membership(&self) -> watch::Receiver<Option<Membership>> {
         self.membership.subscribe()
+    }
+
+    pub fn cores(&self) -> watch::Receiver<Vec<CoreAddress>> {
+        self.cores.subscribe()
+    }
+
+    /// Waits until the edge knows its cluster.
+    async fn joined(&self) -> Membership {
+        let mut membership = self.membership.subscribe();
+        let known = membership.wait_for(Option::is_some).await;
+        known.expect("the sender is in `self`").expect("waited for it")
     }
 
     /// Why no core answers, if none does.
@@ -121,7 +211,7 @@ impl RemoteShards {
                 warn!("no core takes this edge's counts; it keeps them on disk: {problem}");
             }
             self.problem.send_replace(Some(problem));
-            tokio::time::sleep(PAUSE).await;
+            sleep(PAUSE).await;
         }
     }
 }
@@ -129,9 +219,7 @@ impl RemoteShards {
 #[async_trait]
 impl Shards for RemoteShards {
     async fn count(&self) -> u16 {
-        let mut membership = self.membership.subscribe();
-        let known = membership.wait_for(Option::is_some).await;
-        known.expect("the sender is in `self`").expect("waited for it").shards
+        self.joined().await.shards
     }
 
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
@@ -169,4 +257,6 @@ impl Shards for RemoteShards {
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// The pause between two attempts to reach a core.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The same for a `Watch`, which has to reach the next core well within two seconds.
+const WATCH_PAUSE: Duration = Duration::from_millis(250);
 const LOG_EVERY: Duration = Duration::from_secs(30);

@@ -1,28 +1,31 @@
 //! The groups and layouts that the journal's current segment defines. Each segment defines those that its requests
 //! need.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_proto::ProducerId;
 use tributary_spanmetrics::codec::Reader;
-use tributary_spanmetrics::{Definition, Group, GroupIndex, GroupTable, Layout, RequestDeltas};
+use tributary_spanmetrics::{
+    Definition, Group, GroupIndex, GroupTable, Layout, LayoutId, RequestDeltas,
+};
 
 use crate::record::{DefinitionsRecord, GroupDefinition, Record};
 
 pub(crate) struct SegmentDefinitions {
     producer: ProducerId,
-    layout: Layout,
     groups: Arc<GroupTable>,
     /// For each group index, the number that the segment defines for it, plus one. Indexes are reused, numbers are not.
     defined: Vec<u32>,
-    has_layout: bool,
+    layouts: BTreeSet<LayoutId>,
 }
 
-/// Groups that must be defined before the next requests are written.
+/// Groups and layouts that must be defined before the next requests are written.
 #[derive(Debug, Default)]
 pub(crate) struct PendingDefinitions {
     slots: Vec<GroupIndex>,
+    layouts: Vec<Layout>,
     /// Approximate size of their definitions, in bytes.
     pub(crate) bytes: usize,
 }
@@ -34,18 +37,26 @@ const RECORD_BYTES: usize = 1 << 20;
 const FIXED_BYTES: usize = 16;
 
 impl SegmentDefinitions {
-    pub(crate) fn new(producer: ProducerId, layout: Layout, groups: Arc<GroupTable>) -> Self {
-        SegmentDefinitions { producer, layout, groups, defined: Vec::new(), has_layout: false }
+    pub(crate) fn new(producer: ProducerId, groups: Arc<GroupTable>) -> Self {
+        SegmentDefinitions { producer, groups, defined: Vec::new(), layouts: BTreeSet::new() }
     }
 
     /// Forgets all definitions, at the start of a segment or after a failed write.
     pub(crate) fn begin_segment(&mut self) {
         self.defined.fill(0);
-        self.has_layout = false;
+        self.layouts.clear();
     }
 
-    /// Adds the groups of a request that the segment does not define yet.
-    pub(crate) fn require(&mut self, request: &RequestDeltas, pending: &mut PendingDefinitions) {
+    /// Adds the layout and the groups of a request, unless the segment defines them.
+    pub(crate) fn require(
+        &mut self,
+        request: &RequestDeltas,
+        layout: &Layout,
+        pending: &mut PendingDefinitions,
+    ) {
+        if self.layouts.insert(request.layout) {
+            pending.layouts.push(layout.clone());
+        }
         let before = pending.slots.len();
         for cell in &request.cells {
             let at = cell.slot.0 as usize;
@@ -68,10 +79,9 @@ impl SegmentDefinitions {
     /// Encodes the records that define the pending groups.
     pub(crate) fn records(&mut self, pending: &PendingDefinitions) -> Vec<Bytes> {
         let mut records = Vec::new();
-        if !std::mem::replace(&mut self.has_layout, true) {
-            let layouts = vec![self.layout.clone()];
-            records.push(self.record(layouts, Vec::new()));
-        }
+        records.extend(
+            pending.layouts.iter().map(|layout| self.record(vec![layout.clone()], Vec::new())),
+        );
         let known = self.groups.read();
         let (mut groups, mut held) = (Vec::new(), 0);
         for definition in pending.slots.iter().map(|slot| known.get(*slot)) {
@@ -153,24 +163,24 @@ mod tests {
 
     #[test]
     fn records_are_limited_in_bytes_and_define_each_group_once() {
-        let groups = Arc::new(GroupTable::new(10_000, Labels::default()));
-        let mut definitions = SegmentDefinitions::new(PRODUCER, Layout::default(), groups.clone());
+        let groups = Arc::new(GroupTable::new(10_000));
+        let mut definitions = SegmentDefinitions::new(PRODUCER, groups.clone());
         let wide = request(&groups, 0..100, 64 << 10);
         let narrow = request(&groups, 50..5_100, 10);
         let mut pending = PendingDefinitions::default();
-        definitions.require(&wide, &mut pending);
+        definitions.require(&wide, &Layout::default(), &mut pending);
         assert!((100 * (64 << 10)..100 * (65 << 10)).contains(&pending.bytes), "{}", pending.bytes);
-        definitions.require(&narrow, &mut pending);
+        definitions.require(&narrow, &Layout::default(), &mut pending);
         let records = definitions.records(&pending);
         assert_eq!(defined_in(&records), (0..5_150).collect::<Vec<_>>());
         assert!(records.iter().all(|record| record.len() < (1 << 20) + (65 << 10)));
         assert!(records.len() < 10, "{} records", records.len());
 
         let mut pending = PendingDefinitions::default();
-        definitions.require(&wide, &mut pending);
+        definitions.require(&wide, &Layout::default(), &mut pending);
         assert_eq!((pending.bytes, definitions.records(&pending).len()), (0, 0), "all is defined");
         definitions.begin_segment();
-        definitions.require(&wide, &mut pending);
+        definitions.require(&wide, &Layout::default(), &mut pending);
         assert_eq!(defined_in(&definitions.records(&pending)), (0..100).collect::<Vec<_>>());
     }
 }

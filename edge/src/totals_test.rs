@@ -6,7 +6,7 @@ use std::time::Duration;
 use tributary_journal::log::Index;
 use tributary_proto::{BootId, EdgeId};
 use tributary_spanmetrics::codec::Writer;
-use tributary_spanmetrics::{Interned, Labels, RequestDeltas, SPAN_WEIGHT, WindowEnd};
+use tributary_spanmetrics::{Interned, RequestDeltas, SPAN_WEIGHT, WindowEnd};
 
 use super::*;
 use crate::record::{FlushScope, Record};
@@ -23,7 +23,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let groups = Arc::new(GroupTable::new(1_000_000, Labels::default()));
+        let groups = Arc::new(GroupTable::new(1_000_000));
         let mut state = JournalState::new(groups.clone());
         state.apply(Index(0), Record::Boot { producer: PRODUCER }).expect("names nothing");
         let layout = Layout::default();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tributary_spanmetrics::{Config, GroupTable, Walker};
 
 pub(crate) struct WalkerPool {
-    config: Arc<Config>,
+    pub(crate) config: Arc<Config>,
     groups: Arc<GroupTable>,
     seed: u64,
     /// A stack: the walker that was used last is taken first, since its memory is in the CPU's cache.

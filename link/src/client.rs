@@ -14,14 +14,12 @@ use tributary_proto::link::{
 use crate::connect::{connect_to_any, explain};
 use crate::frame;
 use crate::protocol_errors::ProtocolErrors;
-use crate::tls::Identity;
+use crate::tls::{Identity, Validity};
 
 /// Connects to one of several cores, and to the next one when the connection fails.
 pub struct Link {
     endpoint: Endpoint,
     identity: Identity,
-    /// Names with ports in the order of preference. They are looked up for each connection.
-    addresses: Vec<String>,
     /// The id of the only core that may answer, if there is one.
     to: Option<u64>,
     state: Arc<Mutex<LinkState>>,
@@ -33,12 +31,34 @@ pub struct Link {
 
 #[derive(Default)]
 struct LinkState {
-    /// The index in `addresses` of the core that is connected, or is tried first.
-    index: usize,
-    connection: Option<Connection>,
+    /// Names with ports in the order of preference. They are looked up for each connection.
+    addresses: Vec<String>,
+    /// The address of the core that is connected, or is tried first.
+    current: String,
+    connection: Option<OpenConnection>,
     /// The number of attempts to connect that have failed, and the reason for the last failure.
     failures: u64,
     last_failure: String,
+}
+
+#[derive(Clone)]
+struct OpenConnection {
+    address: String,
+    connection: Connection,
+    /// The certificate that this node has shown. The core closes the connection when it expires.
+    certificate: Validity,
+}
+
+impl LinkState {
+    /// The position of `current`, or zero if it is no longer listed.
+    fn position(&self) -> usize {
+        self.addresses.iter().position(|address| *address == self.current).unwrap_or(0)
+    }
+
+    fn use_connection(&mut self, open: OpenConnection) {
+        self.current.clone_from(&open.address);
+        self.connection = Some(open);
+    }
 }
 
 #[derive(Debug, Error)]
@@ -72,9 +92,8 @@ impl Link {
         Link {
             endpoint,
             identity,
-            addresses,
             to: None,
-            state: Arc::default(),
+            state: Arc::new(Mutex::new(LinkState { addresses, ..LinkState::default() })),
             connecting: Arc::default(),
             answer_timeout,
             protocol_errors,
@@ -87,33 +106,38 @@ impl Link {
         Link { to: Some(core), ..self }
     }
 
+    /// Replaces the addresses, unless there are none. An open connection stays until it fails.
+    pub fn set_addresses(&self, addresses: Vec<String>) {
+        if !addresses.is_empty() {
+            lock(&self.state).addresses = addresses;
+        }
+    }
+
     /// The round trip of the connection as QUIC measures it, if there is a connection.
     pub fn round_trip(&self) -> Option<Duration> {
-        self.open_connection().map(|(_, connection)| connection.rtt())
+        self.open_connection().map(|open| open.connection.rtt())
     }
 
     /// Changes to a core that is preferred to the current one, if such a core accepts the request `probe`.
     pub async fn return_to_preferred<R: Request>(&self, probe: R) {
-        let preferred = &self.addresses[..lock(&self.state).index];
-        let client = self.identity.client_config();
-        let Ok((index, connection)) = connect_to_any(&self.endpoint, &client, preferred).await
-        else {
-            return;
+        let preferred = {
+            let state = lock(&self.state);
+            state.addresses[..state.position()].to_vec()
         };
-        let answer = self.exchange(index, &connection, probe.clone().into(), Bytes::new()).await;
+        let Ok(open) = open_any(&self.endpoint, &self.identity, &preferred).await else { return };
+        let answer = self.exchange(&open, probe.clone().into(), Bytes::new()).await;
         if answer.is_ok_and(|answer| probe.check(answer).is_some()) {
-            let mut state = lock(&self.state);
-            (state.index, state.connection) = (index, Some(connection));
+            lock(&self.state).use_connection(open);
         }
     }
 
     /// Sends a request and waits for the answer. After an error the request may or may not have been carried out. The next
     /// request goes to the next core if this core gave no valid answer, or pointed to the others.
     pub async fn ask<R: Request>(&self, request: R, bulk: Bytes) -> Result<R::Answer, LinkError> {
-        let (index, connection) = self.connection().await?;
+        let open = self.connection().await?;
         let kind: RequestKind = request.clone().into();
         let asked = kind.name();
-        let outcome = match self.exchange(index, &connection, kind, bulk).await {
+        let outcome = match self.exchange(&open, kind, bulk).await {
             Ok(AnswerKind::Unavailable(reason)) => return Err(LinkError::Unavailable(reason)),
             Ok(AnswerKind::Rejected(reason)) => return Err(LinkError::Rejected(reason)),
             Ok(AnswerKind::Elsewhere(reason)) => Err(LinkError::Unavailable(reason)),
@@ -121,27 +145,27 @@ impl Link {
                 let got = answer.name();
                 let what =
                     || format!("an answer of the kind {got} is not valid for the request {asked}");
-                request.check(answer).ok_or_else(|| self.protocol_error(index, what()))
+                request
+                    .check(answer)
+                    .ok_or_else(|| self.protocol_error(open.address.clone(), what()))
             }
             Err(error) => Err(error),
         };
-        outcome.inspect_err(|_| self.leave(&connection))
+        outcome.inspect_err(|_| self.leave(&open))
     }
 
-    fn protocol_error(&self, index: usize, what: String) -> LinkError {
-        let address = self.addresses[index].clone();
+    fn protocol_error(&self, address: String, what: String) -> LinkError {
         self.protocol_errors.report(&address, &what);
         LinkError::Protocol { address, what }
     }
 
     async fn exchange(
         &self,
-        index: usize,
-        connection: &Connection,
+        OpenConnection { address, connection, .. }: &OpenConnection,
         kind: RequestKind,
         bulk: Bytes,
     ) -> Result<AnswerKind, LinkError> {
-        let address = self.addresses[index].clone();
+        let address = address.clone();
         let asked = kind.name();
         let answer_timeout = self.answer_timeout;
         let exchange = async {
@@ -154,13 +178,11 @@ impl Link {
         };
         match exchange.await {
             Ok((LinkAnswer { kind: Some(kind) }, _)) => Ok(kind),
-            Ok(_) => {
-                Err(self
-                    .protocol_error(index, format!("the answer to {asked} is of an unknown kind")))
-            }
+            Ok(_) => Err(self
+                .protocol_error(address, format!("the answer to {asked} is of an unknown kind"))),
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
                 let what = format!("the answer to {asked} cannot be read: {error}");
-                Err(self.protocol_error(index, what))
+                Err(self.protocol_error(address, what))
             }
             Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
                 Err(LinkError::Timeout { address, timeout: answer_timeout })
@@ -175,14 +197,15 @@ impl Link {
     }
 
     /// Sends later requests to the next core, unless another request did so already.
-    fn leave(&self, failed: &Connection) {
+    fn leave(&self, failed: &OpenConnection) {
         let mut state = lock(&self.state);
-        if state.connection.take_if(|known| known.stable_id() == failed.stable_id()).is_some() {
-            state.index = (state.index + 1) % self.addresses.len();
+        let id = failed.connection.stable_id();
+        if state.connection.take_if(|known| known.connection.stable_id() == id).is_some() {
+            state.current = state.addresses[(state.position() + 1) % state.addresses.len()].clone();
         }
     }
 
-    async fn connection(&self) -> Result<(usize, Connection), LinkError> {
+    async fn connection(&self) -> Result<OpenConnection, LinkError> {
         if let Some(open) = self.open_connection() {
             return Ok(open);
         }
@@ -198,27 +221,27 @@ impl Link {
             attempted.await.expect("connecting does not panic");
         }
         let state = lock(&self.state);
-        let connection = state.connection.clone().ok_or_else(|| LinkError::Unreachable {
-            address: self.addresses[state.index].clone(),
+        state.connection.clone().ok_or_else(|| LinkError::Unreachable {
+            address: state.addresses[state.position()].clone(),
             reason: state.last_failure.clone(),
-        })?;
-        Ok((state.index, connection))
+        })
     }
 
     /// Tries all cores, beginning with the current one, and writes the result to `state`.
     fn connect(&self) -> impl Future<Output = ()> + use<> {
-        let (endpoint, client) = (self.endpoint.clone(), self.identity.client_config());
+        let (endpoint, identity) = (self.endpoint.clone(), self.identity.clone());
         let state = self.state.clone();
-        let first = lock(&state).index;
-        let mut addresses = self.addresses.clone();
-        addresses.rotate_left(first);
+        let addresses = {
+            let state = lock(&state);
+            let (earlier, later) = state.addresses.split_at(state.position());
+            [later, earlier].concat()
+        };
         async move {
-            let connected = connect_to_any(&endpoint, &client, &addresses).await;
+            let connected = open_any(&endpoint, &identity, &addresses).await;
             let mut state = lock(&state);
             match connected {
-                Ok((position, connection)) => {
-                    state.index = (first + position) % addresses.len();
-                    state.connection = Some(connection);
+                Ok(open) => {
+                    state.use_connection(open);
                     state.last_failure = "the connection has ended".into();
                 }
                 Err(reason) => {
@@ -230,11 +253,23 @@ impl Link {
         }
     }
 
-    fn open_connection(&self) -> Option<(usize, Connection)> {
-        let state = lock(&self.state);
-        let connection = state.connection.clone()?;
-        connection.close_reason().is_none().then_some((state.index, connection))
+    /// After a renewal, new requests get a new connection, and the old one ends with its last request.
+    fn open_connection(&self) -> Option<OpenConnection> {
+        let open = lock(&self.state).connection.clone()?;
+        let is_usable = open.connection.close_reason().is_none()
+            && open.certificate == self.identity.validity();
+        is_usable.then_some(open)
     }
+}
+
+async fn open_any(
+    endpoint: &Endpoint,
+    identity: &Identity,
+    addresses: &[String],
+) -> Result<OpenConnection, String> {
+    let (certificate, client) = (identity.validity(), identity.client_config());
+    let (position, connection) = connect_to_any(endpoint, &client, addresses).await?;
+    Ok(OpenConnection { address: addresses[position].clone(), connection, certificate })
 }
 
 fn lock(state: &Mutex<LinkState>) -> MutexGuard<'_, LinkState> {

@@ -43,7 +43,9 @@ async fn connect(
     address: &str,
 ) -> Result<Connection, String> {
     let mut reason = "the name has no address".to_owned();
-    for found in look_up(address).await.map_err(|error| error.to_string())? {
+    for found in
+        look_up(address).await.map_err(|error| format!("its name cannot be resolved: {error}"))?
+    {
         let connecting = endpoint.connect_with(client.clone(), found, CORE_DNS_NAME);
         let connected = match connecting {
             Ok(connecting) => timeout(CONNECT_TIMEOUT, connecting).await,
@@ -55,7 +57,9 @@ async fn connect(
         match connected {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => reason = explain(&error),
-            Err(_) => reason = "no answer: is it running, and does UDP reach it?".into(),
+            Err(_) => {
+                reason = "no answer: it does not run, or a firewall blocks UDP to this port".into()
+            }
         }
     }
     Err(reason)
@@ -71,11 +75,13 @@ async fn look_up(address: &str) -> std::io::Result<Vec<SocketAddr>> {
 /// Says what to do about an error of the TLS handshake.
 pub(crate) fn explain(error: &ConnectionError) -> String {
     let error = error.to_string();
-    let is_of_certificate = ["certificate", "UnknownIssuer", "CertificateUnknown"];
-    if !is_of_certificate.iter().any(|sign| error.contains(sign)) {
+    let has_any = |signs: &[&str]| signs.iter().any(|sign| error.to_lowercase().contains(sign));
+    let advice = if has_any(&["expired", "not valid yet"]) {
+        "The clock of one of the two machines is wrong, or a node has not renewed its certificate yet: an edge does that through the TCP admin port of a core"
+    } else if has_any(&["certificate", "unknownissuer"]) {
+        "The two nodes were enrolled in different clusters"
+    } else {
         return error;
-    }
-    format!(
-        "{error}. Both nodes need valid certificates of the same authority: see 'tributary ctl ca'"
-    )
+    };
+    format!("{error}. {advice}")
 }

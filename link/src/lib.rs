@@ -10,7 +10,7 @@
 //! QUIC brings flow control, cancellation and independence of the requests. Both sides show a certificate of the same
 //! authority ([`pki`]), which names them, so that no node can speak for another.
 //!
-//! The caller passes in the QUIC endpoint, so that the simulator can use its own network.
+//! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has TLS for the other ports.
 
 mod client;
 mod connect;
@@ -19,10 +19,12 @@ pub mod pki;
 mod protocol_errors;
 mod server;
 mod tasks;
+#[cfg(feature = "tcp")]
+pub mod tcp;
 mod tls;
 
 pub use client::{Link, LinkError};
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
-pub use server::{LinkServer, LinkService};
-pub use tls::{CongestionControl, Identity, IdentityError};
+pub use server::{LinkServer, LinkService, PeerIdentity};
+pub use tls::{CongestionControl, Identity, IdentityError, Validity};

@@ -1,19 +1,38 @@
-//! The certificate authority of a cluster, and the names in its certificates.
+//! The certificate authority of a cluster, the keys of its nodes, and the names in its certificates.
+//!
+//! A node has one key and two certificates. That for the link says which node it is, and lives for a day. That for clients has
+//! its host names, and lives for months, so that an edge which is cut off from its cores goes on taking spans.
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SignatureAlgorithm,
+    SigningKey,
 };
+use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
 use thiserror::Error;
-use time::{Duration, OffsetDateTime};
+use time::OffsetDateTime;
+use tributary_access::{Fingerprint, new_secret};
+use tributary_proto::admin::KeyProof;
 
-/// The DNS name that all certificates of cores have, and that edges check.
-pub(crate) const CORE_DNS_NAME: &str = "core.tributary";
+/// The DNS name that only the certificates of cores have. Nodes and `tributary ctl` check it instead of a host name.
+pub const CORE_DNS_NAME: &str = "core.tributary";
+/// The DNS name that all certificates for clients have. A node checks its own ports by it.
+pub const NODE_DNS_NAME: &str = "node.tributary";
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const URI_PREFIX: &str = "tributary://";
 const MAX_NAME_BYTES: usize = 63;
+
+const DAY: Duration = Duration::from_secs(86_400);
+/// Certificates begin this much earlier than they are made, for clocks that are behind.
+pub(crate) const LEEWAY: Duration = DAY;
+const AUTHORITY_LIFETIME: Duration = DAY.saturating_mul(3650);
+const SERVER_LIFETIME: Duration = DAY.saturating_mul(90);
 
 /// What a node is, and its name, as its certificate says.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,12 +41,18 @@ pub enum PeerName {
     Edge(String),
 }
 
-/// A certificate with its private key, both as PEM.
+/// The certificate of an authority with its private key, both as PEM.
 #[derive(Clone)]
-pub struct KeyedCertificate {
+pub struct Authority {
     pub certificate: String,
     pub key: String,
 }
+
+/// The private key of a node. It never leaves the node.
+pub struct NodeKey(KeyPair);
+
+/// A point of the curve P-256. Browsers and Python's gRPC refuse certificates with Ed25519.
+pub struct PublicKey(Vec<u8>);
 
 #[derive(Debug, Error)]
 pub enum PkiError {
@@ -35,8 +60,12 @@ pub enum PkiError {
         "{0:?} is not the name of a node: write core/NAME or edge/NAME, with up to 63 characters from a-z, 0-9 and -"
     )]
     Name(String),
-    #[error("the certificate authority cannot be used: {0}")]
-    Authority(#[from] rcgen::Error),
+    #[error("{0:?} is no host name or IP address that a node can have")]
+    Host(String),
+    #[error("the request is not signed by the key that it names")]
+    Proof,
+    #[error("a key or a certificate cannot be used: {0}")]
+    Unusable(#[from] rcgen::Error),
 }
 
 impl FromStr for PeerName {
@@ -64,6 +93,16 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
+    /// The name without `core/` or `edge/`.
+    pub fn short(&self) -> &str {
+        let (PeerName::Core(name) | PeerName::Edge(name)) = self;
+        name
+    }
+
+    pub fn is_core(&self) -> bool {
+        matches!(self, PeerName::Core(_))
+    }
+
     pub(crate) fn uri(&self) -> String {
         format!("{URI_PREFIX}{self}")
     }
@@ -73,57 +112,162 @@ impl PeerName {
     }
 }
 
-/// Certificates begin a day earlier than they are made, for clocks that are behind.
-const LEEWAY: Duration = Duration::DAY;
-
-/// Makes a certificate authority for a new cluster.
-pub fn create_authority(now: OffsetDateTime, days: u32) -> Result<KeyedCertificate, PkiError> {
-    let key = KeyPair::generate_for(&PKCS_ED25519)?;
-    let mut params = valid(now, days);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    // Authorities have distinct names, so that a certificate of another one is recognised as such.
-    let id: String =
-        key.public_key_raw().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-    let name = format!("Tributary certificate authority {id}");
-    params.distinguished_name.push(DnType::CommonName, name);
-    let certificate = params.self_signed(&key)?;
-    Ok(KeyedCertificate { certificate: certificate.pem(), key: key.serialize_pem() })
-}
-
-/// Issues a certificate for a node.
-pub fn issue(
-    authority: &KeyedCertificate,
-    name: &PeerName,
-    now: OffsetDateTime,
-    days: u32,
-) -> Result<KeyedCertificate, PkiError> {
-    let issuer =
-        Issuer::from_ca_cert_pem(&authority.certificate, KeyPair::from_pem(&authority.key)?)?;
-    let key = KeyPair::generate_for(&PKCS_ED25519)?;
-    let mut params = valid(now, days);
-    params.distinguished_name.push(DnType::CommonName, name.to_string());
-    params.subject_alt_names.push(SanType::URI(name.uri().try_into()?));
-    params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
-    if let PeerName::Core(_) = name {
-        params.subject_alt_names.push(SanType::DnsName(CORE_DNS_NAME.try_into()?));
-        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+impl Authority {
+    /// Makes the authority of a new cluster.
+    pub fn create(now_ms: i64) -> Result<Self, PkiError> {
+        let key = NodeKey::generate();
+        // Authorities have distinct names, so that a certificate of another one is recognised as such.
+        let name = format!("Tributary authority {:.16}", key.public().fingerprint().to_string());
+        let mut params = parameters(name, now_ms, AUTHORITY_LIFETIME);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        Ok(Authority { certificate: params.self_signed(&key.0)?.pem(), key: key.pem() })
     }
-    let certificate = params.signed_by(&key, &issuer)?;
-    Ok(KeyedCertificate { certificate: certificate.pem(), key: key.serialize_pem() })
+
+    /// Issues the certificate by which other nodes recognise a node.
+    pub fn link_certificate(
+        &self,
+        name: &PeerName,
+        key: &PublicKey,
+        now_ms: i64,
+        lifetime: Duration,
+    ) -> Result<String, PkiError> {
+        let mut params = parameters(name.to_string(), now_ms, lifetime);
+        params.subject_alt_names.push(SanType::URI(name.uri().try_into()?));
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        if name.is_core() {
+            params.subject_alt_names.push(SanType::DnsName(CORE_DNS_NAME.try_into()?));
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        self.sign(params, key)
+    }
+
+    /// Issues the certificate that a node shows to clients. It is valid for `hosts` and for loopback.
+    pub fn server_certificate(
+        &self,
+        name: &PeerName,
+        key: &PublicKey,
+        hosts: &[String],
+        now_ms: i64,
+    ) -> Result<String, PkiError> {
+        hosts.iter().try_for_each(|host| check_host(host))?;
+        let mut names = hosts.to_vec();
+        names.extend(LOOPBACK_HOSTS.into_iter().chain([NODE_DNS_NAME]).map(str::to_owned));
+        names.extend(name.is_core().then(|| CORE_DNS_NAME.to_owned()));
+        let mut params = parameters(name.to_string(), now_ms, SERVER_LIFETIME);
+        params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        self.sign(params, key)
+    }
+
+    fn sign(&self, mut params: CertificateParams, key: &PublicKey) -> Result<String, PkiError> {
+        let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(key, &issuer)?.pem())
+    }
 }
 
-fn valid(now: OffsetDateTime, days: u32) -> CertificateParams {
+fn parameters(common_name: String, now_ms: i64, lifetime: Duration) -> CertificateParams {
+    let now = OffsetDateTime::UNIX_EPOCH + time::Duration::milliseconds(now_ms);
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    // The default is a hash of the key, and browsers refuse two certificates with one number.
+    params.serial_number = Some(new_secret().as_bytes()[..20].to_vec().into());
     params.not_before = now - LEEWAY;
-    params.not_after = now + Duration::days(days.into());
+    params.not_after = now + lifetime;
     params
+}
+
+/// The SHA-256 of the first certificate in a PEM text.
+pub fn fingerprint_of(certificate: &str) -> Option<Fingerprint> {
+    CertificateDer::from_pem_slice(certificate.as_bytes()).ok().map(Fingerprint::of)
+}
+
+/// Checks a name under which clients reach a node. The cluster's own names are refused, or an edge could pass for a core.
+pub fn check_host(host: &str) -> Result<(), PkiError> {
+    let is_own = host.trim_end_matches('.').to_ascii_lowercase().ends_with(".tributary");
+    if is_own || ServerName::try_from(host).is_err() {
+        return Err(PkiError::Host(host.into()));
+    }
+    Ok(())
+}
+
+impl NodeKey {
+    pub fn generate() -> Self {
+        NodeKey(
+            KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the system has random numbers"),
+        )
+    }
+
+    pub fn from_pem(pem: &str) -> Result<Self, PkiError> {
+        Ok(NodeKey(KeyPair::from_pem(pem)?))
+    }
+
+    pub fn pem(&self) -> String {
+        self.0.serialize_pem()
+    }
+
+    pub fn public(&self) -> PublicKey {
+        PublicKey(self.0.public_key_raw().to_vec())
+    }
+
+    /// Signs a call of the enrolment service.
+    pub fn prove(&self, method: &str, argument: &str) -> Result<KeyProof, PkiError> {
+        let signature = self.0.sign(format!("{method} {argument}").as_bytes())?;
+        Ok(KeyProof { public_key: self.public().0.into(), signature: signature.into() })
+    }
+}
+
+impl PublicKey {
+    /// Returns the key that has signed a call of the enrolment service.
+    pub fn proven(proof: &KeyProof, method: &str, argument: &str) -> Result<Self, PkiError> {
+        let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &proof.public_key);
+        let verified = key.verify(format!("{method} {argument}").as_bytes(), &proof.signature);
+        verified.map(|()| PublicKey(proof.public_key.to_vec())).map_err(|_| PkiError::Proof)
+    }
+
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(&self.0)
+    }
+}
+
+impl PublicKeyData for PublicKey {
+    fn der_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        &PKCS_ECDSA_P256_SHA256
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_proof_holds_only_for_its_own_call_and_key() {
+        let key = NodeKey::generate();
+        let proof = key.prove("Enrol", "secret").unwrap();
+        let proven = PublicKey::proven(&proof, "Enrol", "secret").unwrap();
+        assert_eq!(proven.fingerprint(), key.public().fingerprint());
+        assert!(PublicKey::proven(&proof, "RecoverKey", "secret").is_err());
+        assert!(PublicKey::proven(&proof, "Enrol", "other").is_err());
+        let of_other = KeyProof { public_key: NodeKey::generate().public().0.into(), ..proof };
+        assert!(PublicKey::proven(&of_other, "Enrol", "secret").is_err());
+    }
+
+    #[test]
+    fn no_host_has_the_name_of_the_cores() {
+        for host in ["edge.example.com", "10.0.0.1", "fd00::1"] {
+            check_host(host).unwrap();
+        }
+        for host in [CORE_DNS_NAME, "CORE.Tributary.", "*.tributary", "a:7444", ""] {
+            assert!(check_host(host).is_err(), "{host}");
+        }
+    }
 
     #[test]
     fn names_say_what_a_node_is() {

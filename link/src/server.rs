@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,15 +12,24 @@ use quinn::{
 };
 use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
+use tributary_access::Fingerprint;
 use tributary_proto::Shutdown;
 use tributary_proto::link::{AnswerKind, LinkAnswer, LinkRequest, RequestKind};
 
 use crate::frame;
 use crate::pki::PeerName;
 use crate::tasks::Tasks;
-use crate::tls::peer_name;
+use crate::tls::Certified;
+
+/// The node at the other end of a connection, as its certificate describes it.
+#[derive(Clone, Debug)]
+pub struct PeerIdentity {
+    pub name: PeerName,
+    /// The hash of the node's public key, which stays the same when its certificate is renewed.
+    pub key: Fingerprint,
+}
 
 /// Answers the requests of other nodes.
 #[async_trait]
@@ -28,8 +37,8 @@ pub trait LinkService: Send + Sync + 'static {
     /// The id of the core. The server refuses requests that are meant for another id.
     fn core_id(&self) -> u64;
 
-    /// `peer` is the name in the peer's certificate. `bulk` is what followed the request.
-    async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind;
+    /// `bulk` is what followed the request.
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind;
 }
 
 pub struct LinkServer {
@@ -99,15 +108,20 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
         }
         Err(error) => return shared.log_refusal(address, &error.to_string()),
     };
-    let Some(peer) = name_of(&connection) else {
+    let Some(Certified { name, key, validity }) = certificate_of(&connection) else {
         connection.close(1u8.into(), b"the certificate does not name a node");
         return shared.log_refusal(address, "the certificate does not name a node");
     };
-    debug!(%address, %peer, "connected");
-    let (peer, mut requests) = (Arc::new(peer), Tasks::default());
+    debug!(%address, peer = %name, "connected");
+    let (peer, mut requests) = (Arc::new(PeerIdentity { name, key }), Tasks::default());
+    // A certificate is still valid during the second that it names as its last.
+    let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
+    let mut expired =
+        Box::pin(sleep(expires.duration_since(SystemTime::now()).unwrap_or_default()));
     loop {
         let stream = tokio::select! {
             () = shutdown.requested() => break,
+            () = &mut expired => return connection.close(1u8.into(), b"the certificate has expired"),
             stream = connection.accept_bi() => stream,
             true = requests.ended() => continue,
         };
@@ -116,7 +130,7 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
         let (peer, shared) = (peer.clone(), shared.clone());
         requests.spawn(async move {
             if let Err(error) = shared.answer(&peer, send, receive).await {
-                debug!(%peer, "a request broke: {error}");
+                debug!(peer = %peer.name, "a request broke: {error}");
             }
         });
     }
@@ -126,13 +140,13 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
 impl Shared {
     async fn answer(
         &self,
-        peer: &PeerName,
+        peer: &PeerIdentity,
         mut send: SendStream,
         mut receive: RecvStream,
     ) -> io::Result<()> {
         let read = frame::read_message::<LinkRequest>(&mut receive, frame::MAX_REQUEST_BYTES);
         let (request, bulk) = read.await?;
-        let is_core = matches!(peer, PeerName::Core(_));
+        let is_core = peer.name.is_core();
         let permits = self.bulk_permits[usize::from(is_core)].acquire_many(bulk as u32).await;
         let _permits = permits.map_err(io::Error::other)?;
         let bulk = frame::read_bulk(&mut receive, bulk).await?;
@@ -166,7 +180,7 @@ impl Shared {
     }
 }
 
-fn name_of(connection: &Connection) -> Option<PeerName> {
+fn certificate_of(connection: &Connection) -> Option<Certified> {
     let identity = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    peer_name(identity.first()?)
+    Certified::read(identity.first()?)
 }

@@ -1,20 +1,21 @@
 //! A node's certificate, its private key, and the authority that it trusts.
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quinn::congestion::BbrConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
+use tributary_access::Fingerprint;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::pki::{KeyedCertificate, PeerName};
+use crate::pki::{LEEWAY, NodeKey, PeerName};
 
 /// The protocol's name in the TLS handshake. Other versions get another name.
 const ALPN: &[u8] = b"tributary/1";
@@ -39,7 +40,22 @@ pub struct Identity {
 struct Credentials {
     client: quinn::ClientConfig,
     server: quinn::ServerConfig,
-    expires_s: i64,
+    key: Fingerprint,
+    validity: Validity,
+}
+
+/// When a certificate was issued and when it expires, in seconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub issued_s: i64,
+    pub expires_s: i64,
+}
+
+/// What a certificate for the link says.
+pub(crate) struct Certified {
+    pub(crate) name: PeerName,
+    pub(crate) key: Fingerprint,
+    pub(crate) validity: Validity,
 }
 
 /// How a sender finds out how fast it may send.
@@ -53,45 +69,25 @@ pub enum CongestionControl {
 
 #[derive(Debug, Error)]
 pub enum IdentityError {
-    #[error("cannot read {path}: {reason}. Make certificates with 'tributary ctl ca'")]
-    File { path: PathBuf, reason: String },
-    #[error("the certificate does not name a node: make one with 'tributary ctl ca issue'")]
+    #[error("the certificate does not name a node")]
     NoName,
     #[error("the new certificate is that of {new}, and this node is {own}")]
     OtherName { own: PeerName, new: PeerName },
-    #[error("{what} is valid from {from} to {to} only: make a new one with 'tributary ctl ca'")]
-    Expired { what: &'static str, from: String, to: String },
     #[error("the certificate or its key cannot be used: {0}")]
     Tls(String),
 }
 
 impl Identity {
-    /// Reads PEM files: the authority's certificate, and the node's own certificate and key.
-    pub fn read(authority: &Path, certificate: &Path, key: &Path) -> Result<Self, IdentityError> {
-        let read = |path: &Path| {
-            std::fs::read_to_string(path).map_err(|error| IdentityError::File {
-                path: path.to_owned(),
-                reason: error.to_string(),
-            })
-        };
-        let own = KeyedCertificate { certificate: read(certificate)?, key: read(key)? };
-        Identity::new(&read(authority)?, &own)
-    }
-
-    /// `authority` is the certificate of the authority, as PEM.
-    pub fn new(authority: &str, own: &KeyedCertificate) -> Result<Self, IdentityError> {
-        let certificate =
-            CertificateDer::from_pem_slice(own.certificate.as_bytes()).map_err(tls)?;
-        let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).map_err(tls)?;
+    /// The certificates are PEM. That of the node may have expired: the node then runs, and renews it once it reaches a core.
+    pub fn new(authority: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
+        let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(tls)?;
+        let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
         let authority = CertificateDer::from_pem_slice(authority.as_bytes()).map_err(tls)?;
-        let expires_s = check_dates("the authority's certificate", &authority)?
-            .min(check_dates("the node's certificate", &certificate)?);
+        let Certified { name, key: fingerprint, validity } =
+            Certified::read(&certificate).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
         roots.add(authority).map_err(tls)?;
-        let (name, roots) =
-            (peer_name(&certificate).ok_or(IdentityError::NoName)?, Arc::new(roots));
-        #[expect(deprecated, reason = "the simulator can seed ring's random numbers only")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let (roots, provider) = (Arc::new(roots), provider());
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let mut server = ServerConfig::builder_with_provider(provider.clone())
@@ -101,6 +97,8 @@ impl Identity {
             .with_single_cert(vec![certificate.clone()], key.clone_key())
             .map_err(tls)?;
         server.alpn_protocols = vec![ALPN.to_vec()];
+        // A resumed session would stand for the certificate with which it began, also after a renewal.
+        server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(tls)?;
         let server = quinn::ServerConfig::with_crypto(Arc::new(server));
 
@@ -113,7 +111,8 @@ impl Identity {
         client.alpn_protocols = vec![ALPN.to_vec()];
         let client = QuicClientConfig::try_from(client).map_err(tls)?;
         let client = quinn::ClientConfig::new(Arc::new(client));
-        let credentials = Arc::new(Mutex::new(Credentials { client, server, expires_s }));
+        let credentials =
+            Arc::new(Mutex::new(Credentials { client, server, key: fingerprint, validity }));
         Ok(Identity { name, credentials, transport: transport(CongestionControl::Cubic) })
     }
 
@@ -132,9 +131,13 @@ impl Identity {
         Ok(())
     }
 
-    /// When the node's certificate or the authority's expires, whichever is earlier, in seconds since 1970.
-    pub fn expires_s(&self) -> i64 {
-        self.credentials().expires_s
+    pub fn validity(&self) -> Validity {
+        self.credentials().validity
+    }
+
+    /// The hash of the node's public key.
+    pub fn key(&self) -> Fingerprint {
+        self.credentials().key
     }
 
     pub fn name(&self) -> &PeerName {
@@ -159,18 +162,12 @@ impl Identity {
     }
 }
 
-/// Checks that a certificate is valid now, and returns when it expires, in seconds since 1970.
-fn check_dates(what: &'static str, certificate: &CertificateDer<'_>) -> Result<i64, IdentityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate).map_err(tls)?;
-    let validity = certificate.validity();
-    if validity.is_valid() {
-        return Ok(validity.not_after.timestamp());
-    }
-    let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
-    Err(IdentityError::Expired { what, from, to })
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "the simulator can seed ring's random numbers only")]
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn tls(error: impl std::fmt::Display) -> IdentityError {
+pub(crate) fn tls(error: impl std::fmt::Display) -> IdentityError {
     IdentityError::Tls(error.to_string())
 }
 
@@ -188,12 +185,20 @@ fn transport(control: CongestionControl) -> Arc<quinn::TransportConfig> {
     Arc::new(transport)
 }
 
-/// The name in a certificate that was verified.
-pub(crate) fn peer_name(certificate: &CertificateDer<'_>) -> Option<PeerName> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let names = certificate.subject_alternative_name().ok()??;
-    names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => PeerName::of_uri(uri),
-        _ => None,
-    })
+impl Certified {
+    /// Reads a certificate without verifying it.
+    pub(crate) fn read(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        let names = certificate.subject_alternative_name().ok()??;
+        let name = names.value.general_names.iter().find_map(|name| match name {
+            GeneralName::URI(uri) => PeerName::of_uri(uri),
+            _ => None,
+        })?;
+        let validity = Validity {
+            issued_s: certificate.validity().not_before.timestamp() + LEEWAY.as_secs() as i64,
+            expires_s: certificate.validity().not_after.timestamp(),
+        };
+        let key = Fingerprint::of(&certificate.public_key().subject_public_key.data);
+        Some(Certified { name, key, validity })
+    }
 }

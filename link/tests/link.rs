@@ -2,15 +2,16 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use time::OffsetDateTime;
 use tokio::sync::watch;
-use tributary_link::pki::{KeyedCertificate, PeerName, create_authority, issue};
+use tributary_link::pki::{Authority, NodeKey};
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, LinkError, LinkServer, LinkService, ProtocolErrors};
+use tributary_link::{
+    Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors,
+};
 use tributary_proto::link::{AnswerKind, Identify, ReadFile, RequestKind};
 use tributary_proto::{MetricValue, Shutdown};
 
@@ -23,19 +24,29 @@ impl LinkService for Echo {
         7
     }
 
-    async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        AnswerKind::ReadFile(format!("{peer} {} {}", request.name(), bulk.len()).into())
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+        AnswerKind::ReadFile(format!("{} {} {}", peer.name, request.name(), bulk.len()).into())
     }
 }
 
-fn identity(authority: &KeyedCertificate, name: &str) -> Identity {
-    let name = name.parse().expect("valid");
-    let own = issue(authority, &name, OffsetDateTime::now_utc(), 1).expect("issues");
-    Identity::new(&authority.certificate, &own).expect("usable")
+fn now_ms() -> i64 {
+    UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
 }
 
-fn authority() -> KeyedCertificate {
-    create_authority(OffsetDateTime::now_utc(), 10).expect("creates")
+fn identity(authority: &Authority, name: &str) -> Identity {
+    expiring(authority, name, 3600)
+}
+
+/// An identity that expires in this many seconds.
+fn expiring(authority: &Authority, name: &str, seconds: i64) -> Identity {
+    let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
+    let issued =
+        authority.link_certificate(&name, &key.public(), now_ms() + seconds * 1000, Duration::ZERO);
+    Identity::new(&authority.certificate, &issued.expect("issues"), &key).expect("usable")
+}
+
+fn authority() -> Authority {
+    Authority::create(now_ms()).expect("creates")
 }
 
 const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -94,10 +105,8 @@ async fn certificates_of_others_are_refused() {
     };
     let stranger = refused(identity(&theirs, "edge/b")).await;
     assert!(stranger.contains("certificate"), "{stranger}");
-    let long_ago = OffsetDateTime::now_utc() - time::Duration::days(9);
-    let expired = issue(&ours, &"edge/b".parse().expect("valid"), long_ago, 1).expect("issues");
-    let expired = Identity::new(&ours.certificate, &expired).expect_err("expired").to_string();
-    assert!(expired.contains("the node's certificate is valid from"), "{expired}");
+    let expired = refused(expiring(&ours, "edge/b", -10)).await;
+    assert!(expired.contains("clock") || expired.contains("connection has ended"), "{expired}");
     // An edge cannot pass for a core.
     let (posing, _stop) = serve(&identity(&ours, "edge/c"), ANYWHERE);
     let error = ask(&link(identity(&ours, "edge/b"), &[posing]), 0).await;
@@ -156,4 +165,21 @@ async fn an_existing_link_uses_a_renewed_certificate() {
     own.renew(&identity(&ours, "edge/c")).expect_err("the name must stay");
     own.renew(&identity(&ours, "edge/b")).expect("the name is the same");
     ask(&link, 0).await.expect("the new certificate is valid");
+}
+
+#[tokio::test]
+async fn a_connection_ends_with_its_certificate_unless_that_is_renewed() {
+    let ours = authority();
+    let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
+    let [renewed, neglected] = [(); 2].map(|()| expiring(&ours, "edge/b", 3));
+    let links = [&renewed, &neglected].map(|own| link(own.clone(), &[address]));
+    for link in &links {
+        ask(link, 0).await.expect("the certificate is valid");
+    }
+    renewed.renew(&identity(&ours, "edge/b")).expect("the name is the same");
+    while ask(&links[1], 0).await.is_ok() {
+        assert!(now_ms() / 1000 < neglected.validity().expires_s + 30, "the connection stays");
+        ask(&links[0], 0).await.expect("a renewal fails no request");
+    }
+    ask(&links[0], 0).await.expect("the new certificate is valid");
 }

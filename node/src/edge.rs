@@ -13,25 +13,28 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use axum::Router;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tracing::info;
+use tracing::{info, warn};
+use tributary_access::Permission;
 use tributary_edge::{EdgeHandle, Membership, RemoteShards};
-use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, ProtocolErrors};
+use tributary_link::{Link, ProtocolErrors};
+use tributary_proto::admin::CoreAddress;
 use tributary_spanmetrics::Labels;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::config::Config;
 use crate::health::ComponentHealth;
-use crate::process::ports::{Ports, listen, loopback};
+use crate::identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
+use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, Options, Process, StopSignals};
-use crate::{LEVELS, certificates, config, memory, self_metrics};
+use crate::{LEVELS, config, memory, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,13 +43,8 @@ const FLUSH_SPREAD_MS: u64 = 1000;
 
 /// Runs until SIGINT or SIGTERM.
 pub async fn run(mut options: Options) -> Result<()> {
-    let ports = Ports::with_offset(options.port_offset)?;
+    let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let mut signals = StopSignals::catch()?;
-    let identity = certificates::identity(&options.config.link)?;
-    let PeerName::Edge(name) = identity.name().clone() else {
-        bail!("the certificate is that of {}, and an edge needs one of edge/NAME", identity.name());
-    };
-    spread(&name, &mut options.config);
     let listeners = ServerListeners {
         state: listen(ports.api, "own state").await?,
         self_metrics: listen(ports.self_metrics, "own metrics").await?,
@@ -56,53 +54,114 @@ pub async fn run(mut options: Options) -> Result<()> {
 
     memory::tune_for_limit(options.config.edge.memory.hard.in_memory());
     let folder = DataFolder::open_for_edge(&options).await?;
-    let mut process = Process::new(options, ports, folder);
+    let identity = tokio::select! {
+        identity = folder.identity(Role::Edge, &options.joining, &options.config) => identity?,
+        () = signals.received() => return Ok(()),
+    };
+    let name = identity.link.name().short().to_owned();
+    follow_token(&identity, &ports, &mut options.config);
+    spread_flushes(&name, &mut options.config);
+    let mut process = Process::new(options, ports, folder, Some(identity.clone()), Arc::default())?;
     process.serve_health(health_listeners);
     let otlp = ports.listen_for_otlp().await?;
-    process.watch_certificate(identity.clone(), None);
-    let shards = link_to_cores(&process, identity).await?;
-    let state = state_router(&name, shards.membership(), &process.options.config.link.cores);
+    let cores =
+        CoreList { name: name.clone(), configured: process.options.config.link.cores.clone() };
+    let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
+    let addresses = cores.in_order(&identity.credentials().cores);
+    let state = state_router(&name, shards.membership(), &addresses);
     let started = process.start_edge(&name, "edge", &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder.cannot_open())?;
-    let reports = shards.report(edge.id(), edge.metrics().clone());
-    process.edge_stage.spawn_endless("the reports to a core", reports);
     process.start_receivers(otlp, edge.clone());
     if let Some(seed) = process.options.demo {
-        process.start_traffic(seed, &name, loopback(ports.otlp_grpc))?;
+        process.start_demo(seed, &name, edge.clone()).await?;
     }
-    serve(&mut process, listeners, state, edge);
+    serve(&mut process, listeners, state, edge.clone());
 
-    println!("{}", banner(&name, &ports, &process.options));
+    println!("{}", banner(&name, &process, &addresses));
+    let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
+    let joined = process.options.joining.join.clone();
     let ended = tokio::select! {
+        biased;
         () = signals.received() => Ok(()),
+        removed = shards.clone().keep_in_touch(edge.id(), edge.metrics().clone()) => Err(removed.into()),
+        failed = Box::pin(renew_as_edge(&identity, &joined, shards.problem(), found)) => failed,
+        () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
         failure = process.failed() => Err(failure),
     };
     info!("stopping");
     ended.and(process.stop(async { Ok(()) }).await)
 }
 
-/// Gives an edge its own order of the cores and its own moment to flush, so that edges with the same configuration do not
-/// all send to one core at one instant. The edges of a core that fails spread evenly over the others.
-fn spread(name: &str, config: &mut config::Config) {
-    config.link.cores.sort_by_cached_key(|core| xxh3_64(format!("{name} {core}").as_bytes()));
+/// The token of an edge decides on its region and its host names, whatever the configuration says.
+fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
+    let region = identity.credentials().location;
+    if !region.is_empty()
+        && config
+            .edge
+            .external_labels
+            .insert("region".into(), region.clone())
+            .is_some_and(|configured| configured != region)
+    {
+        warn!(region, "the edge has the region of its token, and not that in edge.external_labels");
+    }
+    let lacks_names = config.listen.names.iter().any(|name| !identity.hosts.contains(name));
+    let has_own_certificate =
+        !config.listen.tls.certificate.is_empty() || config.listen.without_tls;
+    if !has_own_certificate && (lacks_names || (ports.is_exposed() && identity.hosts.is_empty())) {
+        warn!(hosts = ?identity.hosts, "the edge's certificate has only localhost and the hosts that its token named with --host, so clients that use other names refuse it");
+    }
+}
+
+/// Gives an edge its own moment to flush, so that edges with the same configuration do not all send at one instant.
+fn spread_flushes(name: &str, config: &mut Config) {
     let spread_ms = FLUSH_SPREAD_MS.min(config.edge.window.as_ms() / 10).max(1);
     config.edge.grace =
         config::Duration::ms(config.edge.grace.as_ms() + xxh3_64(name.as_bytes()) % spread_ms);
 }
 
+/// Chooses the addresses of the cores for the edge with this name.
+struct CoreList {
+    name: String,
+    /// `link.cores`, which wins over the addresses that the cluster names.
+    configured: Vec<String>,
+}
+
+impl CoreList {
+    /// Each edge has an order of its own. So the edges spread evenly over the cores, also those of a core that fails.
+    fn in_order(&self, known: &[CoreAddress]) -> Vec<String> {
+        let mut cores = self.configured.clone();
+        if cores.is_empty() {
+            cores.extend(known.iter().map(|core| core.link.clone()));
+        }
+        cores.sort_by_cached_key(|core| xxh3_64(format!("{} {core}", self.name).as_bytes()));
+        cores
+    }
+}
+
 /// Opens the link to the cores, and adds its state to the health of the process.
-async fn link_to_cores(process: &Process, identity: Identity) -> Result<Arc<RemoteShards>> {
-    let config = &process.options.config;
+async fn link_to_cores(
+    process: &Process,
+    identity: &NodeIdentity,
+    cores: &CoreList,
+) -> Result<(Arc<Link>, Arc<RemoteShards>)> {
     // An IPv6 socket reaches IPv4 addresses too.
     let endpoint = Endpoint::client((Ipv6Addr::UNSPECIFIED, 0).into())
         .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
         .context("cannot open a UDP port")?;
-    let errors = ProtocolErrors::default();
-    let link =
-        Link::new(endpoint, identity, config.link.cores.clone(), ANSWER_TIMEOUT, errors.clone());
+    let (errors, addresses) =
+        (ProtocolErrors::default(), cores.in_order(&identity.credentials().cores));
+    let link = Arc::new(Link::new(
+        endpoint,
+        identity.link.clone(),
+        addresses,
+        ANSWER_TIMEOUT,
+        errors.clone(),
+    ));
     process.registry.add(&[], move || errors.collect());
-    let region = config.edge.external_labels.get("region").cloned().unwrap_or_default();
-    let shards = RemoteShards::load(link, region, LEVELS, process.folder.disk.clone()).await?;
+    let region =
+        process.options.config.edge.external_labels.get("region").cloned().unwrap_or_default();
+    let (files, access) = (process.folder.disk.clone(), process.guard.access.clone());
+    let shards = RemoteShards::load(link.clone(), region, LEVELS, files, access).await?;
     let problem = shards.problem();
     process.health.watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,
@@ -110,7 +169,7 @@ async fn link_to_cores(process: &Process, identity: Identity) -> Result<Arc<Remo
             "no core takes this edge's counts; it keeps them on disk: {problem}"
         )),
     });
-    Ok(Arc::new(shards))
+    Ok((link, Arc::new(shards)))
 }
 
 /// The listeners of all HTTP ports but those for OTLP and health.
@@ -125,24 +184,26 @@ fn serve(process: &mut Process, listeners: ServerListeners, state: Router, edge:
     let (prober, _) = process.prober(edge);
     process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
     let state = state.merge(self_metrics::metrics_route(process.registry.clone()));
-    process.input_stage.serve("the state port", listeners.state, state);
+    process.serve("the state port", listeners.state, state, |_| Some(Permission::Observe));
     process.serve_self_metrics(listeners.self_metrics);
     process.serve_span_metrics(listeners.span_metrics);
 }
 
-fn banner(name: &str, ports: &Ports, options: &Options) -> String {
+fn banner(name: &str, process: &Process, cores: &[String]) -> String {
+    let ports = &process.ports;
     format!(
         "tributary edge {name} is ready. Data folder: {}
-  OTLP         localhost:{} (gRPC), localhost:{} (HTTP)
-  own metrics  http://localhost:{}/metrics
-  health       http://localhost:{}/health/status
+  OTLP         {} (gRPC), {} (HTTP){}
+  own metrics  {}/metrics
+  health       http://{}/health/status
   cores        {}",
-        options.data.display(),
-        ports.otlp_grpc,
-        ports.otlp_http,
-        ports.self_metrics,
-        ports.health,
-        options.config.link.cores.join(", "),
+        process.options.data.display(),
+        process.address(ports.otlp_grpc),
+        process.address(ports.otlp_http),
+        if process.protection.has_tls() { ", with TLS" } else { "" },
+        process.url(ports.self_metrics),
+        process.address(ports.health),
+        cores.join(", "),
     )
 }
 
@@ -184,17 +245,20 @@ mod tests {
 
     #[test]
     fn edges_with_one_configuration_spread_over_cores_and_time() {
-        let mut same = config::Config::default();
-        same.link.cores = (1..=5).map(|core| format!("core-{core}:7443")).collect();
-        let mut edges = vec![same.clone(); 200];
-        edges
-            .iter_mut()
-            .enumerate()
-            .for_each(|(edge, config)| spread(&format!("edge-{edge}"), config));
-        for (fifth, core) in (0..).zip(&same.link.cores) {
-            let on_core = edges.iter().filter(|edge| edge.link.cores[0] == *core).count();
+        let cores: Vec<_> = (1..=5).map(|core| format!("core-{core}:7443")).collect();
+        let choose = |edge| {
+            let (name, mut config) = (format!("edge-{edge}"), Config::default());
+            spread_flushes(&name, &mut config);
+            (
+                CoreList { name, configured: cores.clone() }.in_order(&[]).remove(0),
+                config.edge.grace,
+            )
+        };
+        let edges: Vec<_> = (0..200).map(choose).collect();
+        for (fifth, core) in (0..).zip(&cores) {
+            let on_core = edges.iter().filter(|(first, _)| first == core).count();
             let in_fifth =
-                edges.iter().filter(|edge| edge.edge.grace.as_ms() % 1000 / 200 == fifth).count();
+                edges.iter().filter(|(_, grace)| grace.as_ms() % 1000 / 200 == fifth).count();
             assert!(
                 (20..=60).contains(&on_core) && (20..=60).contains(&in_fifth),
                 "{on_core} {in_fifth}"

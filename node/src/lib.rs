@@ -2,7 +2,7 @@
 //!
 //! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
 //! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
-//! - [`ctl`]: the operator's commands, and the certificates of nodes.
+//! - [`ctl`]: the operator's commands. [`identity`]: how a node enrols, and renews its certificates.
 //! - [`api`]: the Prometheus HTTP API. [`web`]: the web page at `/`.
 //! - [`config`]: the configuration file. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
@@ -13,7 +13,6 @@
 
 mod admin;
 pub mod api;
-mod certificates;
 mod clock;
 pub mod config;
 pub mod core;
@@ -23,6 +22,7 @@ pub mod edge;
 mod escape;
 pub mod health;
 pub mod http;
+pub mod identity;
 pub mod logs;
 pub mod memory;
 pub mod probe;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_node::config::{Config, Format};
+use tributary_node::identity::Joining;
 use tributary_node::memory::CountingAllocator;
 use tributary_node::{core, ctl, edge, logs, process, restore};
 use tributary_raft::MembershipError;
@@ -29,12 +30,12 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs an edge and a core in one process, on loopback ports, for trying out and for development
+    /// Runs an edge and a core in one process, for trying out and for development
     Dev(NodeArgsWithDemo),
     /// Runs a core: it stores the counts of edges, answers queries, and receives spans itself
-    Core(NodeArgs),
+    Core(CoreArgs),
     /// Runs an edge: it counts spans and sends the counts to a core
-    Edge(NodeArgsWithDemo),
+    Edge(EdgeArgs),
     /// Tools for operators
     Ctl {
         #[command(subcommand)]
@@ -61,6 +62,12 @@ struct NodeArgs {
     /// Data folder. It is created if it does not exist
     #[arg(long, value_name = "DIR", default_value = "./data")]
     data: PathBuf,
+    /// IP address of all ports, instead of loopback. They then demand TLS and keys
+    #[arg(long, value_name = "IP")]
+    listen: Option<String>,
+    /// Host name or IP address under which others reach this core. An edge has those that its token names
+    #[arg(long = "host", value_name = "HOST")]
+    hosts: Vec<String>,
     /// Number to add to every port
     #[arg(long, value_name = "N", default_value_t = 0)]
     port_offset: u16,
@@ -87,11 +94,59 @@ struct NodeArgsWithDemo {
     demo_seed: u64,
 }
 
+/// What a node needs only at its first start.
+#[derive(clap::Args)]
+struct JoinArgs {
+    /// Admin ports of cores, through which a new node enrols. Its token is in TRIBUTARY_TOKEN or in --token-file
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    join: Vec<String>,
+    /// File with the token, or - for standard input
+    #[arg(long, value_name = "FILE", requires = "join")]
+    token_file: Option<PathBuf>,
+    /// Name of a new node, if it is free and the token has none. The default is the name of the machine
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+}
+
+impl JoinArgs {
+    fn joining(self, init: bool) -> Joining {
+        Joining { init, join: self.join, token_file: self.token_file, name: self.name, zone: None }
+    }
+}
+
+#[derive(clap::Args)]
+struct CoreArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// Founds a new cluster, with its authority and an operator key, unless the data folder has one
+    #[arg(long, conflicts_with = "join")]
+    init: bool,
+    #[command(flatten)]
+    join: JoinArgs,
+    /// Zone of the core that founds the cluster. The other cores have theirs in their tokens
+    #[arg(long, value_name = "ZONE", requires = "init")]
+    zone: Option<String>,
+}
+
+#[derive(clap::Args)]
+struct EdgeArgs {
+    #[command(flatten)]
+    node: NodeArgsWithDemo,
+    #[command(flatten)]
+    join: JoinArgs,
+}
+
 fn main() {
     let ended = match Cli::parse().command {
-        Command::Dev(args) => run(args.node, args.demo.then_some(args.demo_seed), core::run_dev),
-        Command::Core(args) => run(args, None, core::run),
-        Command::Edge(args) => run(args.node, args.demo.then_some(args.demo_seed), edge::run),
+        Command::Dev(args) => {
+            run(args.node, Joining::default(), args.demo.then_some(args.demo_seed), core::run_dev)
+        }
+        Command::Core(CoreArgs { node, init, join, zone }) => {
+            run(node, Joining { zone, ..join.joining(init) }, None, core::run)
+        }
+        Command::Edge(EdgeArgs { node: args, join }) => {
+            run(args.node, join.joining(false), args.demo.then_some(args.demo_seed), edge::run)
+        }
         Command::Ctl { command } => control(command).map(|()| ExitCode::SUCCESS),
         Command::Restore { export, data } => restore(&export, &data),
         Command::Check { file } => check_config(&file),
@@ -114,7 +169,7 @@ fn exit(code: ExitCode) -> ! {
 fn control(command: ctl::Command) -> Result<()> {
     end_with_reader();
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    runtime.block_on(ctl::run(command))
+    runtime.block_on(Box::pin(ctl::run(command)))
 }
 
 /// Ends the process quietly when the reader of its output has ended, such as `head`.
@@ -157,11 +212,14 @@ fn enable_test_bug() -> Result<()> {
 /// Runs a node until it is stopped.
 fn run<F: Future<Output = Result<()>>>(
     args: NodeArgs,
+    joining: Joining,
     demo: Option<u64>,
     start: impl FnOnce(process::Options) -> F,
 ) -> Result<ExitCode> {
     let mut config = args.config.as_deref().map_or_else(|| Ok(Config::default()), Config::load)?;
     config.log.format = args.log_format.unwrap_or(config.log.format);
+    config.listen.address = args.listen.unwrap_or(config.listen.address);
+    config.listen.names.extend(args.hosts);
     if args.print_config {
         print!("{}", config.to_yaml());
         return Ok(ExitCode::SUCCESS);
@@ -179,8 +237,9 @@ fn run<F: Future<Output = Result<()>>>(
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let options = process::Options { data: args.data, port_offset: args.port_offset, config, demo };
-    let ended = runtime.block_on(start(options));
+    let options =
+        process::Options { data: args.data, port_offset: args.port_offset, config, joining, demo };
+    let ended = runtime.block_on(Box::pin(start(options)));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
     match (ended, format) {

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use axum::{Extension, Router};
 use prost::Message;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tributary_access::{Access, Caller, TenantSlots, Volume};
 use tributary_edge::{EdgeHandle, IngestError, Sample, SampleDelivery};
 use tributary_proto::{Counter, Metric};
 use tributary_spanmetrics::{Labels, Tenant};
@@ -62,7 +64,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(crate) struct RemoteWrite {
     edge: EdgeHandle,
+    access: Arc<Access>,
     permits: Arc<Semaphore>,
+    /// A tenant among others gets half of the permits at most.
+    tenant_permits: Arc<TenantSlots>,
     metrics: Arc<RemoteWriteMetrics>,
 }
 
@@ -88,9 +93,15 @@ impl RemoteWriteMetrics {
 }
 
 impl RemoteWrite {
-    pub(crate) fn new(edge: EdgeHandle) -> Self {
+    pub(crate) fn new(edge: EdgeHandle, access: Arc<Access>) -> Self {
         let permits = Arc::new(Semaphore::new(MAX_REQUESTS));
-        RemoteWrite { edge, permits, metrics: Arc::default() }
+        RemoteWrite {
+            edge,
+            access,
+            permits,
+            tenant_permits: Arc::default(),
+            metrics: Arc::default(),
+        }
     }
 
     pub(crate) fn metrics(&self) -> &Arc<RemoteWriteMetrics> {
@@ -106,11 +117,21 @@ type Refusal = (StatusCode, String);
 
 async fn write(
     State(target): State<RemoteWrite>,
+    Extension(Caller { tenant, .. }): Extension<Caller>,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Refusal> {
+) -> Response {
+    if let Err(over) = target.edge.admit_samples(&tenant) {
+        target.metrics.refused.add(1);
+        return (
+            StatusCode::TOO_MANY_REQUESTS,
+            [(RETRY_AFTER, over.retry_after_s)],
+            over.to_string(),
+        )
+            .into_response();
+    }
     let outcome = if is_version_1(&headers) {
-        target.store(body).await
+        target.store(&tenant, body).await
     } else {
         Err((
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -118,7 +139,7 @@ async fn write(
         ))
     };
     target.metrics.refused.add(u64::from(outcome.is_err()));
-    outcome
+    outcome.into_response()
 }
 
 /// Prometheus names the message of other versions in the content type.
@@ -132,8 +153,13 @@ fn is_version_1(headers: &HeaderMap) -> bool {
 
 impl RemoteWrite {
     /// A sender drops what is answered with a status of 400 to 499, and repeats the rest.
-    async fn store(&self, body: Body) -> Result<StatusCode, Refusal> {
+    async fn store(&self, tenant: &Tenant, body: Body) -> Result<StatusCode, Refusal> {
         let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
+        let own = self.tenant_permits.of(
+            tenant,
+            if self.access.is_shared(tenant) { MAX_REQUESTS / 2 } else { MAX_REQUESTS },
+        );
+        let _own_permit = own.acquire().await.expect("never closed");
         let _permit = self.permits.acquire().await.expect("never closed");
         let body = timeout(READ_TIMEOUT, to_bytes(body, MAX_BYTES)).await;
         // Prometheus would drop what is answered with the status for timeouts.
@@ -141,8 +167,7 @@ impl RemoteWrite {
         let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
         let (samples, histograms) = decode(&body).map_err(bad)?;
         let count = samples.len() as u64;
-        let written =
-            self.edge.ingest_samples(&Tenant::default(), samples, SampleDelivery::Soon).await;
+        let written = self.edge.ingest_samples(tenant, samples, SampleDelivery::Soon).await;
         written.map_err(|error: IngestError| {
             if error.is_retryable() {
                 (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
@@ -151,6 +176,7 @@ impl RemoteWrite {
             }
         })?;
         self.metrics.samples.add(count);
+        self.access.account(tenant).add(Volume::Samples, count);
         if histograms > 0 {
             return Err(bad(format!(
                 "{histograms} native histograms were dropped, since they are not supported; all other samples were stored"

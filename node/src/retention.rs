@@ -21,6 +21,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
+use tributary_access::Directory;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
 use tributary_raft::{Cluster, MetaCommand, RaftGroups, Settings};
 use tributary_spanmetrics::Tenant;
@@ -61,7 +62,7 @@ const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 pub struct RetentionTask {
     store: StoreHandle,
     groups: Arc<RaftGroups>,
-    read_options: fn(&Settings) -> Options,
+    read_options: fn(&Settings, &Directory) -> Options,
 }
 
 impl Policy {
@@ -81,17 +82,17 @@ impl Policy {
 impl RetentionTask {
     pub fn new(
         Cluster { store, groups, .. }: Cluster,
-        read_options: fn(&Settings) -> Options,
+        read_options: fn(&Settings, &Directory) -> Options,
     ) -> Self {
         RetentionTask { store, groups, read_options }
     }
 
-    /// Runs a round at once, at every interval, and after each change of the settings, until shutdown.
+    /// Runs a round at once, at every interval, and after each change of a policy, until shutdown.
     pub async fn run(self, shutdown: Shutdown) {
         let work = Box::pin(async {
             let mut last_round: Option<(i64, Instant)> = None;
             loop {
-                let (settings, now_ms) = self.agreed().await;
+                let (options, now_ms) = self.agreed().await;
                 let is_suspect = match last_round.replace((now_ms, Instant::now())) {
                     None => self.is_far_ahead(now_ms),
                     Some((then_ms, then)) => {
@@ -105,17 +106,12 @@ impl RetentionTask {
                     sleep(CLOCK_CORRECTION_TIME).await;
                     continue;
                 }
-                let options = (self.read_options)(&settings);
                 let pause = if self.run_round(&options, now_ms).await {
                     options.interval
                 } else {
                     options.retry
                 };
-                let _ = timeout(
-                    pause,
-                    self.groups.node.await_roster(|roster| roster.settings != settings),
-                )
-                .await;
+                let _ = timeout(pause, self.await_other_policies(&options)).await;
             }
         });
         tokio::select! {
@@ -125,15 +121,38 @@ impl RetentionTask {
     }
 
     /// Waits until the core knows the latest settings and the time of most cores. A core that was away may have old settings.
-    async fn agreed(&self) -> (Settings, i64) {
+    async fn agreed(&self) -> (Options, i64) {
         let node = &self.groups.node;
         loop {
             let is_current =
                 node.is_alone() || self.groups.change_state(&MetaCommand::Barrier).await.is_ok();
             if let Some(now_ms) = node.agreed_now_ms().filter(|_| is_current) {
-                return (node.roster().settings.clone(), now_ms);
+                return (self.options(), now_ms);
             }
             sleep(AGREEMENT_PAUSE).await;
+        }
+    }
+
+    fn options(&self) -> Options {
+        let node = &self.groups.node;
+        (self.read_options)(&node.roster().settings, &node.state().directory)
+    }
+
+    async fn await_other_policies(&self, known: &Options) {
+        let node = &self.groups.node;
+        let mut directories = node.access.subscribe();
+        loop {
+            let settings = node.roster().settings.clone();
+            let Options { policy, mut tenants, .. } = self.options();
+            // A new tenant with the usual policy needs no round.
+            tenants.retain(|tenant, own| own != known.tenants.get(tenant).unwrap_or(&known.policy));
+            if policy != known.policy || !tenants.is_empty() {
+                return;
+            }
+            tokio::select! {
+                () = node.await_roster(|roster| roster.settings != settings) => {}
+                _ = directories.changed() => {}
+            }
         }
     }
 

@@ -68,7 +68,7 @@ impl World {
 
     /// A task that retains four days.
     fn retention_task(&self) -> RetentionTask {
-        RetentionTask::new(Cluster::new(self.store.clone(), self.groups.clone()), |_| {
+        RetentionTask::new(Cluster::new(self.store.clone(), self.groups.clone()), |_, _| {
             options(retain_days(4))
         })
     }

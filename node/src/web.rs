@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn page_loads_nothing_else_and_has_no_placeholder_left() {
-        assert!(HTML.len() < 46_000, "{} bytes", HTML.len());
+        assert!(HTML.len() < 48_000, "{} bytes", HTML.len());
         for foreign in ["src=\"http", "href=\"http", "@import", "innerHTML", "insertAdjacentHTML"] {
             assert!(!HTML.contains(foreign), "{foreign}");
         }

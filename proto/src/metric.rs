@@ -112,8 +112,17 @@ impl Gauge {
     }
 
     pub fn metric(&self, name: &'static str, help: &'static str) -> Metric {
-        let value = MetricValue::Gauge(self.get() as f64);
-        Metric { name, help, labels: Vec::new(), value }
+        self.labelled(name, help, &[])
+    }
+
+    pub fn labelled(
+        &self,
+        name: &'static str,
+        help: &'static str,
+        labels: &[(&'static str, &str)],
+    ) -> Metric {
+        let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        Metric { name, help, labels, value: MetricValue::Gauge(self.get() as f64) }
     }
 }
 

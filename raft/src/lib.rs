@@ -9,7 +9,7 @@
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
 //! election.
 //!
-//! - [`LinkedCore`] forms or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
+//! - [`LinkedCore`] founds or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
 //! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.
 //! - [`Cluster`] has the status, and the changes that an operator makes. [`ShardReads`] reads shards through other cores.
 //!
@@ -35,11 +35,13 @@ pub use cluster::handle::Cluster;
 pub use cluster::linked_core::LinkedCore;
 pub use cluster::membership_error::MembershipError;
 pub use cluster::shard_reads::{ShardReader, ShardReads};
+pub use cluster::usage::ClusterUsage;
 pub use node::core_links::CoreLinks;
 pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;
 pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
+pub use state::enrolments::{Applicant, Enrolment, Enrolments, Token};
 pub use state::meta_command::MetaCommand;
 pub use state::meta_state::{EdgeMember, MetaState};
 pub use state::roster::{Departure, Roster};

@@ -4,13 +4,15 @@
 //! tables, and in the journal by a [`GroupNumber`]. Indexes are reused. Numbers are never reused within a
 //! process, so a number in a journal record always means the same group.
 //!
-//! **Limit.** Once the table is full, a tenant's new groups are counted in one overflow group: totals stay
-//! exact, but their attributes are lost. Groups that are no longer used are retired, which makes room again.
+//! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which keep the service, the kind
+//! and the status. So the rate, errors and durations of each service stay exact, and only names and dimensions are lost.
+//! Groups that are no longer used are retired, which makes room again.
 //!
 //! **Retiring while requests are in progress.** A request that was read before a group was retired may still
 //! refer to its index. So the index is not reused until the last request of its [`Generation`] is gone. If
 //! such a request names the group, the group becomes active again.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
@@ -18,7 +20,7 @@ use std::sync::{
 
 use hashbrown::HashTable;
 
-use crate::codec::Writer;
+use crate::codec::{Reader, Writer};
 use crate::group::{Group, GroupId};
 use crate::labels::Labels;
 use crate::tenant::Tenant;
@@ -64,18 +66,26 @@ impl PartialEq<Generation> for PastGeneration {
 pub struct Interned {
     pub slot: GroupIndex,
     pub number: GroupNumber,
-    /// The table was full, so this is the tenant's overflow group.
+    /// The table or the tenant was full, so this is an overflow group.
     pub overflowed: bool,
 }
 
 /// The attribute that marks an overflow group; OpenTelemetry's SDKs use the same name.
 const OVERFLOW: &str = "otel.metric.overflow";
+/// A tenant with this many overflow groups gets further ones without a service: clients choose the names of services too.
+const MAX_OVERFLOW_GROUPS: usize = 5_000;
+
+/// How many groups single tenants may have in the table.
+#[derive(Clone, Debug, Default)]
+pub struct TenantLimits {
+    pub by_tenant: BTreeMap<Tenant, usize>,
+    /// Whether a tenant may have only as many groups as the table has room left, so that others find room too.
+    pub is_shared: bool,
+}
 
 #[derive(Debug)]
 pub struct GroupTable {
     limit: AtomicUsize,
-    /// The edge's external labels, which overflow groups have too.
-    external: Labels,
     table: RwLock<Table>,
     /// The current generation; it changes only under the table's write lock. It has its own lock so that
     /// requests without new groups need not wait for the table.
@@ -87,6 +97,9 @@ struct Table {
     by_id: HashTable<u32>,
     entries: Vec<GroupEntry>,
     tenants: Vec<Tenant>,
+    /// For each of `tenants`, the number of its active groups, and of its active overflow groups.
+    counts: Vec<[usize; 2]>,
+    tenant_limits: TenantLimits,
     free: Vec<u32>,
     retired: Vec<RetiredGroups>,
     next_number: u32,
@@ -101,6 +114,7 @@ struct GroupEntry {
     tenant: u32,
     number: GroupNumber,
     state: SlotState,
+    is_overflow: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,11 +143,13 @@ pub struct Definition<'a> {
 }
 
 impl GroupTable {
-    pub fn new(limit: usize, external: Labels) -> Self {
+    pub fn new(limit: usize) -> Self {
         let table = Table {
             by_id: HashTable::new(),
             entries: Vec::new(),
             tenants: Vec::new(),
+            counts: Vec::new(),
+            tenant_limits: TenantLimits::default(),
             free: Vec::new(),
             retired: Vec::new(),
             next_number: 0,
@@ -141,7 +157,6 @@ impl GroupTable {
         };
         GroupTable {
             limit: AtomicUsize::new(limit),
-            external,
             table: RwLock::new(table),
             generation: Mutex::new(Generation(Arc::default())),
         }
@@ -158,6 +173,11 @@ impl GroupTable {
     /// Changes the limit. It applies to new groups; existing ones stay.
     pub fn set_limit(&self, limit: usize) {
         self.limit.store(limit, Relaxed);
+    }
+
+    /// Changes the limits of tenants. They too apply only to new groups.
+    pub fn set_tenant_limits(&self, limits: TenantLimits) {
+        self.writing().tenant_limits = limits;
     }
 
     /// The memory that the table uses, in bytes.
@@ -187,7 +207,7 @@ impl GroupTable {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
         for (at, (id, encoded)) in wanted.enumerate() {
-            found(at, table.intern(tenant_at, id, encoded, self));
+            found(at, table.intern(tenant_at, id, encoded, self.limit.load(Relaxed)));
         }
     }
 
@@ -202,7 +222,7 @@ impl GroupTable {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
         for (at, (id, encoded)) in wanted.enumerate() {
-            let slot = table.find(id).unwrap_or_else(|| table.add(tenant_at, id, encoded));
+            let slot = table.find(id).unwrap_or_else(|| table.add(tenant_at, id, encoded, false));
             found(at, table.interned(slot, false));
         }
     }
@@ -280,6 +300,7 @@ impl Table {
         let found = self.tenants.iter().position(|known| known == tenant);
         let at = found.unwrap_or_else(|| {
             self.tenants.push(tenant.clone());
+            self.counts.push([0; 2]);
             self.tenants.len() - 1
         });
         at as u32
@@ -290,22 +311,45 @@ impl Table {
         self.by_id.find(hash(id), |&slot| entries[slot as usize].id == id).copied()
     }
 
-    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], of: &GroupTable) -> Interned {
+    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], limit: usize) -> Interned {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
-            None if self.by_id.len() < of.limit.load(Relaxed) => {
-                let slot = self.add(tenant, id, encoded);
+            None if self.has_room(tenant, limit) => {
+                let slot = self.add(tenant, id, encoded, false);
                 self.interned(slot, false)
             }
             None => {
-                let overflow = overflow_group(&of.external);
-                let id = overflow.id(&self.tenants[tenant as usize]);
-                let mut w = Writer::new();
-                overflow.encode(&mut w);
-                let slot = self.find(id).unwrap_or_else(|| self.add(tenant, id, &w.into_bytes()));
+                let slot = self.overflow_slot(tenant, encoded);
                 self.interned(slot, true)
             }
         }
+    }
+
+    fn has_room(&self, tenant: u32, limit: usize) -> bool {
+        let [own, _] = self.counts[tenant as usize];
+        let TenantLimits { by_tenant, is_shared } = &self.tenant_limits;
+        let free = limit.saturating_sub(self.by_id.len());
+        free > if *is_shared { own } else { 0 }
+            && by_tenant.get(&self.tenants[tenant as usize]).is_none_or(|limit| own < *limit)
+    }
+
+    /// Finds or adds the overflow group that stands for an encoded group.
+    fn overflow_slot(&mut self, tenant: u32, encoded: &[u8]) -> u32 {
+        let group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
+        let dimensions = Labels::from_pairs([(OVERFLOW, "true")]);
+        let mut overflow = Group { span_name: String::new(), dimensions, ..group };
+        let name = &self.tenants[tenant as usize];
+        let [_, overflow_groups] = self.counts[tenant as usize];
+        let mut id = overflow.id(name);
+        if overflow_groups >= MAX_OVERFLOW_GROUPS && self.find(id).is_none() {
+            overflow.service.clear();
+            id = overflow.id(name);
+        }
+        self.find(id).unwrap_or_else(|| {
+            let mut w = Writer::new();
+            overflow.encode(&mut w);
+            self.add(tenant, id, &w.into_bytes(), true)
+        })
     }
 
     fn interned(&self, slot: u32, overflowed: bool) -> Interned {
@@ -313,11 +357,17 @@ impl Table {
         Interned { slot: GroupIndex(slot), number, overflowed }
     }
 
-    fn add(&mut self, tenant: u32, id: GroupId, encoded: &[u8]) -> u32 {
+    fn add(&mut self, tenant: u32, id: GroupId, encoded: &[u8], is_overflow: bool) -> u32 {
         let number = GroupNumber(self.next_number);
         self.next_number = self.next_number.checked_add(1).expect("fewer than 2^32 groups a start");
-        let entry =
-            GroupEntry { id, encoded: encoded.into(), tenant, number, state: SlotState::Active };
+        let entry = GroupEntry {
+            id,
+            encoded: encoded.into(),
+            tenant,
+            number,
+            state: SlotState::Active,
+            is_overflow,
+        };
         self.encoded_bytes += encoded.len();
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -335,7 +385,8 @@ impl Table {
 
     fn index(&mut self, slot: u32) {
         let entries = &self.entries;
-        let id = entries[slot as usize].id;
+        let GroupEntry { id, tenant, is_overflow, .. } = entries[slot as usize];
+        self.counts[tenant as usize][usize::from(is_overflow)] += 1;
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
 
@@ -361,7 +412,8 @@ impl Table {
             {
                 self.entries[slot as usize].state = SlotState::Retired;
                 let entries = &self.entries;
-                let id = entries[slot as usize].id;
+                let GroupEntry { id, tenant, is_overflow, .. } = entries[slot as usize];
+                self.counts[tenant as usize][usize::from(is_overflow)] -= 1;
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
                 {
@@ -397,22 +449,16 @@ fn hash(id: GroupId) -> u64 {
     id.0 as u64
 }
 
-fn overflow_group(external: &Labels) -> Group {
-    Group {
-        service: String::new(),
-        dimensions: Labels::from_pairs([(OVERFLOW, "true")]),
-        external: external.clone(),
-        ..Group::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn intern(groups: &GroupTable, name: &str) -> Interned {
-        let tenant = Tenant::default();
-        let group = Group { span_name: name.into(), ..overflow_group(&Labels::default()) };
+        intern_of(groups, "default", Group { span_name: name.into(), ..Group::default() })
+    }
+
+    fn intern_of(groups: &GroupTable, tenant: &str, group: Group) -> Interned {
+        let tenant = Tenant::new(tenant).unwrap();
         let mut w = Writer::new();
         group.encode(&mut w);
         let encoded = w.into_bytes();
@@ -425,7 +471,7 @@ mod tests {
 
     #[test]
     fn active_group_keeps_its_index() {
-        let groups = GroupTable::new(10, Labels::default());
+        let groups = GroupTable::new(10);
         let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
         assert_ne!(a.slot, b.slot);
         assert_eq!(intern(&groups, "a"), a);
@@ -438,7 +484,7 @@ mod tests {
 
     #[test]
     fn new_groups_beyond_the_limit_share_the_overflow_group() {
-        let groups = GroupTable::new(2, Labels::default());
+        let groups = GroupTable::new(2);
         let known = [intern(&groups, "a"), intern(&groups, "b")];
         let over = [intern(&groups, "c"), intern(&groups, "d")];
         assert!(known.iter().all(|group| !group.overflowed));
@@ -447,9 +493,39 @@ mod tests {
         assert_eq!(groups.len(), 3);
     }
 
+    fn of_service(number: usize) -> Group {
+        Group { service: number.to_string(), span_name: "op".into(), ..Group::default() }
+    }
+
+    #[test]
+    fn a_full_tenant_keeps_its_services_apart_and_leaves_room_for_others() {
+        let groups = GroupTable::new(100);
+        let by_tenant = [(Tenant::new("small").unwrap(), 3)].into();
+        groups.set_tenant_limits(TenantLimits { by_tenant, is_shared: true });
+        let own_groups = |tenant, services| {
+            let all = (0..services).map(|number| intern_of(&groups, tenant, of_service(number)));
+            all.filter(|group| !group.overflowed).count()
+        };
+        assert_eq!(own_groups("small", 10), 3);
+        assert_eq!(groups.len(), 10, "each service has an overflow group");
+        assert_eq!(own_groups("large", 50), 45);
+        assert_eq!(own_groups("other", 5), 5);
+        groups.retire(|_| false);
+        assert_eq!(own_groups("small", 10), 3);
+    }
+
+    #[test]
+    fn overflow_groups_are_limited_too() {
+        let groups = GroupTable::new(0);
+        for number in 0..2 * MAX_OVERFLOW_GROUPS {
+            intern_of(&groups, "default", of_service(number));
+        }
+        assert_eq!(groups.len(), MAX_OVERFLOW_GROUPS + 1);
+    }
+
     #[test]
     fn retired_index_is_reused_only_after_its_generation_is_gone() {
-        let groups = GroupTable::new(10, Labels::default());
+        let groups = GroupTable::new(10);
         let a = intern(&groups, "a");
         let request = groups.generation();
         assert_eq!(groups.retire(|_| false), 1);
@@ -467,7 +543,7 @@ mod tests {
 
     #[test]
     fn retired_group_becomes_active_again_if_a_request_has_it() {
-        let groups = GroupTable::new(10, Labels::default());
+        let groups = GroupTable::new(10);
         let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
         let _request = groups.generation();
         assert_eq!(groups.retire(|_| false), 2);

@@ -30,6 +30,7 @@ mod layout;
 mod metadata;
 mod naming;
 mod request_deltas;
+mod rules;
 mod sample;
 mod section;
 mod tenant;
@@ -49,6 +50,7 @@ pub use field::Field;
 pub use group::{Group, GroupId, SpanKind, StatusCode};
 pub use group_table::{
     Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
+    TenantLimits,
 };
 pub use json::{FieldName, JsonError, json_text};
 pub use labels::{Labels, METRIC_NAME};
@@ -56,6 +58,7 @@ pub use layout::{Layout, LayoutId};
 pub use metadata::Metadata;
 pub use naming::Naming;
 pub use request_deltas::{Cell, RequestDeltas};
+pub use rules::{Rename, SpanFilter, SpanRules};
 pub use sample::{SampleValue, SeriesId};
 pub use section::{Deltas, Section, sections};
 pub use tenant::{InvalidTenant, Tenant};

@@ -1,12 +1,15 @@
 //! The tenant that data belongs to.
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// A tenant's name: 1 to 64 of `a-z 0-9 - _`. It is part of every key, so it stays short.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Tenant(Arc<str>);
 
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -15,6 +18,9 @@ pub struct InvalidTenant(String);
 
 impl Tenant {
     pub const MAX_BYTES: usize = 64;
+    /// The name of the tenant that has the cluster's own metrics.
+    pub const SYSTEM: &str = "system";
+    const DEFAULT: &str = "default";
 
     pub fn new(name: &str) -> Result<Self, InvalidTenant> {
         let allowed =
@@ -28,12 +34,39 @@ impl Tenant {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    pub fn system() -> Self {
+        Tenant(Self::SYSTEM.into())
+    }
+
+    pub fn is_system(&self) -> bool {
+        self.as_str() == Self::SYSTEM
+    }
+
+    /// Whether every cluster has this tenant.
+    pub fn is_built_in(&self) -> bool {
+        matches!(self.as_str(), Self::DEFAULT | Self::SYSTEM)
+    }
+}
+
+impl TryFrom<String> for Tenant {
+    type Error = InvalidTenant;
+
+    fn try_from(name: String) -> Result<Self, InvalidTenant> {
+        Tenant::new(&name)
+    }
+}
+
+impl Borrow<str> for Tenant {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
 }
 
 /// The tenant `default`, which is used unless tenants are configured.
 impl Default for Tenant {
     fn default() -> Self {
-        Tenant("default".into())
+        Tenant(Self::DEFAULT.into())
     }
 }
 

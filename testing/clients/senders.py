@@ -26,6 +26,8 @@ DRAIN_SECONDS = 240  # a Collector may sleep for 45 s between two tries
 class Sdk:
     """A program that uses an SDK. `command` is what runs it; the edge's endpoint, service and rate are added."""
 
+    scheme, settings = "http", {}  # `settings` are variables of the environment
+
     def __init__(self, name, protocol, version, command, rate, *flags, sends_again=True):
         self.name, self.protocol, self.version, self.sends_again = name, protocol, version, sends_again
         self.command, self.rate, self.flags = command, rate, flags
@@ -35,14 +37,14 @@ class Sdk:
 
     def start(self, ports, directory):
         if self.protocol == "grpc":
-            endpoint = f"http://127.0.0.1:{ports[lib.OTLP_GRPC]}"
+            endpoint = f"{self.scheme}://{'localhost' if self.settings else '127.0.0.1'}:{ports[lib.OTLP_GRPC]}"
         else:
-            endpoint = f"http://127.0.0.1:{ports[lib.OTLP_HTTP]}/v1/traces"
+            endpoint = f"{self.scheme}://127.0.0.1:{ports[lib.OTLP_HTTP]}/v1/traces"
         command = [*self.command, endpoint, self.service, str(self.rate), *self.flags]
         self.log = os.path.join(directory, f"{self.service}.log")
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, env=install.environment())
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, env=install.environment() | self.settings)
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
 
@@ -89,6 +91,7 @@ class Collector:
     """A Collector that stays up, and a loop that sends to it."""
 
     sends_again = True
+    authority, extensions = None, {}  # for TLS: the file that it trusts, and the extension that adds its key
 
     def __init__(self, protocol, version, binary, requests_a_second, spans_a_request):
         self.name, self.protocol, self.version, self.binary = "Collector", protocol, version, binary
@@ -117,11 +120,16 @@ class Collector:
             exporter = {"endpoint": f"127.0.0.1:{ports[lib.OTLP_GRPC]}", "tls": {"insecure": True}}
         else:
             exporter = {"endpoint": f"http://127.0.0.1:{ports[lib.OTLP_HTTP]}"}
+        if self.authority:
+            exporter = {"endpoint": exporter["endpoint"].replace("http:", "https:"), "tls": {"ca_file": self.authority},
+                        "auth": {"authenticator": next(iter(self.extensions))}}  # fmt: skip
         prometheus = {"host": "127.0.0.1", "port": self.metrics}
         return {
             "receivers": {"otlp": {"protocols": {"http": {"endpoint": f"127.0.0.1:{self.receiver}"}}}},
             "exporters": {self.exporter: exporter},
+            "extensions": self.extensions,
             "service": {
+                "extensions": list(self.extensions),
                 "telemetry": {"metrics": {"readers": [{"pull": {"exporter": {"prometheus": prometheus}}}]}},
                 "pipelines": {"traces": {"receivers": ["otlp"], "exporters": [self.exporter]}},
             },

@@ -10,7 +10,7 @@ QUICK = {"window": "1s", "grace": "0s"}
 
 
 def walk(report, directory):
-    with Fleet(directory, "abcd", store={"shards": 8}) as fleet:
+    with Fleet(directory, "abcd", store={"shards": 8}, cluster={"certificate_lifetime": "1min"}) as fleet:
         follow(report, fleet)
 
 
@@ -30,6 +30,7 @@ def follow(report, fleet):
 
     with report.check("a new core joins, and takes its share of replicas and leads"):
         fleet.start(first, second, third, edge)
+        fleet.settle()
         agree()
         assert "fewer than three" in first.refusal("node", "drain", "core-2")
         fleet.start(fourth)
@@ -52,14 +53,17 @@ def follow(report, fleet):
         assert first.ctl("settings", "set", "store.retention.raw", "1d", "--force")["store.retention.raw"] == "1d"
         lib.eventually(30, lambda: old(0))
 
-    with report.check("a core that is removed while it hangs joins again under a new id"):
+    with report.check("a core that is removed while it hangs ends, and a new token brings its machine back"):
         before = fourth.ctl("status")["node"]
         assert "is running" in first.refusal("node", "remove", "core-4")
         fourth.process.send_signal(signal.SIGSTOP)
         lib.eventually(30, lambda: "lack a replica, since core-4 is away: " in first.ctl_text("status") or None)
         assert len(lib.eventually(30, lambda: first.ctl("node", "remove", "core-4"))["cores"]) == 3
         fourth.process.send_signal(signal.SIGCONT)
-        lib.eventually(60, lambda: fourth.ctl("status")["node"] != before or None)
+        assert fourth.process.wait(60) == 1 and "was removed" in open(fourth.log).read()
+        fourth.lose_disk()
+        fleet.start(fourth)
+        assert fourth.ctl("status")["node"] != before
         assert len(fleet.settle()["cores"]) == 4
         agree()
 
@@ -76,7 +80,13 @@ def follow(report, fleet):
         assert "every shard has three current replicas" in third.ctl_text("status", "--wait")
         agree()
 
-    with report.check("a running node takes up a new certificate, and warns before it expires"):
-        edge.issue("--replace", "--days", "5")
-        lib.eventually(30, lambda: edge.counters("certificate_remaining_seconds") <= 5 * 86400 or None, every=0.5)
-        assert b"--replace" in lib.http_request(edge.port(lib.HEALTH), "GET", "/health/status").body
+    with report.check("cores and edges renew their certificates, and go on after the first ones have expired"):
+        lib.eventually(90, lambda: time.monotonic() > edge.began + 62 or None)
+        assert all(20 < node.counters("certificate_remaining_seconds") <= 60 for node in (first, edge))
+        agree()
+
+    with report.check("a removed edge ends, and does not start again"):
+        first.ctl("edge", "remove", "edge-1", "--force")
+        assert edge.process.wait(10) == 1 and "was removed" in open(edge.log).read()
+        edge.spawn()
+        assert edge.process.wait(30) == 1

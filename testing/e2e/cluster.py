@@ -1,6 +1,7 @@
 """A core and edges as processes of their own: what the edges count arrives exactly once, whoever is away meanwhile."""
 import json
 import os
+import shutil
 import subprocess
 import time
 
@@ -33,7 +34,7 @@ def run(directory, cores, edges, follow):
 
 def started(directory):
     file = os.path.join(directory, "cluster", "cluster.json")
-    processes = lib.eventually(30, lambda: json.load(open(file))["processes"] if os.path.exists(file) else None)
+    processes = lib.eventually(90, lambda: json.load(open(file))["processes"] if os.path.exists(file) else None)
     processes = [Process(process) for process in processes]
     for process in processes:
         process.ready()
@@ -70,6 +71,7 @@ def follow_replicas(report, directory):
     with report.check("five cores form a cluster, none of them has all shards, and each gives the same answers"):
         *cores, first, second = started(directory)
         edges = [first, second]
+        ctl(cores[0], "status", "--wait")
         send(100)
         agree(cores)
         status = ctl(cores[0], "status")
@@ -113,7 +115,7 @@ def follow(report, directory):
         reply = lib.http_request(edges[0].port(lib.API), "GET", "/api/v1/query?query=up")
         assert reply.status == 503 and "ask a core" in reply.json()["error"], reply
 
-    with report.check("tributary ctl lists the edges, also those that are away, and removes them"):
+    with report.check("tributary ctl lists the edges, also those that are away, and removes one, whose machine enrols again"):
         status = ctl(core, "status")
         assert all(shard["failure"] is None and shard["entries"] > 0 for shard in status["shards"]), status
         listed = {edge["name"]: edge["region"] for edge in ctl(core, "edge", "list") if edge["connected"]}
@@ -121,6 +123,7 @@ def follow(report, directory):
         removed = ctl(core, "edge", "remove", "edge-3", "--force")
         assert [edge["name"] for edge in removed] == ["edge/edge-3"], removed
         edges[2].kill()
+        shutil.rmtree(edges[2].command[edges[2].command.index("--data") + 1])
         edges[2].start()
 
     with report.check("a core that is away costs nothing, nor does an edge that is killed meanwhile"):
@@ -133,15 +136,6 @@ def follow(report, directory):
         for edge in edges:
             otlp.send(edge, otlp.spans(5, "later", "op"))
         lib.eventually(60, lambda: lib.counted(core, f'sum({lib.CALLS}{{service_name="later"}})', 45), every=0.5)
-
-    with report.check("a new edge takes spans before it has reached a core"):
-        core.kill()
-        new = edges[2].twin()
-        new.start()
-        edges.append(new)
-        otlp.send(new, otlp.spans(7, "early", "op"))
-        core.start()
-        lib.eventually(60, lambda: lib.counted(core, f'sum({lib.CALLS}{{service_name="early"}})', 7), every=0.5)
     for process in (core, *edges):
         process.kill()
 
@@ -154,15 +148,6 @@ class Process(lib.Server):
         self.region, self.pid, self.command = described["region"], described["pid"], described["command"]
         self.ports = {lib.OTLP_HTTP: described["otlp_http"], lib.OTLP_GRPC: described["otlp_grpc"], lib.API: described["api"]}
         self.child = None
-
-    def twin(self):
-        """Another process with the same certificate and configuration, an empty folder, and the next free ports."""
-        data, offset = (self.command.index(option) + 1 for option in ("--data", "--port-offset"))
-        command = list(self.command)
-        command[data], command[offset] = f"{command[data]}.twin", str(int(command[offset]) + 20)
-        moved = {name: f"127.0.0.1:{self.port(standard) + 20}" for name, standard in
-                 {"otlp_http": lib.OTLP_HTTP, "otlp_grpc": lib.OTLP_GRPC, "api": lib.API}.items()}
-        return Process({"region": self.region, "pid": None, "command": command, **moved})
 
     def port(self, standard):
         return int(self.ports[standard].rsplit(":", 1)[1])

@@ -3,34 +3,41 @@ import json
 import os
 import re
 import shutil
+import ssl
 import subprocess
 
 import lib
 
 LINK, ADMIN = 7443, 7444
 APART = 20  # between the ports of two processes
+EXPOSED = {"address": "0.0.0.0"}  # as the section `listen`, it makes a node demand TLS and keys
 
 
 class Node(lib.Server):
     """A core or an edge. Each start writes `config` to its file."""
 
-    def __init__(self, fleet, role, name, offset, config):
+    def __init__(self, fleet, role, name, offset, config, *token_flags):
         directory = os.path.join(fleet.directory, name)
         os.mkdir(directory)
+        super().__init__(directory, offset, binary=fleet.binary, role=role)
+        self.fleet, self.name, self.config, self.token_flags = fleet, name, config, token_flags
         self.file = os.path.join(directory, "config.yaml")
-        super().__init__(directory, offset, "--config", self.file, binary=fleet.binary, role=role)
-        self.fleet, self.name, self.config = fleet, name, config
-        config["link"]["certificates"] = os.path.join(directory, "certificates")
-        self.issue()
-
-    def issue(self, *flags):
-        self.fleet.run("ctl", "ca", "issue", f"{self.role}/{self.name}", "--ca", self.fleet.authority,
-                       "--out", self.config["link"]["certificates"], *flags)  # fmt: skip
 
     def spawn(self):
         with open(self.file, "w") as text:
             json.dump(self.config, text)  # JSON is YAML
+        self.flags = ("--config", self.file, *(() if os.path.exists(self.data) else self.first_flags()))
         super().spawn()
+
+    def first_flags(self):
+        """The first core founds the cluster. Any other node gets a token from a core that runs."""
+        if not self.fleet.running():
+            return "--init", "--name", self.name, *self.token_flags
+        core = next(core for core in self.fleet.running() if core.banner)
+        answer, file = core.ctl(self.role, "token", "--name", self.name, *self.token_flags), os.path.join(self.directory, "token")
+        with open(file, "w") as text:
+            text.write(answer["token"])
+        return "--join", ",".join(answer["join"]), "--token-file", file
 
     def lose_disk(self):
         self.kill()
@@ -40,7 +47,7 @@ class Node(lib.Server):
         return self.process is not None and self.process.poll() is None
 
     def ctl_text(self, *arguments):
-        return self.fleet.run("ctl", *arguments, "--address", f"localhost:{self.port(ADMIN)}")
+        return self.fleet.run("ctl", *arguments, "--address", f"localhost:{self.port(ADMIN)}", "--data", self.data, *self.fleet.key_flags)
 
     def ctl(self, *arguments):
         return json.loads(self.ctl_text(*arguments, "-o", "json"))
@@ -63,31 +70,50 @@ class Node(lib.Server):
 
 
 class Fleet:
-    """A cluster with a core for each letter of `zones`. The first ones form it, and the others can join."""
+    """A cluster with a core for each letter of `zones`. The one that starts first founds it."""
 
-    def __init__(self, directory, zones, first=3, binary=None, patience=120, **config):
+    def __init__(self, directory, zones, binary=None, patience=120, **config):
         self.directory, self.binary, self.patience = directory, binary or lib.default_binary(), patience
-        self.offset, self.authority, self.edges = lib.free_offset(), os.path.join(directory, "authority"), []
-        self.run("ctl", "ca", "init", self.authority)
-        self.links = [f"127.0.0.1:{LINK + self.offset + APART * index}" for index in range(len(zones))]
+        self.offset, self.edges, self.key_flags = lib.free_offset(), [], ()
         self.cores = [
-            Node(self, "core", f"core-{index + 1}", self.offset + APART * index,
-                 config | {"link": {"initial_members": self.links[:first], "zone": zone}})
+            Node(self, "core", f"core-{index + 1}", self.offset + APART * index, {"link": {}} | config, "--zone", zone)
             for index, zone in enumerate(zones)
-        ]  # fmt: skip
+        ]
 
     def add_edge(self, name, **edge):
         offset = self.offset + APART * (len(self.cores) + len(self.edges))
-        config = {"link": {"cores": self.links}, "edge": edge | {"external_labels": {"region": name}}}
-        self.edges.append(Node(self, "edge", name, offset, config))
+        self.edges.append(Node(self, "edge", name, offset, {"link": {}, "edge": edge, "listen": self.cores[0].config.get("listen", {})}, "--region", name))
         return self.edges[-1]
 
     def start(self, *nodes):
-        """Starts nodes together, as the first cores need it."""
+        """Starts nodes together, but the founder of the cluster before the others."""
+        if not self.key_flags:
+            founder, *nodes = nodes
+            self.start_together([founder])
+            self.key_flags = "--key-file", shutil.copy(os.path.join(founder.data, "operator.key"), self.directory)
+        self.start_together(nodes)
+
+    def start_together(self, nodes):
         for node in nodes:
             node.spawn()
         for node in nodes:
             assert node.heard.wait(self.patience) and node.banner, f"{node.name} does not start: {node.log}"
+
+    def authority(self):
+        """The file with the certificate that clients trust."""
+        return os.path.join(self.cores[0].data, "authority.pem")
+
+    def tls(self):
+        return ssl.create_default_context(cafile=self.authority())
+
+    def apply_tenant(self, name, **fields):
+        file = os.path.join(self.directory, f"{name}.yaml")
+        with open(file, "w") as text:
+            json.dump({"name": name, **fields}, text)
+        self.cores[0].ctl("tenant", "apply", file)
+
+    def create_key(self, name, *flags):
+        return self.cores[0].ctl("key", "create", name, *flags)["key"]
 
     def running(self):
         return [core for core in self.cores if core.is_running()]

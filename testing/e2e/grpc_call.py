@@ -18,6 +18,12 @@ def call(server, method, message, *flags):
     return json.loads(done.stdout)
 
 
+def codes(authority, calls):
+    done = subprocess.run([tools.sdk_python(), SDK, "codes", authority], input=json.dumps(calls).encode(), capture_output=True)
+    assert done.returncode == 0, done.stderr.decode()
+    return json.loads(done.stdout)
+
+
 def sdk_spans(*arguments):
     """The SDK logs what it could not export, and ends with 0 all the same: silence is the success."""
     done = subprocess.run([tools.sdk_python(), SDK, "spans", *map(str, arguments)], capture_output=True, timeout=60)

@@ -3,6 +3,7 @@
 Nothing here knows how the product works inside: it starts a process, sends HTTP, and reads what comes back.
 """
 import contextlib
+import copy
 import fcntl
 import http.client
 import json
@@ -56,9 +57,12 @@ class Reply:
         return f"{self.status} {self.body[:200]!r} after {self.seconds:.2f} s"
 
 
-def http_request(port, method, path, body=None, headers=None, host="127.0.0.1", timeout=20):
+def http_request(port, method, path, body=None, headers=None, host="127.0.0.1", timeout=20, tls=None):
     began = time.monotonic()
-    connection = http.client.HTTPConnection(host, port, timeout=timeout)
+    if tls:
+        connection = http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
+    else:
+        connection = http.client.HTTPConnection(host, port, timeout=timeout)
     try:
         connection.request(method, path, body=body, headers=headers or {})
         answer = connection.getresponse()
@@ -122,9 +126,19 @@ class Server:
         self.binary = binary or default_binary()
         self.data, self.log = os.path.join(directory, "data"), os.path.join(directory, "server.log")
         self.process, self.printed = None, []
+        self.tls, self.headers = None, {}  # of the requests to it
 
     def port(self, standard):
         return standard + self.offset
+
+    def request(self, port, method, path, body=None, headers=None):
+        return http_request(self.port(port), method, path, body, self.headers | (headers or {}), tls=self.tls)
+
+    def with_key(self, key, tls):
+        """The same server, for a client with this key."""
+        client = copy.copy(self)
+        client.tls, client.headers = tls, {"Authorization": f"Bearer {key}"}
+        return client
 
     def spawn(self):
         command = [self.binary, self.role, "--data", self.data, "--port-offset", str(self.offset), *self.flags]
@@ -179,7 +193,7 @@ class Server:
     # The query API.
 
     def api(self, path, port=API, **form):
-        reply = http_request(self.port(port), "GET", f"/api/v1/{path}?{urllib.parse.urlencode(form, doseq=True)}")
+        reply = self.request(port, "GET", f"/api/v1/{path}?{urllib.parse.urlencode(form, doseq=True)}")
         answer = reply.json()
         assert reply.status == 200 and answer["status"] == "success", f"{path} {form}: {reply}"
         return answer
@@ -198,7 +212,7 @@ class Server:
 
     def counters(self, pattern):
         """The sum of all self-metrics whose name matches."""
-        text = http_request(self.port(SELF_METRICS), "GET", "/metrics").body.decode()
+        text = self.request(SELF_METRICS, "GET", "/metrics").body.decode()
         found = re.findall(r"^([A-Za-z_:][\w:]*)(?:\{.*\})? (\S+)(?: \d+)?$", text, re.M)
         return sum(float(value) for name, value in found if re.search(pattern, name))
 

@@ -4,7 +4,7 @@ import struct
 import time
 from dataclasses import dataclass
 
-from lib import OTLP_HTTP, http_request
+from lib import OTLP_HTTP
 
 KINDS = ("UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER")
 JSON, PROTOBUF = "application/json", "application/x-protobuf"
@@ -148,7 +148,7 @@ def partial_success_bytes(body):
 
 
 def post(server, body, content_type=JSON, path="/v1/traces", **headers):
-    return http_request(server.port(OTLP_HTTP), "POST", path, body, {"Content-Type": content_type, **headers})
+    return server.request(OTLP_HTTP, "POST", path, body, {"Content-Type": content_type, **headers})
 
 
 def send(server, batch, content_type=JSON):

@@ -2,6 +2,7 @@
 
     sdk.py spans http|grpc ENDPOINT HEADERS_JSON SERVICE NAME COUNT
     sdk.py call TARGET METHOD [gzip] < message      any gRPC method with any bytes; prints what came back as JSON
+    sdk.py codes AUTHORITY < calls                  empty calls over TLS, as [[target, method, headers], …]; prints their codes
 """
 import json
 import sys
@@ -47,5 +48,21 @@ def call(target, method, compression=None):
     print(json.dumps({**answer, "seconds": time.monotonic() - began}))
 
 
+def codes(authority):
+    import grpc
+
+    with open(authority, "rb") as file:
+        credentials = grpc.ssl_channel_credentials(file.read())
+    calls, found = json.load(sys.stdin), []
+    channels = {target: grpc.secure_channel(target, credentials) for target in {call[0] for call in calls}}
+    for target, method, headers in calls:
+        try:
+            channels[target].unary_unary(method)(b"", timeout=20, metadata=[(name.lower(), value) for name, value in headers.items()])
+            found.append("OK")
+        except grpc.RpcError as refused:
+            found.append(refused.code().name)
+    print(json.dumps(found))
+
+
 if __name__ == "__main__":
-    {"spans": send_spans, "call": call}[sys.argv[1]](*sys.argv[2:])
+    {"spans": send_spans, "call": call, "codes": codes}[sys.argv[1]](*sys.argv[2:])

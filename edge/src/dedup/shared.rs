@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 use tributary_journal::plants::{self, Plant};
 
-use super::table::{DedupTable, LookupResult, Options};
+use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
 use crate::answer::{IngestError, TraceAnswer};
 
@@ -108,6 +108,11 @@ impl Dedup {
     /// The entries of this range that still exist. Callers limit the range, since all entries are copied.
     pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<AnsweredRequest> {
         self.lock().table.entries(range).collect()
+    }
+
+    /// This lets entries expire too, so that requests which are refused for lack of room make room.
+    pub(crate) fn occupancy(&self, now: Uptime) -> Occupancy {
+        self.lock().table.occupancy(now)
     }
 
     pub(crate) fn len(&self) -> u64 {

@@ -48,6 +48,15 @@ pub(crate) enum LookupResult {
     Known(TraceAnswer),
 }
 
+/// How full the table is, in entries.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Occupancy {
+    /// The number of entries that were ever added.
+    pub(crate) end: u64,
+    pub(crate) length: u64,
+    pub(crate) capacity: u64,
+}
+
 #[derive(Debug)]
 pub(crate) struct DedupTable {
     options: Options,
@@ -134,6 +143,12 @@ impl DedupTable {
         if needs_bucket && self.has_room(self.history.bytes_to_add_bucket()) {
             self.history.add_bucket();
         }
+    }
+
+    pub(crate) fn occupancy(&mut self, now: Uptime) -> Occupancy {
+        self.advance_clock(now);
+        let capacity = (self.options.limit_bytes / ENTRY_BYTES) as u64;
+        Occupancy { end: self.end().0, length: self.len(), capacity }
     }
 
     /// Number of entries, including expired ones that are not removed yet.

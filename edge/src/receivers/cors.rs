@@ -17,7 +17,11 @@ use crate::receivers::options::Cors;
 use crate::receivers::signal::Signal;
 
 /// The headers that OTLP requests need. They are always allowed.
-const OTLP_HEADERS: [&str; 6] = [
+const OTLP_HEADERS: [&str; 10] = [
+    "authorization",
+    "x-api-key",
+    "x-scope-orgid",
+    "x-tenant-id",
     "accept",
     "accept-language",
     "content-type",

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use http::HeaderMap;
+use tributary_access::{KeyPolicy, Permission, Scope};
 use tributary_spanmetrics::{Encoding, Tenant};
 
 use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
@@ -17,14 +19,21 @@ use crate::metrics::EdgeMetrics;
 
 pub(crate) struct ExportHandler {
     handle: EdgeHandle,
+    keys: KeyPolicy,
     request_bytes: usize,
     pub(crate) budget: BodyBudget,
     #[cfg(test)]
     pub(crate) hook: super::testing::Hook,
 }
 
+/// The tenant of a request that may be read, and the memory for its body.
+pub(crate) struct Admission {
+    pub(crate) tenant: Tenant,
+    budget: BodyBudget,
+}
+
 impl ExportHandler {
-    pub(crate) fn new(handle: EdgeHandle, limits: Limits) -> Self {
+    pub(crate) fn new(handle: EdgeHandle, limits: Limits, keys: KeyPolicy) -> Self {
         let budget = BodyBudget::new(
             limits.max_buffered_bytes,
             limits.request_bytes,
@@ -33,6 +42,7 @@ impl ExportHandler {
         );
         ExportHandler {
             handle,
+            keys,
             request_bytes: limits.request_bytes,
             budget,
             #[cfg(test)]
@@ -44,20 +54,26 @@ impl ExportHandler {
         self.handle.metrics()
     }
 
-    /// Checks whether the edge has room for another request.
-    pub(crate) fn admit(&self) -> Result<(), RejectReason> {
-        Ok(self.handle.admit()?)
+    /// Checks the key of a request, and whether the edge and the tenant have room for it.
+    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<Admission, RejectReason> {
+        let EdgeHandle { tenants, clock, .. } = &self.handle;
+        let wanted = Permission::Data(Scope::Write);
+        let tenant = tenants.access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
+        let sender = tenants.get(&tenant);
+        self.handle.admit(&sender)?;
+        let share = sender.is_shared.then(|| sender.account.body_bytes.clone());
+        Ok(Admission { tenant, budget: self.budget.with_share(share) })
     }
 
-    /// Creates the decoder of an export request's body, unless the edge has no room for the
-    /// request. `declared_len` is the length of the body as sent, if the client declared it.
+    /// Creates the decoder of an export request's body. `declared_len` is the length of the body as sent, if the client
+    /// declared it.
     pub(crate) fn unpacker(
         &self,
+        admission: &Admission,
         coding: Coding,
         declared_len: Option<u64>,
     ) -> Result<Unpacker, RejectReason> {
-        self.admit()?;
-        self.unpacker_up_to(self.request_bytes, coding, declared_len)
+        unpacker(&admission.budget, self.request_bytes, coding, declared_len)
     }
 
     /// Creates a body decoder with its own size limit, for requests that are not exports.
@@ -67,11 +83,7 @@ impl ExportHandler {
         coding: Coding,
         declared_len: Option<u64>,
     ) -> Result<Unpacker, RejectReason> {
-        let declared_len = declared_len.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-        if declared_len.is_some_and(|bytes| bytes > limit_bytes) {
-            return Err(RejectReason::TooLarge { limit_bytes });
-        }
-        Unpacker::new(coding, limit_bytes, declared_len, &self.budget)
+        unpacker(&self.budget, limit_bytes, coding, declared_len)
     }
 
     pub(crate) fn request_bytes(&self) -> usize {
@@ -130,6 +142,19 @@ impl ExportHandler {
         let message = format!("spans rejected because of their end time: {reason}");
         Some(PartialSuccess { rejected: late + future, message })
     }
+}
+
+fn unpacker(
+    budget: &BodyBudget,
+    limit_bytes: usize,
+    coding: Coding,
+    declared_len: Option<u64>,
+) -> Result<Unpacker, RejectReason> {
+    let declared_len = declared_len.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    if declared_len.is_some_and(|bytes| bytes > limit_bytes) {
+        return Err(RejectReason::TooLarge { limit_bytes });
+    }
+    Unpacker::new(coding, limit_bytes, declared_len, budget)
 }
 
 fn all_rejected(rejected: u64, signal: &str) -> Option<PartialSuccess> {

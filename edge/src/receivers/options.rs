@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+use tributary_access::KeyPolicy;
+use tributary_link::tcp::TlsPolicy;
+
+#[derive(Clone, Debug, Default)]
 pub struct Options {
+    pub keys: KeyPolicy,
+    pub tls: TlsPolicy,
     pub limits: Limits,
     pub timeouts: Timeouts,
     /// The web pages that may send requests to the HTTP port. None by default.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use thiserror::Error;
 use tonic::Code;
+use tributary_access::Denied;
 
 use crate::answer::IngestError;
 use crate::metrics::EdgeMetrics;
@@ -12,6 +13,12 @@ use crate::metrics::EdgeMetrics;
 /// The maximum length of an error message to a client, in bytes. Only messages that quote the
 /// request are longer.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
+
+/// The usual delay after which clients should retry, in seconds. OTLP SDKs wait this long before each of
+/// their six attempts over HTTP, and give up after 10 s in total. With 1 s they would give up after
+/// 5 s. With 2 s they continue for 8 s, which outlasts a restart of the edge. A longer delay would
+/// only hold back data after a short overload.
+const RETRY_AFTER_SECONDS: u64 = 2;
 
 /// Why a request is rejected. The messages do not quote the request, which may be large. Only
 /// [`RejectReason::BadData`] may contain a decoder's text that does, so responses use
@@ -45,6 +52,8 @@ pub(crate) enum RejectReason {
     #[error("unknown service: use \"\" or the name of an OTLP service")]
     UnknownService,
     #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error(transparent)]
     Ingest(#[from] IngestError),
 }
 
@@ -64,12 +73,21 @@ impl RejectReason {
         match self {
             RejectReason::Busy | RejectReason::Slow { .. } | RejectReason::Panic => true,
             RejectReason::Ingest(error) => error.is_retryable(),
+            RejectReason::Denied(denied) => *denied == Denied::NoDirectory,
             _ => false,
         }
     }
 
+    /// The delay after which the client should send the request again, in seconds.
+    pub(crate) fn retry_after_s(&self) -> Option<u64> {
+        match self {
+            RejectReason::Ingest(IngestError::OverLimit(over)) => Some(over.retry_after_s),
+            _ => self.is_retryable().then_some(RETRY_AFTER_SECONDS),
+        }
+    }
+
     /// The gRPC code. Of the codes used here, OTLP clients retry only UNAVAILABLE and
-    /// DEADLINE_EXCEEDED.
+    /// DEADLINE_EXCEEDED, and RESOURCE_EXHAUSTED if it comes with a delay.
     pub(crate) fn code(&self) -> Code {
         match self {
             RejectReason::TooLarge { .. } | RejectReason::Ingest(IngestError::TooLarge(_)) => {
@@ -81,7 +99,12 @@ impl RejectReason {
             RejectReason::UnknownService => Code::NotFound,
             RejectReason::Cancelled => Code::Cancelled,
             RejectReason::Slow { .. } => Code::DeadlineExceeded,
+            RejectReason::Ingest(IngestError::OverLimit(_)) => Code::ResourceExhausted,
             _ if self.is_retryable() => Code::Unavailable,
+            RejectReason::Denied(denied) if denied.status() == StatusCode::FORBIDDEN => {
+                Code::PermissionDenied
+            }
+            RejectReason::Denied(_) => Code::Unauthenticated,
             _ => Code::InvalidArgument,
         }
     }
@@ -96,6 +119,8 @@ impl RejectReason {
             }
             RejectReason::Method => StatusCode::METHOD_NOT_ALLOWED,
             RejectReason::UnknownPath(_) | RejectReason::UnknownService => StatusCode::NOT_FOUND,
+            RejectReason::Denied(denied) => denied.status(),
+            RejectReason::Ingest(IngestError::OverLimit(_)) => StatusCode::TOO_MANY_REQUESTS,
             // This includes `Slow`: OTLP clients do not retry after a 408.
             _ if self.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
@@ -116,6 +141,7 @@ impl RejectReason {
             RejectReason::Slow { .. } => &metrics.refused_slow,
             RejectReason::Cancelled => &metrics.refused_cancelled,
             RejectReason::Panic => &metrics.refused_panic,
+            RejectReason::Denied(_) => &metrics.refused_key,
             // The ingest has already counted it.
             RejectReason::Ingest(_) => return,
         };

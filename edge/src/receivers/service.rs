@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
+use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Shutdown;
 
 use super::cors::CorsRules;
@@ -14,6 +15,7 @@ use crate::metrics::EdgeMetrics;
 
 pub(crate) struct Service {
     pub(crate) export_handler: ExportHandler,
+    pub(crate) tls: TlsPolicy,
     pub(crate) timeouts: Timeouts,
     pub(crate) cors: Option<CorsRules>,
     pub(crate) shutdown: Shutdown,
@@ -30,7 +32,8 @@ pub(crate) enum CallOutcome {
 impl Service {
     pub(crate) fn new(options: &Options, handle: EdgeHandle, shutdown: Shutdown) -> Self {
         Service {
-            export_handler: ExportHandler::new(handle, options.limits),
+            export_handler: ExportHandler::new(handle, options.limits, options.keys),
+            tls: options.tls.clone(),
             timeouts: options.timeouts,
             cors: options.cors.as_ref().map(CorsRules::new),
             shutdown,

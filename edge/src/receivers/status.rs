@@ -7,11 +7,6 @@ use tributary_spanmetrics::Encoding;
 
 use super::reject_reason::RejectReason;
 
-/// The delay after which clients should retry, in seconds. OTLP SDKs wait this long before each of
-/// their six attempts over HTTP, and give up after 10 s in total. With 1 s they would give up after
-/// 5 s. With 2 s they continue for 8 s, which outlasts a restart of the edge. A longer delay would
-/// only hold back data after a short overload.
-pub(crate) const RETRY_AFTER_SECONDS: i64 = 2;
 const RETRY_INFO: &str = "type.googleapis.com/google.rpc.RetryInfo";
 
 #[derive(Clone, PartialEq, Message)]
@@ -50,8 +45,8 @@ pub(crate) struct Delay {
 impl RpcStatus {
     /// Describes a rejected request, with a retry delay if it is retryable.
     pub(crate) fn of(reason: &RejectReason) -> Self {
-        let retry = reason.is_retryable().then(|| {
-            let retry_delay = Some(Delay { seconds: RETRY_AFTER_SECONDS, nanos: 0 });
+        let retry = reason.retry_after_s().map(|seconds| {
+            let retry_delay = Some(Delay { seconds: seconds as i64, nanos: 0 });
             Any { type_url: RETRY_INFO.into(), value: RetryInfo { retry_delay }.encode_to_vec() }
         });
         RpcStatus {
@@ -70,10 +65,11 @@ impl RpcStatus {
 
     fn json(&self) -> String {
         let (code, message) = (self.code, self.message.as_str());
-        if self.details.is_empty() {
+        let retry = self.details.first().and_then(|any| RetryInfo::decode(&any.value[..]).ok());
+        let Some(Delay { seconds, .. }) = retry.and_then(|retry| retry.retry_delay) else {
             return json!({ "code": code, "message": message }).to_string();
-        }
-        let delay = format!("{RETRY_AFTER_SECONDS}s");
+        };
+        let delay = format!("{seconds}s");
         let details = json!([{ "@type": RETRY_INFO, "retryDelay": delay }]);
         json!({ "code": code, "message": message, "details": details }).to_string()
     }

@@ -120,8 +120,7 @@ impl Sequencer {
         let RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, unstored } = found;
         let unstored = unstored.into_iter().map(|(at, flushed)| (at, by_shard(flushed))).collect();
         let layout = &options.config.layout;
-        let definitions = current
-            .map(|producer| SegmentDefinitions::new(producer, layout.clone(), groups.clone()));
+        let definitions = current.map(|producer| SegmentDefinitions::new(producer, groups.clone()));
         let now = Instant::now();
         Sequencer {
             current,
@@ -266,7 +265,7 @@ impl Sequencer {
         let mut pending = PendingDefinitions::default();
         let ends_with = commands.iter().position(|command| {
             if let CommandPayload::Request(waiting) = &command.payload {
-                definitions.require(&waiting.deltas, &mut pending);
+                definitions.require(&waiting.deltas, &waiting.config.layout, &mut pending);
             }
             pending.bytes >= BATCH_DEFINITION_BYTES
         });
@@ -299,12 +298,21 @@ impl Sequencer {
         for (at, command) in (first.0..).map(Index).zip(commands) {
             match command.payload {
                 CommandPayload::Request(waiting) => {
-                    let PendingRequest { mut deltas, exemplars, counts, uptime, registered } =
-                        *waiting;
+                    let PendingRequest {
+                        mut deltas,
+                        config,
+                        exemplars,
+                        counts,
+                        uptime,
+                        registered,
+                    } = *waiting;
                     if deltas.generation != generation {
                         for cell in &mut deltas.cells {
                             cell.slot = self.groups.revive(cell.slot);
                         }
+                    }
+                    if !self.journal_state.layouts().contains_key(&deltas.layout) {
+                        self.journal_state.add_layout(&config.layout);
                     }
                     self.journal_state.merge(at, producer, &deltas);
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);

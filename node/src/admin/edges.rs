@@ -1,6 +1,6 @@
 //! What a core knows of the edges of its cluster, also of those that are away.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use serde_json::json;
-use tributary_proto::admin::EdgeStatus;
+use tributary_proto::admin::{EdgeStatus, StatusAnswer};
 use tributary_raft::{Cluster, EdgeMember};
 
 pub(crate) struct EdgeDirectory(pub(crate) Cluster);
@@ -16,8 +16,26 @@ pub(crate) struct EdgeDirectory(pub(crate) Cluster);
 impl EdgeDirectory {
     /// All edges, sorted by name.
     pub(crate) async fn list(&self) -> Vec<EdgeStatus> {
-        // An edge reports to one of the cores.
-        let reports = self.0.status().await.edges;
+        self.list_from(&self.0.status().await)
+    }
+
+    /// The time up to which each region is complete.
+    pub(crate) fn regions(&self) -> BTreeMap<String, i64> {
+        let mut regions = BTreeMap::new();
+        for edge in self.list_from(&StatusAnswer::default()) {
+            if let Some(to_ms) = edge.complete_to_ms {
+                regions
+                    .entry(edge.region)
+                    .and_modify(|known: &mut i64| *known = to_ms.min(*known))
+                    .or_insert(to_ms);
+            }
+        }
+        regions
+    }
+
+    /// `status` has the latest report of each edge.
+    pub(super) fn list_from(&self, status: &StatusAnswer) -> Vec<EdgeStatus> {
+        let (reports, state) = (&status.edges, self.0.node.state());
         let mut complete_to_ms = HashMap::<String, i64>::new();
         for view in self.0.store.views() {
             for (producer, watermark_ms) in &*view.completeness().live {
@@ -26,24 +44,32 @@ impl EdgeDirectory {
             }
         }
         let status = |(id, member): (&String, &EdgeMember)| {
-            let report = reports.iter().find(|report| report.id == *id).cloned();
+            let report =
+                reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
             EdgeStatus {
                 name: member.name.clone(),
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms.get(id).copied().filter(|to_ms| *to_ms > i64::MIN),
-                ..report.unwrap_or_default()
+                is_behind: report.directory_version < state.directory.version,
+                ..report
             }
         };
-        let mut edges: Vec<_> = self
-            .0
-            .node
-            .state()
-            .edges
-            .iter()
-            .filter(|(_, member)| !member.is_core())
-            .map(status)
-            .collect();
+        let mut edges: Vec<_> =
+            state.edges.iter().filter(|(_, member)| !member.is_core()).map(status).collect();
+        // An edge has an id only once it has reached a core over the link.
+        for (name, enrolment) in
+            state.enrolments.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))
+        {
+            if edges.iter().all(|edge| edge.name != *name) {
+                edges.push(EdgeStatus {
+                    name: name.clone(),
+                    region: enrolment.location.clone(),
+                    is_behind: true,
+                    ..EdgeStatus::default()
+                });
+            }
+        }
         edges.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         edges
     }
@@ -59,6 +85,8 @@ pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
         "core": edge.core,
         "complete_to_ms": edge.complete_to_ms,
         "reported_ms": edge.reported_ms,
+        "directory_version": edge.directory_version,
+        "behind": edge.is_behind,
         "waiting_messages": edge.waiting_messages,
         "waiting_bytes": edge.waiting_bytes,
     })

@@ -1,9 +1,18 @@
-//! The admin API: gRPC on port 7444, which listens on loopback only. `tributary ctl` uses it.
+//! The admin port, 7444: gRPC for `tributary ctl`, and for nodes that enrol or renew their certificates.
 
+mod changes;
+mod client;
 pub(crate) mod cluster_json;
 pub(crate) mod edges;
+mod enrolment;
+mod keys;
 mod server;
+mod tenants;
+mod tokens;
 
+pub(crate) use client::connect;
 pub(crate) use cluster_json::router as cluster_router;
 pub(crate) use edges::{EdgeDirectory, router as edges_router};
-pub(crate) use server::AdminService;
+pub(crate) use keys::{new_key, put_operator_key};
+pub(crate) use server::{AdminService, demands};
+pub(crate) use tenants::TenantAdmin;

@@ -6,20 +6,30 @@ use async_trait::async_trait;
 use axum::Router;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
+use tributary_access::Permission;
+use tributary_proto::Clock;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
-use tributary_proto::admin::{
-    ChangeSettingAnswer, ChangeSettingRequest, DrainCoreRequest, FinishUpgradeAnswer,
-    FinishUpgradeRequest, LeavingCore, ListEdgesAnswer, ListEdgesRequest, RemoveCoreRequest,
-    RemoveEdgeAnswer, RemoveEdgeRequest, StatusAnswer, StatusRequest,
-};
-use tributary_raft::{ChangeError, Cluster, EdgeReports, MetaCommand};
+use tributary_proto::admin::enrolment_server::EnrolmentServer;
+use tributary_proto::admin::*;
+use tributary_raft::{Cluster, EdgeReports, MetaCommand};
 
+use super::changes::{change, refusal};
 use super::edges::EdgeDirectory;
+use super::enrolment::EnrolmentService;
+use super::tenants::TenantAdmin;
+use super::{keys, tokens};
+use crate::clock::SystemClock;
 use crate::config::change_setting;
+use crate::identity::NodeIdentity;
+
+/// The size of the largest request that a caller without a key may send, in bytes.
+const MAX_ENROLMENT_BYTES: usize = 4 << 10;
 
 pub(crate) struct AdminService {
     pub(crate) cluster: Cluster,
     pub(crate) edges: Arc<EdgeDirectory>,
+    pub(crate) tenants: TenantAdmin,
+    pub(crate) identity: Option<Arc<NodeIdentity>>,
     /// Whether the process is `tributary dev`, which takes its settings from its file at each start.
     pub(crate) is_dev: bool,
 }
@@ -72,7 +82,8 @@ impl Admin for AdminService {
         }
         let ChangeSettingRequest { name, value, force } = request.into_inner();
         let from = self.cluster.node.roster().settings.clone();
-        let to = change_setting(&from, &name, &value, force).map_err(Status::invalid_argument)?;
+        let to = change_setting(&from, &self.cluster.node.state().directory, &name, &value, force)
+            .map_err(Status::invalid_argument)?;
         self.cluster
             .groups
             .change_state(&MetaCommand::ChangeSettings { from, to })
@@ -88,21 +99,122 @@ impl Admin for AdminService {
         self.cluster.groups.change_state(&MetaCommand::FinishUpgrade).await.map_err(refusal)?;
         Ok(Response::new(FinishUpgradeAnswer { level: self.cluster.node.roster().level }))
     }
+
+    async fn list_tenants(
+        &self,
+        _: Request<ListTenantsRequest>,
+    ) -> Result<Response<ListTenantsAnswer>, Status> {
+        Ok(Response::new(ListTenantsAnswer { tenants: self.tenants.list().await }))
+    }
+
+    async fn get_tenant(
+        &self,
+        request: Request<GetTenantRequest>,
+    ) -> Result<Response<TenantFile>, Status> {
+        Ok(Response::new(TenantFile { yaml: self.tenants.get(&request.get_ref().name)? }))
+    }
+
+    async fn apply_tenant(
+        &self,
+        request: Request<ApplyTenantRequest>,
+    ) -> Result<Response<TenantFile>, Status> {
+        Ok(Response::new(TenantFile { yaml: self.tenants.apply(request.into_inner()).await? }))
+    }
+
+    async fn delete_tenant(
+        &self,
+        request: Request<DeleteTenantRequest>,
+    ) -> Result<Response<DirectoryChanged>, Status> {
+        self.tenants.delete(&request.get_ref().name).await.map(Response::new)
+    }
+
+    async fn list_keys(
+        &self,
+        _: Request<ListKeysRequest>,
+    ) -> Result<Response<ListKeysAnswer>, Status> {
+        Ok(Response::new(ListKeysAnswer { keys: keys::list(&self.cluster) }))
+    }
+
+    async fn create_key(
+        &self,
+        request: Request<CreateKeyRequest>,
+    ) -> Result<Response<DirectoryChanged>, Status> {
+        keys::create(&self.cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn revoke_key(
+        &self,
+        request: Request<RevokeKeyRequest>,
+    ) -> Result<Response<DirectoryChanged>, Status> {
+        keys::revoke(&self.cluster, &request.get_ref().name).await.map(Response::new)
+    }
+
+    async fn list_tokens(
+        &self,
+        _: Request<ListTokensRequest>,
+    ) -> Result<Response<ListTokensAnswer>, Status> {
+        Ok(Response::new(ListTokensAnswer { tokens: tokens::list(&self.cluster) }))
+    }
+
+    async fn create_token(
+        &self,
+        request: Request<CreateTokenRequest>,
+    ) -> Result<Response<CreateTokenAnswer>, Status> {
+        let Some(identity) = self.identity.as_ref().filter(|_| !self.is_dev) else {
+            return Err(Status::failed_precondition(
+                "no node can join 'tributary dev': start it as 'tributary core --init' instead",
+            ));
+        };
+        let cores = tokens::create(&self.cluster, request.into_inner()).await?;
+        Ok(Response::new(CreateTokenAnswer {
+            authority_sha256: identity.authority.to_string(),
+            cores,
+        }))
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<RevokeTokenRequest>,
+    ) -> Result<Response<RevokeTokenAnswer>, Status> {
+        tokens::revoke(&self.cluster, &request.get_ref().id).await?;
+        Ok(Response::new(RevokeTokenAnswer {}))
+    }
+
+    async fn get_authority(
+        &self,
+        _: Request<GetAuthorityRequest>,
+    ) -> Result<Response<GetAuthorityAnswer>, Status> {
+        let identity = self.identity.as_ref().ok_or_else(|| {
+            Status::failed_precondition("'tributary dev' on loopback has no authority")
+        })?;
+        Ok(Response::new(GetAuthorityAnswer { certificate: identity.credentials().authority }))
+    }
 }
 
 impl AdminService {
     pub(crate) fn router(self) -> Router {
-        Routes::new(AdminServer::new(self)).into_axum_router()
+        let enrolment = self
+            .identity
+            .clone()
+            .map(|identity| EnrolmentService::new(self.cluster.clone(), identity));
+        let routes = Routes::new(AdminServer::new(self));
+        match enrolment {
+            Some(service) => routes.add_service(
+                EnrolmentServer::new(service).max_decoding_message_size(MAX_ENROLMENT_BYTES),
+            ),
+            None => routes,
+        }
+        .into_axum_router()
     }
 
-    /// Removes edges for good. Their producers are closed first, so that a repeated call finishes an interrupted one.
+    /// Removes edges for good. They are forgotten last, so that a repeated call finishes an interrupted one.
     async fn remove(&self, request: RemoveEdgeRequest) -> Result<RemoveEdgeAnswer, Status> {
         let RemoveEdgeRequest { edge, force } = request;
         let is_meant = |name: &str, id: &str| {
             name == edge || id == edge || name.strip_prefix("edge/") == Some(&edge)
         };
-        let mut removed = self.edges.list().await;
-        removed.retain(|known| is_meant(&known.name, &known.id));
+        let (removed, others): (Vec<_>, Vec<_>) =
+            self.edges.list().await.into_iter().partition(|known| is_meant(&known.name, &known.id));
         if removed.is_empty() {
             let reason = format!("there is no edge {edge:?}: see 'tributary ctl edge list'");
             return Err(Status::not_found(reason));
@@ -121,6 +233,18 @@ impl AdminService {
                 away.name, away.problem
             )));
         }
+        // An id may stand for an earlier data folder of an edge that stays.
+        let name = &removed[0].name;
+        let enrolment = self.cluster.node.state().enrolments.nodes.get(name).cloned();
+        if let Some(enrolment) =
+            enrolment.filter(|_| others.iter().all(|other| other.name != *name))
+        {
+            change(
+                &self.cluster,
+                MetaCommand::EndEnrolment { key: enrolment.key, now_ms: SystemClock.now_ms() },
+            )
+            .await?;
+        }
         let ids: Vec<_> = removed.iter().map(|known| known.id.clone()).collect();
         self.cluster.close_edges(&ids).await.map_err(Status::unavailable)?;
         let forgotten = self.cluster.groups.change_state(&MetaCommand::RemoveEdges { ids }).await;
@@ -129,9 +253,15 @@ impl AdminService {
     }
 }
 
-fn refusal(error: ChangeError) -> Status {
-    match error {
-        ChangeError::Unavailable(_) => Status::unavailable(error.to_string()),
-        ChangeError::Refused(reason) => Status::failed_precondition(reason),
+/// What each method demands. Those of the enrolment check tokens and signatures themselves.
+pub(crate) fn demands(path: &str) -> Option<Permission> {
+    match path.strip_prefix("/tributary.admin.v1.").and_then(|name| name.split_once('/')) {
+        Some(("Enrolment", _)) => None,
+        Some((
+            "Admin",
+            "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
+            | "GetAuthority",
+        )) => Some(Permission::Observe),
+        Some(_) | None => Some(Permission::Operate),
     }
 }

@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::{Extension, Router};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tributary_access::Caller;
 use tributary_edge::{Sample, SampleDelivery};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
@@ -47,6 +49,10 @@ fn storage(rig: &Rig) -> Storage {
     Storage { store, scrub, disk: None, naming: Naming::default(), source }
 }
 
+fn open_router(api: &Api) -> Router {
+    router(api.clone()).layer(Extension(Caller { is_operator: true, ..Caller::default() }))
+}
+
 impl World {
     /// Starts an API with two series: `sold{shop="a"}` is 3, and `sold{shop="b"}` is 4.
     async fn start() -> Self {
@@ -67,9 +73,9 @@ impl World {
         let targets = rig.probe(own, vec![], Registry::default());
         let options = Options { max_form_bytes: 100_000, ..Options::default() };
         let (clock, source) = (Arc::new(SystemClock), rig.source.clone());
-        let (engine, tenant) = (Engine::default(), Tenant::default());
-        let api = Api::new(options, engine, source, storage(&rig), tenant, targets, clock);
-        let at = rig.serve(router(api.clone())).await;
+        let engine = Engine::default();
+        let api = Api::new(options, engine, source, storage(&rig), Arc::default(), targets, clock);
+        let at = rig.serve(open_router(&api)).await;
         World { rig, api, at, now_ms }
     }
 
@@ -79,8 +85,8 @@ impl World {
         let options = Options::default();
         let engine = Engine::default();
         let clock = Arc::new(SystemClock);
-        let api = Api::new(options, engine, source, storage, Tenant::default(), targets, clock);
-        self.at = self.rig.serve(router(api.clone())).await;
+        let api = Api::new(options, engine, source, storage, Arc::default(), targets, clock);
+        self.at = self.rig.serve(open_router(&api)).await;
         self.api = api;
     }
 

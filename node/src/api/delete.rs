@@ -2,7 +2,6 @@
 //!
 //! As in Prometheus, all data of these series is deleted without `start` and `end`, and the response has no body.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use tributary_query::parse_selector;
 use tributary_query::span_series::whole_groups;
@@ -10,7 +9,7 @@ use tributary_store::{DeleteId, DeleteRequest, TimeRange};
 
 use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 
 /// Deleted time ranges end at most this far in the future. No stored data is later, and the store can forget a delete
 /// once all data in its range has expired.
@@ -19,7 +18,7 @@ const MAX_AHEAD_MS: i64 = 24 * 3600 * 1000;
 const MAX_ATTEMPTS: usize = 3;
 
 pub(super) async fn delete_series(
-    State(api): State<Api>,
+    api: TenantApi,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let start = parameters.time("start")?.map_or(i64::MIN, |start| start.saturating_sub(1));
@@ -42,7 +41,11 @@ pub(super) async fn delete_series(
 }
 
 /// Parses a selector. All selectors are parsed before anything is deleted.
-fn delete_request(api: &Api, text: &str, range: TimeRange) -> Result<DeleteRequest, ApiError> {
+fn delete_request(
+    api: &TenantApi,
+    text: &str,
+    range: TimeRange,
+) -> Result<DeleteRequest, ApiError> {
     let invalid = |error: String| ApiError::bad_parameter("match[]", error);
     let series = parse_selector(text, &api.engine().options().limits);
     let series = series.map_err(|error| invalid(error.to_string()))?;
@@ -52,7 +55,7 @@ fn delete_request(api: &Api, text: &str, range: TimeRange) -> Result<DeleteReque
     Ok(DeleteRequest { id, tenant, groups, naming, series, range })
 }
 
-async fn delete(api: &Api, request: DeleteRequest) -> Result<(), ApiError> {
+async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError> {
     let mut attempt = 1;
     loop {
         match api.storage().store.delete(request.clone()).await {

@@ -8,8 +8,8 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
 use axum::response::Response;
 use tributary_query::json::Metric;
 use tributary_query::parse_selector;
@@ -21,15 +21,12 @@ use super::envelope::{success, truncate};
 use super::error::{ApiError, ApiErrorKind};
 use super::label_name::label_name;
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 
 /// Stored samples are at most this far in the future.
 const FUTURE_MS: i64 = 3_600_000;
 
-pub(super) async fn names(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let found = DistinctValues::default();
     let visit = |labels: &Labels| labels.iter().for_each(|(name, _)| found.add(name));
     let warnings = find(&api, &parameters, &visit).await?;
@@ -37,7 +34,7 @@ pub(super) async fn names(
 }
 
 pub(super) async fn values(
-    State(api): State<Api>,
+    api: TenantApi,
     path: Result<Path<String>, PathRejection>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
@@ -50,10 +47,7 @@ pub(super) async fn values(
     respond(found.into_items(), warnings, &parameters)
 }
 
-pub(super) async fn series(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn series(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     if parameters.all("match[]").next().is_none() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
@@ -101,7 +95,7 @@ fn respond<T: serde::Serialize>(
 /// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if there is none. Returns
 /// warnings for the client.
 async fn find(
-    api: &Api,
+    api: &TenantApi,
     parameters: &Parameters,
     visit: LabelVisitor<'_>,
 ) -> Result<Vec<String>, ApiError> {
@@ -118,7 +112,10 @@ async fn find(
 }
 
 /// The matchers of each `match[]`.
-pub(super) fn selectors(api: &Api, parameters: &Parameters) -> Result<Vec<Vec<Matcher>>, ApiError> {
+pub(super) fn selectors(
+    api: &TenantApi,
+    parameters: &Parameters,
+) -> Result<Vec<Vec<Matcher>>, ApiError> {
     let limits = &api.engine().options().limits;
     let mut matchers = Vec::new();
     for text in parameters.all("match[]") {
@@ -132,7 +129,7 @@ pub(super) fn selectors(api: &Api, parameters: &Parameters) -> Result<Vec<Vec<Ma
     Ok(matchers)
 }
 
-fn selections(api: &Api, parameters: &Parameters) -> Result<Vec<Selection>, ApiError> {
+fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>, ApiError> {
     let latest = api.now_ms() + FUTURE_MS;
     let start = parameters.time("start")?.unwrap_or(0);
     let end = parameters.time("end")?.unwrap_or(latest);

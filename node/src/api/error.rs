@@ -24,14 +24,17 @@ pub(super) enum ApiErrorKind {
     Execution,
     Timeout,
     Unavailable,
+    TenantLimit,
     Internal,
 }
 
+/// When a tenant with too many queries may try again, in seconds.
+pub(super) const RETRY_AFTER_S: u64 = 1;
 /// Maximum length of an error message. Messages may quote the request, which may be long.
 const MAX_MESSAGE_BYTES: usize = 2_000;
 
 impl ApiErrorKind {
-    pub(super) const ALL: [ApiErrorKind; 10] = [
+    pub(super) const ALL: [ApiErrorKind; 11] = [
         ApiErrorKind::BadData,
         ApiErrorKind::TooLarge,
         ApiErrorKind::SlowForm,
@@ -41,6 +44,7 @@ impl ApiErrorKind {
         ApiErrorKind::Execution,
         ApiErrorKind::Timeout,
         ApiErrorKind::Unavailable,
+        ApiErrorKind::TenantLimit,
         ApiErrorKind::Internal,
     ];
 
@@ -56,6 +60,7 @@ impl ApiErrorKind {
             ApiErrorKind::Execution => "execution",
             ApiErrorKind::Timeout => "timeout",
             ApiErrorKind::Unavailable => "unavailable",
+            ApiErrorKind::TenantLimit => "tenant_limit",
             ApiErrorKind::Internal => "internal",
         }
     }
@@ -67,6 +72,7 @@ impl ApiErrorKind {
             | ApiErrorKind::SlowForm
             | ApiErrorKind::Method
             | ApiErrorKind::Origin => "bad_data",
+            ApiErrorKind::TenantLimit => "unavailable",
             other => other.reason(),
         }
     }
@@ -81,6 +87,7 @@ impl ApiErrorKind {
             ApiErrorKind::Origin => StatusCode::FORBIDDEN,
             ApiErrorKind::Execution => StatusCode::UNPROCESSABLE_ENTITY,
             ApiErrorKind::Timeout | ApiErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            ApiErrorKind::TenantLimit => StatusCode::TOO_MANY_REQUESTS,
             ApiErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -144,6 +151,9 @@ impl IntoResponse for ApiError {
         });
         let content_type = [(header::CONTENT_TYPE, "application/json")];
         let mut response = (self.kind.status(), content_type, body.to_string()).into_response();
+        if self.kind == ApiErrorKind::TenantLimit {
+            response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER_S.into());
+        }
         response.extensions_mut().insert(self.kind);
         response
     }

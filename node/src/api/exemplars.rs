@@ -1,6 +1,5 @@
 //! `query_exemplars`: the exemplars of all series that a query selects.
 
-use axum::extract::State;
 use axum::response::Response;
 use tributary_query::json::ExemplarsOf;
 use tributary_query::selectors;
@@ -9,12 +8,9 @@ use tributary_query::source::{ExemplarSet, Selection};
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 
-pub(super) async fn query(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn query(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let now_ms = api.now_ms();
     let start = parameters.time("start")?.unwrap_or(0);
     let end = parameters.time("end")?.unwrap_or(now_ms);

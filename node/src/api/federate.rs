@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tributary_query::Sample;
@@ -13,13 +12,10 @@ use tributary_spanmetrics::Labels;
 use super::discover::selectors;
 use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 use crate::escape::escape_value;
 
-pub(super) async fn federate(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn federate(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let selectors = selectors(&api, &parameters)?;
     if selectors.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use tributary_query::source::Selection;
@@ -15,7 +14,7 @@ use tributary_store::{MatchOp, Matcher};
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 
 /// How far back to search for stored metadata. It is stored again once a day.
 const LOOKBACK_MS: i64 = 2 * 24 * 3600 * 1000;
@@ -28,10 +27,7 @@ struct MetadataEntry {
     unit: String,
 }
 
-pub(super) async fn metadata(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let limit = parameters.limit()?;
     let per_metric = match parameters.get("limit_per_metric").map(str::parse::<usize>) {
         None | Some(Ok(0)) => usize::MAX,

@@ -5,6 +5,7 @@
 //!             └ counts requests, catches panics       any error ──────▶ {"status":"error","errorType":…}
 //! ```
 //!
+//! * `demands` says which key each path needs. A handler gets the tenant of its request only through `TenantApi`.
 //! * All errors have a JSON body, even for unknown paths. A metric counts them by reason.
 //! * The number of running and of waiting queries is limited. Further queries get the status 503.
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as in Prometheus.
@@ -30,11 +31,13 @@ mod options;
 mod origin;
 mod params;
 mod query;
+mod regions;
 mod router;
 mod state;
 mod status;
 mod syntax;
 mod targets;
+mod tenant_api;
 mod tsdb;
 mod units;
 
@@ -43,5 +46,5 @@ mod api_test;
 
 pub use metrics::ApiMetrics;
 pub use options::Options;
-pub use router::router;
+pub use router::{demands, router};
 pub use state::{Api, Storage};

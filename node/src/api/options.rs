@@ -1,5 +1,6 @@
 //! The API's limits, with their defaults, and what it tells of the server. The query engine has further limits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ pub struct Options {
     pub configuration: String,
     /// How long data is kept, for `status/flags` and `status/runtimeinfo`.
     pub retention: Arc<dyn Fn() -> String + Send + Sync>,
+    /// The time up to which each region is complete, for `status/regions`.
+    pub regions: Arc<dyn Fn() -> BTreeMap<String, i64> + Send + Sync>,
 }
 
 impl Default for Options {
@@ -31,6 +34,7 @@ impl Default for Options {
             max_selectors: 100,
             configuration: String::new(),
             retention: Arc::new(String::new),
+            regions: Arc::new(BTreeMap::new),
         }
     }
 }

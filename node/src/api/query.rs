@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -15,13 +14,10 @@ use super::envelope::{success, truncate};
 use super::error::ApiError;
 use super::limiter::RunningSlot;
 use super::params::Parameters;
-use super::state::Api;
+use super::tenant_api::TenantApi;
 use super::units;
 
-pub(super) async fn instant(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn instant(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, &parameters)?;
     let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
     let (source, tenant) = (api.source(), api.tenant());
@@ -29,10 +25,7 @@ pub(super) async fn instant(
     request.respond(&api, work).await
 }
 
-pub(super) async fn range(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn range(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, &parameters)?;
     let required = |name| parameters.get(name).unwrap_or_default();
     let start = units::time("start", required("start"))?;
@@ -117,7 +110,7 @@ fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
 }
 
 impl QueryRequest {
-    fn new(api: &Api, parameters: &Parameters) -> Result<Self, ApiError> {
+    fn new(api: &TenantApi, parameters: &Parameters) -> Result<Self, ApiError> {
         let query = parameters.get("query").unwrap_or_default();
         let mut options = api.engine().options().clone();
         if let Some(text) = parameters.get("timeout") {
@@ -153,7 +146,7 @@ impl QueryRequest {
     /// Runs the query and writes its answer.
     async fn respond(
         &self,
-        api: &Api,
+        api: &TenantApi,
         work: impl Future<Output = Result<QueryAnswer, QueryError>>,
     ) -> Result<Response, ApiError> {
         let began = Instant::now();

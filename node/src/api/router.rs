@@ -12,10 +12,13 @@ use futures::FutureExt;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tracing::error;
+use tributary_access::{Permission, Scope};
 
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;
-use super::{admin, discover, exemplars, federate, metadata, query, status, syntax, targets, tsdb};
+use super::{
+    admin, discover, exemplars, federate, metadata, query, regions, status, syntax, targets, tsdb,
+};
 use crate::memory::CountedQuery;
 
 /// The routes of the API, `/health`, and Prometheus's `/-/healthy` and `/-/ready`.
@@ -42,6 +45,7 @@ pub fn router(api: Api) -> Router {
         .route("/api/v1/status/flags", get(status::flags))
         .route("/api/v1/status/runtimeinfo", get(status::runtime_info))
         .route("/api/v1/status/walreplay", get(status::wal_replay))
+        .route("/api/v1/status/regions", get(regions::regions))
         .route("/api/v1/status/tsdb", get(tsdb::status))
         .route("/federate", get(federate::federate))
         .merge(admin::routes())
@@ -55,6 +59,25 @@ pub fn router(api: Api) -> Router {
         // Answers are very repetitive, so a higher level would hardly save more.
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
         .with_state(api)
+}
+
+/// What each path of the API's port demands. A path that is not listed needs an operator key with all rights.
+pub fn demands(path: &str) -> Option<Permission> {
+    Some(match path.strip_prefix("/api/v1/").unwrap_or(path) {
+        "/" | "/health" | "/-/healthy" | "/-/ready" => return None,
+        "format_query" | "parse_query" | "status/buildinfo" | "status/flags"
+        | "status/walreplay" | "notifications" => Permission::AnyKey,
+        "query" | "query_range" | "query_exemplars" | "labels" | "series" | "metadata"
+        | "rules" | "alerts" | "alertmanagers" | "status/tsdb" | "status/regions" | "/federate" => {
+            Permission::Data(Scope::Read)
+        }
+        name if name.starts_with("label/") => Permission::Data(Scope::Read),
+        "write" => Permission::Data(Scope::Write),
+        "admin/tsdb/delete_series" => Permission::Data(Scope::Delete),
+        "/metrics" | "targets" | "scrape_pools" | "status/config" | "status/runtimeinfo"
+        | "status/cluster" | "status/edges" | "admin/tsdb/exports" => Permission::Observe,
+        _ => Permission::Operate,
+    })
 }
 
 /// Counts requests, errors and memory. If a handler panics, answers with an internal error.

@@ -1,19 +1,17 @@
 //! The state that all handlers share.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tributary_access::Access;
 use tributary_journal::disk::real::RealDisk;
 use tributary_proto::Clock;
+use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
-use tributary_query::{Engine, Error as QueryError};
-use tributary_spanmetrics::{Naming, Tenant};
+use tributary_spanmetrics::Naming;
 use tributary_store::{ScrubHandle, StoreHandle};
 
-use super::error::ApiError;
-use super::limiter::{QueryLimiter, RunningSlot};
+use super::limiter::QueryLimiter;
 use super::metrics::ApiMetrics;
 use super::options::Options;
 use crate::probe;
@@ -39,7 +37,6 @@ struct Shared {
     engine: Engine,
     source: Arc<dyn SeriesSource>,
     storage: Storage,
-    tenant: Tenant,
     targets: probe::Handle,
     clock: Arc<dyn Clock>,
     limiter: QueryLimiter,
@@ -53,11 +50,11 @@ impl Api {
         engine: Engine,
         source: Arc<dyn SeriesSource>,
         storage: Storage,
-        tenant: Tenant,
+        access: Arc<Access>,
         targets: probe::Handle,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let limiter = QueryLimiter::new(&options);
+        let limiter = QueryLimiter::new(&options, access);
         let metrics = Arc::new(ApiMetrics::default());
         let started_ms = clock.now_ms();
         Api(Arc::new(Shared {
@@ -65,7 +62,6 @@ impl Api {
             engine,
             source,
             storage,
-            tenant,
             targets,
             clock,
             limiter,
@@ -94,8 +90,8 @@ impl Api {
         &self.0.storage
     }
 
-    pub(super) fn tenant(&self) -> &Tenant {
-        &self.0.tenant
+    pub(super) fn limiter(&self) -> &QueryLimiter {
+        &self.0.limiter
     }
 
     pub(super) fn targets(&self) -> &probe::Handle {
@@ -108,32 +104,5 @@ impl Api {
 
     pub(super) fn now_ms(&self) -> i64 {
         self.0.clock.now_ms()
-    }
-
-    /// Runs a query once the limiter permits it. `limit` is the timeout for both waiting and running.
-    pub(super) async fn admit<T, E: Into<ApiError>>(
-        &self,
-        limit: Duration,
-        work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, ApiError> {
-        self.admit_in(RunningSlot::default(), limit, work).await
-    }
-
-    /// The same for a query that can give its slot back.
-    pub(super) async fn admit_in<T, E: Into<ApiError>>(
-        &self,
-        slot: RunningSlot,
-        limit: Duration,
-        work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, ApiError> {
-        let admitted = async {
-            let _permit = self.0.limiter.acquire(slot).await?;
-            let began = Instant::now();
-            let outcome = work.await;
-            self.0.metrics.queries.add(1);
-            self.0.metrics.query_micros.add(began.elapsed().as_micros() as u64);
-            outcome.map_err(Into::into)
-        };
-        timeout(limit, admitted).await.unwrap_or_else(|_| Err(QueryError::Timeout.into()))
     }
 }

@@ -80,7 +80,7 @@ fn active<'a>(state: &'a TargetState, options: &Options) -> ActiveTarget<'a> {
     let discovered = [
         ("__address__", target.address().to_string()),
         ("__metrics_path__", target.path().to_owned()),
-        ("__scheme__", "http".to_owned()),
+        ("__scheme__", target.scheme().to_owned()),
         ("__scrape_interval__", interval.clone()),
         ("__scrape_timeout__", timeout.clone()),
         ("job", target.job().to_owned()),

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use tributary_query::source::SourceError;
@@ -12,7 +11,8 @@ use super::cardinality::{SeriesCounts, Stat};
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
-use super::state::{Api, Storage};
+use super::state::Storage;
+use super::tenant_api::TenantApi;
 
 /// The response: Prometheus's fields, and our own ones in `tributary`.
 #[derive(Serialize)]
@@ -41,7 +41,9 @@ struct HeadStats {
 #[derive(Serialize)]
 struct StoreStatus {
     tenants: BTreeMap<String, TenantStatus>,
-    bytes: StoreBytes,
+    /// Only operators get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<StoreBytes>,
 }
 
 /// The sums of a tenant's [`TenantSize`](tributary_proto::query::TenantSize) in all shards.
@@ -68,10 +70,7 @@ const MAX_LIMIT: usize = 10_000;
 /// Number of values of each label that shards return at least, so that values in several shards are counted once.
 const MIN_VALUES: usize = 1_000;
 
-pub(super) async fn status(
-    State(api): State<Api>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn status(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let limit = match parameters.get("limit").map(str::parse) {
         None => DEFAULT_LIMIT,
         Some(Ok(limit)) if (1..=MAX_LIMIT).contains(&limit) => limit,
@@ -81,7 +80,11 @@ pub(super) async fn status(
         }
     };
     let work = read_status(api.storage(), api.tenant(), limit);
-    let (status, warnings) = api.admit(api.engine().options().timeout, work).await?;
+    let (mut status, warnings) = api.admit(api.engine().options().timeout, work).await?;
+    if !api.is_operator() {
+        status.tributary.tenants.retain(|name, _| name == api.tenant().as_str());
+        status.tributary.bytes = None;
+    }
     success(status, &warnings, &[])
 }
 
@@ -137,11 +140,11 @@ async fn read_status(
         series_count_by_label_value_pair: counts.by_pair(limit),
         tributary: StoreStatus {
             tenants,
-            bytes: StoreBytes {
+            bytes: Some(StoreBytes {
                 head: storage.store.metrics().head_bytes.get(),
                 log: storage.store.log().bytes,
                 tables,
-            },
+            }),
         },
     };
     Ok((status, warnings))

@@ -11,6 +11,8 @@ section! {
         pub max_round_trip: Duration = Duration::ms(100),
         /// How long a core may be away before the others take over its shards. 0s: for ever.
         pub replace_after: Duration = Duration::minutes(15),
+        /// How long the certificates live by which nodes recognise each other. Nodes renew them after half of this time.
+        pub certificate_lifetime: Duration = Duration::days(1),
     }
 }
 
@@ -20,6 +22,11 @@ impl Cluster {
             "max_round_trip",
             self.max_round_trip,
             Duration::ms(1)..=Duration::seconds(1),
+        );
+        checks.within(
+            "certificate_lifetime",
+            self.certificate_lifetime,
+            Duration::seconds(20)..=Duration::days(30),
         );
         if self.replace_after != Duration::ZERO {
             checks.within(

@@ -41,7 +41,6 @@ receivers:
     max_age: 1min
 store:
   retention: { raw: 30d, minutes: 60d, hours: 3660d }
-  tenants: { shop: { raw: 7d }, "7": { minutes: 0s, hours: 90d }, plain: {} }
 log: { format: json, level: debug }
 "#;
 
@@ -56,8 +55,6 @@ fn a_whole_file_is_read() {
     assert_eq!((memory.soft, memory.hard), (Size::mib(512), Size::bytes(600_000_000)));
     assert_eq!(config.receivers.cors.allowed_origins, ["https://*.example.com"]);
     assert_eq!(config.store.retention.hours, Duration::days(3660));
-    let own = TenantRetention { raw: Some(Duration::days(7)), ..TenantRetention::default() };
-    assert_eq!(config.store.tenants["shop"], own);
     assert_eq!((config.log.format, config.log.level), (Format::Json, Level::Debug));
 }
 
@@ -232,13 +229,6 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
             "store: { retention: { minutes: 400d, hours: 399d } }",
             "store.retention.hours: 399d",
             "0s, or from 400d, as minutes has it",
-        ),
-        ("store: { tenants: { Shop: {} } }", "store.tenants.Shop: \"Shop\"", "a tenant's name"),
-        ("store: { tenants: { shop: { raw: 0s } } }", "store.tenants.shop.raw: 0s", "from 1d"),
-        (
-            "store: { retention: { hours: 400d }, tenants: { shop: { raw: 500d } } }",
-            "store.tenants.shop.hours: 400d",
-            "0s, or from 500d",
         ),
         ("receivers: { cors: { max_age: 2d } }", "receivers.cors.max_age: 2d", "to 1d"),
     ] {

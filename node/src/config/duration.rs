@@ -30,6 +30,10 @@ const UNITS_NS: [(&str, u64); 7] = [
 impl Duration {
     pub const ZERO: Duration = Duration(std::time::Duration::ZERO);
 
+    pub const fn ns(ns: u64) -> Self {
+        Duration(std::time::Duration::from_nanos(ns))
+    }
+
     pub const fn ms(ms: u64) -> Self {
         Duration(std::time::Duration::from_millis(ms))
     }
@@ -72,6 +76,12 @@ impl FromStr for Duration {
         let number: u64 = number.parse().map_err(|_| InvalidDuration)?;
         let ns = number.checked_mul(*unit_ns).ok_or(InvalidDuration)?;
         Ok(Duration(std::time::Duration::from_nanos(ns)))
+    }
+}
+
+impl serde::Serialize for Duration {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

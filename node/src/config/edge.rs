@@ -11,7 +11,9 @@ use super::{Duration, Size};
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
-const MAX_DIMENSIONS: usize = 64;
+/// A walker reads 64 attributes at most, among them the service and those that the rules of a tenant need.
+const MAX_DIMENSIONS: usize = 48;
+const MAX_EXTERNAL_LABELS: usize = 64;
 const MAX_NAME_BYTES: usize = 255;
 
 section! {
@@ -24,7 +26,7 @@ section! {
         pub grace: Duration = Duration::seconds(2),
         /// The shape of the latency histogram.
         pub histogram: Histogram = Histogram::default(),
-        /// Attributes that become labels: the span's, or else its resource's.
+        /// Attributes that become labels: the span's, or else its resource's. A tenant can have its own, and its own histogram.
         pub dimensions: Vec<String> = Vec::new(),
         /// Labels of this edge, on all that it counts, such as { region: eu-1 }.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
@@ -73,9 +75,9 @@ section! {
 section! {
     /// Limits of the label sets that are counted.
     pub struct GroupLimits {
-        /// Maximum number of groups. Spans of further ones count in one overflow group of their tenant.
+        /// Maximum number of groups. Spans of further ones count in overflow groups, which keep only service, kind and status.
         pub limit: u64 = 1_000_000,
-        /// Maximum memory of the groups. If it is full, spans of new groups count in the overflow group too.
+        /// Maximum memory of the groups. If it is full, spans of new groups count in overflow groups too.
         pub memory: Size = Size::mib(512),
         /// A group without spans for this long is removed.
         pub idle: Duration = Duration::minutes(60),
@@ -124,7 +126,7 @@ impl Edge {
             checks.within("grace", self.grace, Duration::ZERO..=room);
         }
         checks.section("histogram", |checks| self.histogram.check(checks));
-        self.check_dimensions(checks);
+        check_dimensions(&self.dimensions, checks);
         self.check_external_labels(checks);
         checks.within(
             "max_span_age",
@@ -156,22 +158,8 @@ impl Edge {
         });
     }
 
-    fn check_dimensions(&self, checks: &mut Checks) {
-        checks.count("dimensions", self.dimensions.len(), 0..=MAX_DIMENSIONS);
-        let mut seen = BTreeSet::new();
-        for (at, name) in self.dimensions.iter().enumerate() {
-            let field = format!("dimensions[{at}]");
-            if name.is_empty() || name.len() > MAX_NAME_BYTES {
-                let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
-                checks.invalid(&field, format_args!("{name:?}"), wanted);
-            } else if !seen.insert(name) {
-                checks.invalid(&field, format_args!("{name:?}"), "each attribute once");
-            }
-        }
-    }
-
     fn check_external_labels(&self, checks: &mut Checks) {
-        checks.count("external_labels", self.external_labels.len(), 0..=MAX_DIMENSIONS);
+        checks.count("external_labels", self.external_labels.len(), 0..=MAX_EXTERNAL_LABELS);
         for (name, value) in &self.external_labels {
             let field = format!("external_labels.{name}");
             if !is_label_name(name) {
@@ -186,8 +174,22 @@ impl Edge {
     }
 }
 
+pub(super) fn check_dimensions(dimensions: &[String], checks: &mut Checks) {
+    checks.count("dimensions", dimensions.len(), 0..=MAX_DIMENSIONS);
+    let mut seen = BTreeSet::new();
+    for (at, name) in dimensions.iter().enumerate() {
+        let field = format!("dimensions[{at}]");
+        if name.is_empty() || name.len() > MAX_NAME_BYTES {
+            let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
+            checks.invalid(&field, format_args!("{name:?}"), wanted);
+        } else if !seen.insert(name) {
+            checks.invalid(&field, format_args!("{name:?}"), "each attribute once");
+        }
+    }
+}
+
 impl Histogram {
-    fn check(&self, checks: &mut Checks) {
+    pub(super) fn check(&self, checks: &mut Checks) {
         checks.count("bounds", self.bounds.len(), 1..=Layout::MAX_BOUNDS);
         let mut before = Duration::ZERO;
         for (at, bound) in self.bounds.iter().enumerate() {

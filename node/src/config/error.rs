@@ -1,4 +1,4 @@
-//! Errors in a configuration file.
+//! Errors in a configuration file, or in the file of a tenant.
 
 use std::fmt;
 use std::path::PathBuf;

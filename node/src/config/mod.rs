@@ -20,6 +20,7 @@ mod edge;
 mod error;
 mod lines;
 mod link;
+mod listen;
 mod log;
 mod query;
 mod read;
@@ -28,6 +29,7 @@ mod retention;
 mod settings;
 mod size;
 mod store;
+mod tenant;
 pub mod wire;
 mod yaml;
 
@@ -39,6 +41,7 @@ pub use duration::Duration;
 pub use edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use error::Error;
 pub use link::{CongestionControl, Link};
+pub use listen::{Listen, ListenAddress, Tls};
 pub use log::{Format, InvalidFormat, Level, Log};
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
@@ -46,8 +49,10 @@ pub use retention::{Retention, TenantRetention};
 pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
+pub(crate) use tenant::TenantFile;
 
 use checks::Checks;
+use serde::de::DeserializeOwned;
 use yaml::{YamlWriter, choice, section};
 
 choice! {
@@ -61,6 +66,8 @@ section! {
         /// The names of span metrics and their labels: `tributary`, those of the Collector's span metrics connector (`otel`), or
         /// those of Tempo's metrics generator (`tempo`). They are applied when data is read, so a change also renames old data.
         pub names: Names = Names::Tributary,
+        /// Where the ports listen. If any but `health` listens beyond loopback, all others demand TLS and a key.
+        pub listen: Listen = Listen::default(),
         /// How spans are counted, and the limits of an edge.
         pub edge: Edge = Edge::default(),
         /// Limits and timeouts of the OTLP ports.
@@ -71,7 +78,7 @@ section! {
         pub query: Query = Query::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
-        /// The timers that all cores share. Like retention, they count when a cluster is formed; `tributary ctl settings set`
+        /// The timers that all cores share. Like retention, they count when a cluster is founded; `tributary ctl settings set`
         /// changes them afterwards.
         pub cluster: Cluster = Cluster::default(),
         /// The log on standard error.
@@ -88,14 +95,7 @@ impl Config {
 
     /// Parses a configuration. `file` is the file's name in errors.
     pub fn parse(file: &Path, text: &str) -> Result<Config, Error> {
-        let config: Config =
-            read::read(text).map_err(|error| Error::Malformed { file: file.to_owned(), error })?;
-        let invalid = config.invalid_values();
-        if !invalid.is_empty() {
-            let values = lines::with_lines(text, invalid);
-            return Err(Error::Invalid { file: file.to_owned(), values });
-        }
-        Ok(config)
+        parse_checked(file, text, Config::invalid_values)
     }
 
     /// The complete configuration as YAML, with defaults and comments.
@@ -105,6 +105,7 @@ impl Config {
 
     fn invalid_values(&self) -> Vec<InvalidValue> {
         let mut checks = Checks::default();
+        checks.section("listen", |checks| self.listen.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
         checks.section("store", |checks| self.store.check(checks));
@@ -113,6 +114,23 @@ impl Config {
         checks.section("cluster", |checks| self.cluster.check(checks));
         checks.into_invalid_values()
     }
+}
+
+fn parse_checked<T: DeserializeOwned>(
+    file: &Path,
+    text: &str,
+    invalid_values: impl FnOnce(&T) -> Vec<InvalidValue>,
+) -> Result<T, Error> {
+    let parsed =
+        read::read(text).map_err(|error| Error::Malformed { file: file.to_owned(), error })?;
+    let invalid = invalid_values(&parsed);
+    if !invalid.is_empty() {
+        return Err(Error::Invalid {
+            file: file.to_owned(),
+            values: lines::with_lines(text, invalid),
+        });
+    }
+    Ok(parsed)
 }
 
 #[cfg(test)]

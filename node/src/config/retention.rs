@@ -1,13 +1,10 @@
-//! The sections `store.retention` and `store.tenants`: how long data is retained, by resolution.
+//! The section `store.retention`, and the same in the file of a tenant: how long data is retained, by resolution.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
-use tributary_spanmetrics::Tenant;
+use serde::{Deserialize, Serialize};
 
 use super::Duration;
 use super::checks::Checks;
-use super::yaml::{ToYaml, YamlWriter, quoted, section};
+use super::yaml::section;
 
 section! {
     /// How long data is retained, by resolution.
@@ -24,12 +21,16 @@ section! {
 }
 
 /// The retention of one tenant, where it differs from that of all.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TenantRetention {
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub raw: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub minutes: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hours: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub exemplars: Option<Duration>,
 }
 
@@ -41,6 +42,17 @@ impl Retention {
     /// How long data is kept at any resolution.
     pub fn longest(&self) -> Duration {
         self.raw.max(self.minutes).max(self.hours)
+    }
+
+    /// Checks that no tier is kept for a shorter time than in `before`, unless the operator confirms it by `force`.
+    pub fn check_not_shorter(&self, before: &Retention, force: bool) -> Result<(), String> {
+        let tiers = |kept: &Retention| {
+            [kept.raw, kept.raw.max(kept.minutes), kept.longest(), kept.exemplars]
+        };
+        if !force && tiers(self).into_iter().zip(tiers(before)).any(|(new, old)| new < old) {
+            return Err("this shortens the retention, and older data is deleted at once and for good: --force confirms it".into());
+        }
+        Ok(())
     }
 
     pub fn with(&self, own: &TenantRetention) -> Retention {
@@ -71,36 +83,19 @@ impl Retention {
     }
 }
 
-pub(super) fn check_tenants(
-    keep: &Retention,
-    tenants: &BTreeMap<String, TenantRetention>,
-    checks: &mut Checks,
-) {
-    for (name, own) in tenants {
-        let at = format!("tenants.{name}");
-        if Tenant::new(name).is_err() {
-            let most = Tenant::MAX_BYTES;
-            let wanted = format!("a tenant's name: 1 to {most} of a-z, 0-9, - and _");
-            checks.invalid(&at, quoted(name), wanted);
-        }
-        keep.with(own).check(&at, checks);
+impl From<tributary_access::Retention> for TenantRetention {
+    fn from(stored: tributary_access::Retention) -> Self {
+        let [raw, minutes, hours, exemplars] =
+            [stored.raw_ms, stored.minutes_ms, stored.hours_ms, stored.exemplars_ms]
+                .map(|ms| ms.map(Duration::ms));
+        TenantRetention { raw, minutes, hours, exemplars }
     }
 }
 
-impl ToYaml for BTreeMap<String, TenantRetention> {
-    fn write_yaml(&self, yaml: &mut YamlWriter) {
-        let tenant = |(name, own): (&String, &TenantRetention)| {
-            let fields = [
-                ("raw", own.raw),
-                ("minutes", own.minutes),
-                ("hours", own.hours),
-                ("exemplars", own.exemplars),
-            ];
-            let given = fields.iter().filter_map(|(field, kept)| Some((field, (*kept)?)));
-            let given: Vec<_> = given.map(|(field, kept)| format!("{field}: {kept}")).collect();
-            format!("{}: {{{}}}", quoted(name), given.join(", "))
-        };
-        let all: Vec<_> = self.iter().map(tenant).collect();
-        yaml.value(format_args!("{{{}}}", all.join(", ")));
+impl From<TenantRetention> for tributary_access::Retention {
+    fn from(own: TenantRetention) -> Self {
+        let [raw_ms, minutes_ms, hours_ms, exemplars_ms] =
+            [own.raw, own.minutes, own.hours, own.exemplars].map(|kept| kept.map(Duration::as_ms));
+        tributary_access::Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms }
     }
 }

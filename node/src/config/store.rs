@@ -1,10 +1,8 @@
 //! The section `store`: memory, log size and retention of the shards.
 
-use std::collections::BTreeMap;
-
 use super::Duration;
 use super::checks::Checks;
-use super::retention::{Retention, TenantRetention, check_tenants};
+use super::retention::Retention;
 use super::size::Size;
 use super::yaml::section;
 
@@ -21,12 +19,9 @@ section! {
         pub log_size: Size = Size::gib(4),
         /// Reads all stored data from time to time, to find damage.
         pub scrub: Scrub = Scrub::default(),
-        /// How long data is retained, by resolution. `tributary core` reads this and `tenants` only for a new cluster;
-        /// `tributary ctl settings set` changes them afterwards.
+        /// How long data is retained, by resolution, unless its tenant says otherwise. `tributary core` reads this only for a new
+        /// cluster; `tributary ctl settings set` changes it afterwards.
         pub retention: Retention = Retention::default(),
-        /// Retention of single tenants, such as { shop: { raw: 30d, hours: 366d } }. Fields that are left out are those of
-        /// `retention`.
-        pub tenants: BTreeMap<String, TenantRetention> = BTreeMap::new(),
     }
 }
 
@@ -54,6 +49,5 @@ impl Store {
             );
         }
         self.retention.check("retention", checks);
-        check_tenants(&self.retention, &self.tenants, checks);
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tributary_access::Directory;
 use tributary_edge::MemoryLimits;
 use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
@@ -10,7 +11,7 @@ use tributary_journal::log::streams;
 use tributary_query::MemoryCheck;
 use tributary_raft::CoreOptions;
 use tributary_spanmetrics::codec::Writer;
-use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, Tenant};
+use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanRules};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Config, Edge, Names, Query, Receivers, Retention, Store};
@@ -65,6 +66,7 @@ impl Edge {
             version: ConfigVersion(0),
             layout: self.layout(),
             dimensions: self.dimensions.clone(),
+            rules: SpanRules::default(),
             external: Labels::from_pairs(configured.chain(labels.iter())),
             max_span_age: self.max_span_age.get(),
             max_span_ahead: self.max_span_ahead.get(),
@@ -129,7 +131,7 @@ impl Config {
             name: name.into(),
             zone: self.link.zone.clone(),
             address: self.link.address.clone(),
-            initial_members: self.link.initial_members.clone(),
+            peers: self.link.cores.clone(),
             shards: if self.store.shards == 0 { usual_shards } else { self.store.shards as u16 },
             settings: self.settings(),
             levels: crate::LEVELS,
@@ -154,10 +156,9 @@ impl Store {
 }
 
 impl Store {
-    pub fn retention_options(&self) -> retention::Options {
-        let own = self.tenants.iter().map(|(name, own)| {
-            let tenant = Tenant::new(name).expect("checked: a name");
-            (tenant, self.retention.with(own).policy())
+    pub fn retention_options(&self, directory: &Directory) -> retention::Options {
+        let own = directory.tenants.iter().map(|(tenant, spec)| {
+            (tenant.clone(), self.retention.with(&spec.retention.into()).policy())
         });
         retention::Options {
             policy: self.retention.policy(),
@@ -186,6 +187,8 @@ impl Receivers {
             max_age: Some(self.cors.max_age.get()),
         });
         receivers::Options {
+            keys: usual.keys,
+            tls: usual.tls,
             limits: Limits {
                 request_bytes: self.max_request.in_memory(),
                 max_buffered_bytes: self.max_buffered.in_memory(),
@@ -227,7 +230,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::{Config, TenantRetention};
+    use tributary_spanmetrics::Tenant;
 
     fn parsed(text: &str) -> Config {
         Config::parse(Path::new("test.yaml"), text).expect(text)
@@ -310,12 +314,21 @@ receivers:
         let days = |policy: &Policy| {
             [policy.raw, policy.minutes, policy.hours].map(|kept| kept.as_secs() / 86_400)
         };
-        assert_eq!(days(&parsed("{}").store.retention_options().policy), [366, 366, 366]);
-        let text =
-            "store: { retention: { raw: 30d, hours: 90d }, tenants: { shop: { minutes: 40d } } }";
-        let options = parsed(text).store.retention_options();
+        assert_eq!(
+            days(&parsed("{}").store.retention_options(&Directory::first()).policy),
+            [366, 366, 366]
+        );
+        let (shop, mut directory) = (Tenant::new("shop").expect("valid"), Directory::first());
+        let own = TenantRetention {
+            minutes: Some(crate::config::Duration::days(40)),
+            ..TenantRetention::default()
+        };
+        directory.tenants.entry(shop.clone()).or_default().retention = own.into();
+        let options = parsed("store: { retention: { raw: 30d, hours: 90d } }")
+            .store
+            .retention_options(&directory);
         assert_eq!(days(&options.policy), [30, 30, 90]);
-        assert_eq!(days(&options.tenants[&Tenant::new("shop").expect("valid")]), [30, 40, 90]);
+        assert_eq!(days(&options.tenants[&shop]), [30, 40, 90]);
     }
 
     #[test]

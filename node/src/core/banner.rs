@@ -1,41 +1,49 @@
 //! The text that a core prints once all ports answer.
 
-use crate::demo::REGIONS;
-use crate::process::Options;
-use crate::process::ports::Ports;
+use tributary_access::KeyPolicy;
 
-pub(super) fn banner(command: &str, ports: &Ports, options: &Options) -> String {
-    let Ports {
-        otlp_grpc,
-        otlp_http,
-        api,
-        api_second,
-        self_metrics,
-        span_metrics,
-        health,
-        admin,
-        ..
-    } = ports;
+use crate::demo::REGIONS;
+use crate::process::Process;
+
+pub(super) fn banner(command: &str, process: &Process) -> String {
+    let Process { options, ports, .. } = process;
+    let [grpc, http, admin, api_address] =
+        [ports.otlp_grpc, ports.otlp_http, ports.admin, ports.api]
+            .map(|port| process.address(port));
+    let [api, self_metrics, span_metrics] =
+        [ports.api, ports.self_metrics, ports.span_metrics].map(|port| process.url(port));
+    let (data, api_second, health) =
+        (options.data.display(), ports.api_second.port, process.address(ports.health));
     let demo = match options.demo {
-        Some(_) => {
-            format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and "))
-        }
+        Some(_) => format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and ")),
         None => String::new(),
     };
-    format!(
-        "tributary {command} is ready. Data folder: {}
-  OTLP         localhost:{otlp_grpc} (gRPC), localhost:{otlp_http} (HTTP)
-  web page     http://localhost:{api}/
-  query API    http://localhost:{api}/api/v1/, also on port {api_second}
-  own metrics  http://localhost:{self_metrics}/metrics
-  span metrics http://localhost:{span_metrics}/metrics, for Prometheus to scrape
-  health       http://localhost:{health}/health/status
-  admin        tributary ctl status --address localhost:{admin}{demo}
-Send a span:
-  otel-cli span --service hello --name first --endpoint http://localhost:{otlp_http}/v1/traces --protocol http/protobuf
+    let (credentials, next) = if process.protection.keys == KeyPolicy::Optional
+        && !process.protection.has_tls()
+    {
+        let calls = options.config.names.naming().calls;
+        let next = format!(
+            "Send a span:
+  otel-cli span --service hello --name first --endpoint http://{http}/v1/traces --protocol http/protobuf
 Query it after at most 15 s:
-  curl 'localhost:{api}/api/v1/query?query={}'",
-        options.data.display(),
-        options.config.names.naming().calls
+  curl '{api_address}/api/v1/query?query={calls}'"
+        );
+        (String::new(), next)
+    } else {
+        let next = format!(
+            "Clients trust {data}/authority.pem, and get their keys from 'tributary ctl key create': see docs/tenants.md"
+        );
+        (format!(" --data {data}"), next)
+    };
+    format!(
+        "tributary {command} is ready. Data folder: {data}
+  OTLP         {grpc} (gRPC), {http} (HTTP)
+  web page     {api}/
+  query API    {api}/api/v1/, also on port {api_second}
+  own metrics  {self_metrics}/metrics
+  span metrics {span_metrics}/metrics, for Prometheus to scrape
+  health       http://{health}/health/status
+  admin        tributary ctl status --address {admin}{credentials}{demo}
+{next}"
     )
 }

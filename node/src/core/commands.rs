@@ -10,27 +10,29 @@ use super::banner::banner;
 use super::link::CoreLink;
 use super::running::Core;
 use super::servers::ServerListeners;
+use crate::identity::{Joining, Role};
 use crate::process::ports::Ports;
-use crate::process::{DataFolder, Options, StopSignals};
+use crate::process::{DataFolder, Options, Protection, StopSignals};
 
 /// How long a drained core still answers, so that a `tributary ctl node drain` that talks to it sees the end.
 const LINGER: Duration = Duration::from_secs(3);
 
 /// Runs a core that edges and other cores can reach, until SIGINT or SIGTERM.
 pub async fn run(options: Options) -> Result<()> {
-    let ports = Ports::with_offset(options.port_offset)?;
+    let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let otlp = ports.listen_for_otlp().await?;
     let listeners = ServerListeners::bind(&ports).await?;
-    let link = CoreLink::listen(&options.config, ports.link)?;
     let mut signals = StopSignals::catch()?;
     let folder = DataFolder::open_for_core(&options).await?;
-    // Cores that are away, or a log that cannot be read, hold up the start.
-    let (node, link) = tokio::select! {
-        joined = link.join(&folder) => joined?,
-        () = signals.received() => return Ok(()),
+    let start = async {
+        let identity = folder.identity(Role::Core, &options.joining, &options.config).await?;
+        let (node, link) =
+            CoreLink::listen(&options.config, &ports, &identity)?.join(&folder).await?;
+        anyhow::Ok((Core::open(options, ports, folder, Some(identity), node).await?, link))
     };
-    let mut core = tokio::select! {
-        core = Core::open(options, ports, folder, node) => core?,
+    // Cores that are away, or a log that cannot be read, hold up the start.
+    let (mut core, link) = tokio::select! {
+        started = Box::pin(start) => started?,
         () = signals.received() => return Ok(()),
     };
     let own_edge = core.start_local_edges(otlp).await?;
@@ -42,23 +44,30 @@ pub async fn run(options: Options) -> Result<()> {
 
 /// Runs a cluster of one core without a link, until SIGINT or SIGTERM.
 pub async fn run_dev(options: Options) -> Result<()> {
-    let ports = Ports::with_offset(options.port_offset)?;
+    let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let otlp = ports.listen_for_otlp().await?;
     let listeners = ServerListeners::bind(&ports).await?;
     let mut signals = StopSignals::catch()?;
     let folder = DataFolder::open_for_core(&options).await?;
+    let identity = if Protection::is_needed(&options.config.listen, ports.is_exposed()) {
+        let founding = Joining { init: true, ..Joining::default() };
+        Some(folder.identity(Role::Core, &founding, &options.config).await?)
+    } else {
+        None
+    };
     let mut core = tokio::select! {
-        core = Core::open_alone(options, ports, folder) => core?,
+        core = Box::pin(Core::open_alone(options, ports, folder, identity)) => core?,
         () = signals.received() => return Ok(()),
     };
     let own_edge = core.start_local_edges(otlp).await?;
     core.start_retention();
+    core.renew_certificates(None);
     core.serve(listeners, own_edge);
     run_until_stopped("dev", core, signals).await
 }
 
 async fn run_until_stopped(command: &str, mut core: Core, mut signals: StopSignals) -> Result<()> {
-    println!("{}", banner(command, &core.process.ports, &core.process.options));
+    println!("{}", banner(command, &core.process));
     let ended = tokio::select! {
         () = signals.received() => Ok(()),
         ended = Box::pin(take_part(&mut core)) => ended,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use tracing::{error, info, warn};
-use tributary_link::pki::PeerName;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkServer, ProtocolErrors};
 use tributary_proto::EdgeId;
@@ -13,12 +12,13 @@ use tributary_raft::{
 };
 
 use super::running::Core;
+use crate::LEVELS;
 use crate::clock::SystemClock;
 use crate::config::Config;
-use crate::process::ports::loopback;
+use crate::identity::NodeIdentity;
+use crate::process::ports::{Ports, with_port};
 use crate::process::{DataFolder, Stage};
 use crate::shard_reader::Reader;
-use crate::{LEVELS, certificates};
 
 /// The number of shards of a new cluster.
 const SHARDS: u16 = 64;
@@ -37,24 +37,19 @@ pub(super) struct RunningLink {
 }
 
 impl CoreLink {
-    pub(super) fn listen(config: &Config, port: u16) -> Result<Self> {
-        let identity = certificates::identity(&config.link)?;
-        let PeerName::Core(name) = identity.name() else {
-            bail!(
-                "the certificate is that of {}, and a core needs one of core/NAME",
-                identity.name()
-            );
+    pub(super) fn listen(config: &Config, ports: &Ports, identity: &NodeIdentity) -> Result<Self> {
+        let address = ports.link.socket();
+        let endpoint = Endpoint::server(identity.link.server_config(), address)
+            .with_context(|| format!("cannot listen on UDP port {address} for other nodes"))?;
+        let links = CoreLinks {
+            endpoint,
+            identity: identity.link.clone(),
+            protocol_errors: ProtocolErrors::default(),
         };
-        let options = config.core_options(name, SHARDS);
-        let endpoint = Endpoint::server(identity.server_config(), loopback(port))
-            .with_context(|| format!("cannot listen on UDP port {port} for other nodes"))?;
-        Ok(CoreLink {
-            links: CoreLinks { endpoint, identity, protocol_errors: ProtocolErrors::default() },
-            options,
-        })
+        Ok(CoreLink { links, options: core_options(config, ports, identity)? })
     }
 
-    /// Finds the core's cluster. A core without data waits until it has joined or formed one.
+    /// Finds the core's cluster. A core without data waits until it has joined or founded one.
     pub(super) async fn join(self, folder: &DataFolder) -> Result<(Arc<RaftNode>, RunningLink)> {
         let CoreLink { links, options } = self;
         let core =
@@ -82,6 +77,30 @@ impl CoreLink {
     }
 }
 
+fn core_options(config: &Config, ports: &Ports, identity: &NodeIdentity) -> Result<CoreOptions> {
+    let mut options = config.core_options(identity.link.name().short(), SHARDS);
+    let credentials = identity.credentials();
+    let host = match (config.link.address.rsplit_once(':'), identity.hosts.first()) {
+        (Some((host, _)), _) => host.trim_matches(['[', ']']).to_owned(),
+        (None, Some(host)) if !ports.link.is_loopback() => host.clone(),
+        (None, _) if ports.link.socket().ip().is_unspecified() => {
+            bail!(
+                "other nodes have to reach this core: give its host name or IP address with --host"
+            )
+        }
+        (None, _) => ports.link.socket().ip().to_string(),
+    };
+    if options.address.is_empty() {
+        options.address = with_port(&host, ports.link.port);
+    }
+    if options.zone.is_empty() {
+        options.zone = credentials.location;
+    }
+    options.peers.extend(credentials.cores.into_iter().map(|core| core.link));
+    let (key, founds) = (identity.link.key().to_string(), identity.is_founding());
+    Ok(CoreOptions { admin_address: with_port(&host, ports.admin.port), key, founds, ..options })
+}
+
 impl Core {
     /// Accepts the requests of edges and of other cores.
     pub(super) fn accept_links(&mut self, link: RunningLink, own_edge: EdgeId) {
@@ -92,7 +111,7 @@ impl Core {
         self.link_stage = link.stage;
         let member =
             EdgeMember { name: identity.name().to_string(), region: String::new(), levels: LEVELS };
-        self.process.watch_certificate(identity, Some(endpoint));
+        self.renew_certificates(Some(endpoint));
         // The core's own edge joins the cluster, so that queries on other cores do not wait for it while it is away.
         let join = MetaCommand::JoinEdge { id: own_edge.to_string(), member };
         let groups = self.cluster.groups.clone();

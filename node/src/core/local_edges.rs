@@ -20,9 +20,7 @@ use tributary_spanmetrics::Labels;
 use super::running::Core;
 use crate::demo;
 use crate::health::ComponentHealth;
-use crate::probe::Target;
 use crate::process::Stage;
-use crate::process::ports::listen_anywhere;
 
 const OWN_EDGE_DIR: &str = "edge";
 /// The folder of all edges other than the core's own.
@@ -64,12 +62,9 @@ impl Core {
     async fn start_demo_edge(&mut self, name: &str, region: &str, seed: u64) -> Result<()> {
         let labels = Labels::from_pairs([("region", region)]);
         let edge = self.start_edge(name, &format!("{EDGES_DIR}/{name}"), &labels).await?;
-        let (grpc, grpc_address) = listen_anywhere().await?;
-        let (http, http_address) = listen_anywhere().await?;
-        self.process.start_receivers(Listeners { grpc: vec![grpc], http: vec![http] }, edge);
-        let target = Target::receiver("tributary-edge", http_address);
-        self.process.probe_targets.push(target.with_label("region", region));
-        self.process.start_traffic(seed, region, grpc_address)
+        let target = self.process.start_demo(seed, region, edge).await?;
+        self.process.probe_targets.push(target);
+        Ok(())
     }
 
     /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports that and goes on.

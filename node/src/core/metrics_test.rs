@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_spanmetrics::Labels;
+use tributary_spanmetrics::{Labels, Tenant};
 
 use super::running::Core;
 use super::servers::ServerListeners;
@@ -10,13 +10,15 @@ use super::servers::ServerListeners;
 const PAGE: &str = include_str!("../../../docs/metrics.md");
 
 /// Labels whose values depend on the configuration or the build, so that the page does not list them.
-const FREE_LABELS: [&str; 2] = ["edge", "version"];
+const FREE_LABELS: [&str; 3] = ["edge", "tenant", "version"];
 
 /// The labels of each metric, with their values if the page lists them.
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
-/// Metrics that only a core with others has.
-const OF_CLUSTERS: [&str; 4] = [
+/// Metrics that only a core with others has, or one whose tenants have limits.
+const OF_CLUSTERS: [&str; 6] = [
+    "tributary_tenant_limit",
+    "tributary_tenant_groups",
     "tributary_link_certificate_remaining_seconds",
     "tributary_link_requests_total",
     "tributary_core_up",
@@ -30,6 +32,7 @@ async fn documented_metrics_are_those_of_a_running_node() {
     let edge = core.start_edge("local", "edge", &Labels::default()).await.expect("opens");
     // No listeners are needed: metrics exist before they are requested.
     core.serve(ServerListeners::default(), edge);
+    core.cluster.node.access.account(&Tenant::default());
     let mut exported = Labelled::new();
     for metric in core.process.registry.collect() {
         let labels = exported.entry(metric.name.to_owned()).or_default();

@@ -5,13 +5,18 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, bail};
-use tracing::warn;
+use tracing::{error, info, warn};
+use tributary_access::Fingerprint;
+use tributary_journal::disk::Files;
+use tributary_link::quinn::Endpoint;
 use tributary_query::span_series::{self, SpanSeries};
-use tributary_raft::{Cluster, LinkedCore, MetaCommand, RaftNode, ReplicatedStore};
+use tributary_raft::{Cluster, CoreOptions, LinkedCore, MetaCommand, RaftNode, ReplicatedStore};
 use tributary_store::{ScrubHandle, Scrubber};
 
+use crate::admin::{new_key, put_operator_key};
 use crate::clock::SystemClock;
 use crate::config::Config;
+use crate::identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
@@ -40,14 +45,18 @@ impl Core {
         options: Options,
         ports: Ports,
         folder: DataFolder,
+        identity: Option<Arc<NodeIdentity>>,
     ) -> Result<Core> {
-        let core_options = options.config.core_options("", DEV_SHARDS);
+        let key =
+            identity.as_ref().map(|identity| identity.link.key().to_string()).unwrap_or_default();
+        let core_options = CoreOptions { key, ..options.config.core_options("", DEV_SHARDS) };
         let linked = LinkedCore::open(folder.disk.clone(), core_options, None)
             .await
             .context(folder.cannot_open())?;
         let node = linked.join(Arc::new(SystemClock)).await.context(folder.cannot_open())?;
         let (from, to) = (node.roster().settings.clone(), options.config.settings());
-        let core = Core { is_dev: true, ..Core::open(options, ports, folder, node).await? };
+        let core =
+            Core { is_dev: true, ..Core::open(options, ports, folder, identity, node).await? };
         if from != to {
             core.cluster.groups.change_state(&MetaCommand::ChangeSettings { from, to }).await?;
         }
@@ -58,11 +67,14 @@ impl Core {
         options: Options,
         ports: Ports,
         folder: DataFolder,
+        identity: Option<Arc<NodeIdentity>>,
         node: Arc<RaftNode>,
     ) -> Result<Core> {
         let mut store_stage = Stage::new();
         let cluster = open_cluster(&options, &folder, node, &mut store_stage).await?;
-        let process = Process::new(options, ports, folder);
+        let process = Process::new(options, ports, folder, identity, cluster.node.access.clone())?;
+        let limited = cluster.clone();
+        process.registry.add(&[], move || limited.collect_limits());
         let (store, groups) = (cluster.store.clone(), cluster.groups.clone());
         process.registry.add(&[], move || store.collect());
         process.registry.add(&[], move || groups.collect());
@@ -83,7 +95,35 @@ impl Core {
             link_stage: Stage::new(),
         };
         core.watch_free_space();
+        core.finish_founding().await?;
         Ok(core)
+    }
+
+    /// Makes the first operator key of a new cluster. After a crash in between, the next start makes another one.
+    async fn finish_founding(&self) -> Result<()> {
+        let Some(identity) =
+            self.process.identity.as_ref().filter(|identity| identity.is_founding())
+        else {
+            return Ok(());
+        };
+        let key = new_key();
+        self.process.folder.disk.replace(OPERATOR_KEY_FILE, format!("{key}\n").into()).await?;
+        put_operator_key(&self.cluster, Fingerprint::of(key))
+            .await
+            .context("cannot make the first operator key")?;
+        let file = self.process.options.data.join(OPERATOR_KEY_FILE);
+        info!("this core has founded a cluster, whose operator key is in {}", file.display());
+        identity.finish_founding().await
+    }
+
+    pub(super) fn renew_certificates(&mut self, link: Option<Endpoint>) {
+        let Some(identity) = self.process.identity.clone() else { return };
+        let renewal = renew_as_core(identity, self.cluster.node.clone(), link);
+        self.link_stage.spawn_endless("the renewal of the certificates", async {
+            if let Err(error) = renewal.await {
+                error!("the core cannot issue its certificates: {error:#}");
+            }
+        });
     }
 
     /// Opens the only core of a cluster with the default configuration.
@@ -91,9 +131,9 @@ impl Core {
     pub(super) async fn open_for_test(data: &std::path::Path) -> Core {
         let options = Options { data: data.join("data"), ..Options::default() };
         // No process listens on these ports, so no probe succeeds by chance.
-        let ports = Ports::with_offset(50_000).expect("fits");
+        let ports = Ports::new(&options.config.listen, 50_000).expect("fits");
         let folder = DataFolder::open_for_core(&options).await.expect("opens");
-        Core::open_alone(options, ports, folder).await.expect("opens")
+        Core::open_alone(options, ports, folder, None).await.expect("opens")
     }
 
     /// The series of this core's shards.
@@ -120,7 +160,9 @@ impl Core {
 
     pub(super) fn start_retention(&mut self) {
         let process = &mut self.process;
-        let read_options = |settings: &_| Config::from_settings(settings).store.retention_options();
+        let read_options = |settings: &_, directory: &_| {
+            Config::from_settings(settings).store.retention_options(directory)
+        };
         let task = RetentionTask::new(self.cluster.clone(), read_options);
         process.input_stage.spawn("the retention task", |shutdown| task.run(shutdown));
     }

@@ -8,15 +8,15 @@ use tokio::net::TcpListener;
 use tributary_edge::EdgeHandle;
 use tributary_query::{self as query, Engine};
 use tributary_raft::ShardReads;
-use tributary_spanmetrics::Tenant;
 
 use super::running::Core;
-use crate::admin::{AdminService, EdgeDirectory, cluster_router, edges_router};
+use crate::admin::{self, AdminService, EdgeDirectory, TenantAdmin, cluster_router, edges_router};
 use crate::api::{self, Api};
 use crate::config::Config;
-use crate::http::{self, Protocol};
+use crate::http::{self, Guard, Protocol};
 use crate::probe::{self, Target};
-use crate::process::ports::{Ports, listen, loopback};
+use crate::process::Protection;
+use crate::process::ports::{Ports, listen};
 use crate::remote_write::RemoteWrite;
 use crate::{health, self_metrics, web};
 
@@ -47,25 +47,43 @@ impl ServerListeners {
 impl Core {
     /// Starts the servers, and the prober that checks them. Samples are stored through `own_edge`.
     pub(super) fn serve(&mut self, listeners: ServerListeners, own_edge: EdgeHandle) {
-        let api_address = loopback(self.process.ports.api);
-        self.process.probe_targets.push(Target::page("tributary-api", api_address, "/health"));
+        let target = self.process.own_target(self.process.ports.api, |address| {
+            Target::page("tributary-api", address, "/health")
+        });
+        self.process.probe_targets.push(target);
         let (prober, probes) = self.process.prober(own_edge.clone());
         let api = self.query_api(probes.clone());
         self.observe_probes(&probes);
         let edges = Arc::new(EdgeDirectory(self.cluster.clone()));
         let api = self.api_router(api, own_edge).merge(edges_router(edges.clone()));
-        let admin =
-            AdminService { cluster: self.cluster.clone(), edges, is_dev: self.is_dev }.router();
+        self.serve_admin(listeners.admin, edges);
 
         let process = &mut self.process;
-        process.input_stage.serve("the API", listeners.api, api);
+        process.serve("the API", listeners.api, api, api::demands);
         process.serve_self_metrics(listeners.self_metrics);
         process.serve_span_metrics(listeners.span_metrics);
-        let grpc = http::Options { protocol: Protocol::Http2, ..http::Options::default() };
-        let serve_admin = |shutdown| http::serve(listeners.admin, admin, grpc, shutdown);
-        process.input_stage.spawn("the admin port", serve_admin);
         process.serve_health(listeners.health);
         process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
+    }
+
+    fn serve_admin(&mut self, listeners: Vec<TcpListener>, edges: Arc<EdgeDirectory>) {
+        let (cluster, process) = (self.cluster.clone(), &mut self.process);
+        let Protection { keys, tls } =
+            process.identity.as_ref().map_or_else(Protection::default, |identity| {
+                Protection::of_admin_port(
+                    &process.options.config.listen,
+                    process.ports.is_exposed(),
+                    identity.server.clone(),
+                )
+            });
+        let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
+        let service = AdminService { cluster, edges, tenants, identity, is_dev: self.is_dev };
+        let router =
+            Guard { keys, ..process.guard.clone() }.protect(service.router(), admin::demands);
+        let grpc = http::Options { protocol: Protocol::Http2, tls, ..http::Options::default() };
+        process
+            .input_stage
+            .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
     fn query_api(&self, probes: probe::Handle) -> Api {
@@ -82,7 +100,9 @@ impl Core {
             source: source.clone(),
         };
         let node = self.cluster.node.clone();
+        let edges = EdgeDirectory(self.cluster.clone());
         let options = api::Options {
+            regions: Arc::new(move || edges.regions()),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
                 Config::from_settings(&node.roster().settings).store.retention.longest().to_string()
@@ -95,8 +115,15 @@ impl Core {
             ..query::Options::default()
         });
         let clock = self.process.clock.clone();
-        let api =
-            Api::new(options, engine, Arc::new(source), storage, Tenant::default(), probes, clock);
+        let api = Api::new(
+            options,
+            engine,
+            Arc::new(source),
+            storage,
+            self.cluster.node.access.clone(),
+            probes,
+            clock,
+        );
         let metrics = api.metrics().clone();
         self.process.registry.add(&[], move || metrics.collect());
         api
@@ -116,11 +143,11 @@ impl Core {
     /// The routes of the query API, and of what shares its port.
     fn api_router(&self, api: Api, own_edge: EdgeHandle) -> Router {
         let process = &self.process;
-        let remote_write = RemoteWrite::new(own_edge);
+        let remote_write = RemoteWrite::new(own_edge, self.cluster.node.access.clone());
         let metrics = remote_write.metrics().clone();
         process.registry.add(&[], move || metrics.collect());
         let naming = process.options.config.names.naming();
-        let settings = web::PageSettings { otlp_http_port: process.ports.otlp_http, naming };
+        let settings = web::PageSettings { otlp_http_port: process.ports.otlp_http.port, naming };
         api::router(api)
             .merge(web::router(settings))
             // A Prometheus serves its own metrics on the port of its API.

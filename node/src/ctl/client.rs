@@ -1,26 +1,70 @@
 //! Calls the admin API of a core.
 
+use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
+use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
+use tributary_access::Fingerprint;
+use tributary_link::pki::fingerprint_of;
 use tributary_proto::admin::admin_client::AdminClient;
-use tributary_proto::admin::{StatusAnswer, StatusRequest};
+use tributary_proto::admin::{DirectoryChanged, StatusAnswer, StatusRequest};
+
+use crate::admin::connect;
+use crate::identity::{AUTHORITY_FILE, OPERATOR_KEY_FILE, read_secret};
+use crate::process::ports::is_on_loopback;
 
 /// How long a core may take. It gives up earlier on a change that finds no majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
+
+type Client = AdminClient<InterceptedService<Channel, SendKey>>;
 
 /// How to reach a core, and what to print.
 #[derive(Args)]
 pub struct AdminArgs {
     /// Admin port of a core
-    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:7444")]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        env = "TRIBUTARY_ADDRESS",
+        default_value = "localhost:7444"
+    )]
     address: String,
+    /// Data folder of a core on this machine, which has the authority's certificate and an operator key
+    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value = "./data")]
+    pub(super) data: PathBuf,
+    /// File with the authority's certificate, instead of that in the data folder
+    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
+    ca: Option<PathBuf>,
+    /// File with an operator key, or - for standard input. The default is TRIBUTARY_KEY, or else the key in the data folder
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(super) output: Output,
+    /// Standard input can be read only once.
+    #[arg(skip)]
+    key: OnceLock<Option<String>>,
+}
+
+/// Adds the operator key to each call.
+pub(super) struct SendKey(Option<AsciiMetadataValue>);
+
+impl Interceptor for SendKey {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        Ok(request)
+    }
 }
 
 impl AdminArgs {
@@ -31,30 +75,80 @@ impl AdminArgs {
     /// Connects to the core and makes one call. Errors say what to do.
     pub(super) async fn call<A>(
         &self,
-        call: impl AsyncFnOnce(&mut AdminClient<Channel>) -> Result<Response<A>, Status>,
+        call: impl AsyncFnOnce(&mut Client) -> Result<Response<A>, Status>,
     ) -> Result<A> {
-        let address = &self.address;
-        let wrong =
-            || format!("{address:?} is not the address of an admin port, such as localhost:7444");
-        let plain = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
-        if !plain.contains(':') {
-            bail!("{}", wrong());
+        let key = self.key()?.map(|key| format!("Bearer {key}").parse()).transpose();
+        let key = SendKey(key.context("the operator key has characters that no key has")?);
+        self.answer(Box::pin(call(&mut AdminClient::with_interceptor(self.connect().await?, key))))
+            .await
+    }
+
+    pub(super) async fn connect(&self) -> Result<Channel> {
+        let (address, authority) = (self.address(), self.authority()?);
+        if authority.is_none() && address.contains(':') && !is_on_loopback(address) {
+            bail!(
+                "a core on another machine needs TLS: name the certificate of its authority with --ca, as 'tributary ctl ca show' prints it"
+            );
         }
-        let endpoint = Endpoint::from_shared(format!("http://{plain}")).with_context(wrong)?;
-        let channel = endpoint.connect().await.with_context(|| {
-            format!("cannot reach a core at {address}: is it running? --address names another one")
-        })?;
-        let answer =
-            tokio::time::timeout(ANSWER_TIMEOUT, call(&mut AdminClient::new(channel))).await;
+        Box::pin(connect(address, authority)).await
+    }
+
+    pub(super) async fn answer<A>(
+        &self,
+        call: impl Future<Output = Result<Response<A>, Status>>,
+    ) -> Result<A> {
+        let address = self.address();
+        let answer = timeout(ANSWER_TIMEOUT, call).await;
         let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may still be waiting for its cluster, as its log would say"))?;
         answer.map(Response::into_inner).map_err(|status| match status.code() {
-            Code::Cancelled | Code::Unknown => {
-                anyhow!("{address} is no admin port, or its core has just ended: a core prints its admin port at the start")
-            }
+            Code::Cancelled | Code::Unknown | Code::Internal if status.metadata().is_empty() => anyhow!(
+                "{address} needs TLS, is no admin port, or its core has just ended: --data names the data folder of a core on this \
+                 machine, and a core prints its admin port at the start"
+            ),
+            Code::Unauthenticated => Denied(status.message().into()).into(),
             _ => anyhow!("{}", status.message()),
         })
     }
+
+    fn address(&self) -> &str {
+        self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
+    }
+
+    fn authority(&self) -> Result<Option<Fingerprint>> {
+        let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(AUTHORITY_FILE)) else {
+            return Ok(None);
+        };
+        let text = std::fs::read_to_string(&file)
+            .with_context(|| format!("cannot read {}", file.display()))?;
+        fingerprint_of(&text)
+            .map(Some)
+            .with_context(|| format!("{} holds no certificate", file.display()))
+    }
+
+    fn key(&self) -> Result<Option<String>> {
+        if let Some(key) = self.key.get() {
+            return Ok(key.clone());
+        }
+        let given = read_secret(self.key_file.as_deref(), KEY_VARIABLE)?;
+        if given.is_some() {
+            return Ok(self.key.get_or_init(|| given).clone());
+        }
+        read_secret(self.in_data_folder(OPERATOR_KEY_FILE).as_deref(), KEY_VARIABLE)
+    }
+
+    /// A file that exists, or that this user may not look at.
+    fn in_data_folder(&self, name: &str) -> Option<PathBuf> {
+        Some(self.data.join(name)).filter(|file| file.try_exists().unwrap_or(true))
+    }
 }
+
+/// The core does not accept the operator key, so asking again does not help.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}. 'tributary ctl' takes its key from --key-file, from {KEY_VARIABLE}, or from the data folder that --data names. On the \
+     machine of a core, 'tributary ctl key recover' replaces a lost one"
+)]
+pub(super) struct Denied(String);
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
@@ -64,4 +158,14 @@ pub(super) enum Output {
 
 pub(super) fn print_json(value: &serde_json::Value) {
     println!("{value:#}");
+}
+
+/// Says which nodes have not confirmed a change of tenants or keys. `consequence` continues the sentence "they …".
+pub(super) fn warn_of_nodes_behind(changed: &DirectoryChanged, consequence: &str) {
+    if !changed.behind.is_empty() {
+        eprintln!(
+            "Warning: these nodes are away or slow, and {consequence} until they are in touch again: {}.",
+            changed.behind.join(", ")
+        );
+    }
 }

@@ -10,13 +10,23 @@ use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::wait_until;
 use super::status::{print_status, table_of_cores};
+use super::tokens::TokenArgs;
 use crate::admin::cluster_json::{cores_to_json, is_well};
+use crate::identity::Role;
 
 /// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
+    /// Prints the command by which a new core joins the cluster
+    Token {
+        /// What may fail together with the core, such as its data centre. The replicas of a shard are in distinct zones
+        #[arg(long, default_value = "")]
+        zone: String,
+        #[command(flatten)]
+        token: TokenArgs,
+    },
     /// Lists the cores of the cluster
     List(AdminArgs),
     /// Moves all data away from a running core, which then leaves the cluster and ends
@@ -27,7 +37,7 @@ pub enum NodeCommand {
         #[command(flatten)]
         leave: LeaveArgs,
     },
-    /// Removes a core that is lost for good. The other cores take over its shards
+    /// Removes a core that is lost for good, and ends its enrolment. The other cores take over its shards
     Remove(LeaveArgs),
 }
 
@@ -44,6 +54,7 @@ pub struct LeaveArgs {
 
 pub(super) async fn run(command: NodeCommand) -> Result<()> {
     match command {
+        NodeCommand::Token { zone, token } => token.create(Role::Core, zone).await,
         NodeCommand::List(admin) => {
             let status = admin.status().await?;
             match admin.output {
@@ -75,9 +86,7 @@ async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Res
     }
     let status =
         wait_until(admin, |status| status.cores.iter().all(|core| core.node != id)).await?;
-    eprintln!(
-        "{core} has left the cluster, and may be switched off. Take it out of link.cores of the edges."
-    );
+    eprintln!("{core} has left the cluster, and may be switched off.");
     let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_well)).await;
     print_status(&settled.ok().and_then(Result::ok).unwrap_or(status), admin.output);
     Ok(())

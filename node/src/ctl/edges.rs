@@ -6,21 +6,31 @@ use tributary_proto::admin::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::{age, table};
+use super::tokens::TokenArgs;
 use crate::admin::edges::to_json;
+use crate::identity::Role;
 
 #[derive(Subcommand)]
 pub enum EdgeCommand {
+    /// Prints the command by which a new edge joins the cluster
+    Token {
+        /// The label `region` of all that the edge counts
+        #[arg(long, default_value = "")]
+        region: String,
+        #[command(flatten)]
+        token: TokenArgs,
+    },
     /// Lists all edges of the cluster, also those that are away
     List {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Removes an edge that does not come back, so that queries stop waiting for it. What it has not sent is lost
+    /// Ends the enrolment of an edge, and lets queries stop waiting for it. What it has not sent is lost
     Remove {
         /// Name or id
         #[arg(value_name = "EDGE")]
         edge: String,
-        /// Removes it even if it is connected. It ends, and joins again as a new edge when it is started
+        /// Removes it even if it is connected. It ends, and needs an empty folder and a new token to join again
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -30,6 +40,7 @@ pub enum EdgeCommand {
 
 pub(super) async fn run(command: EdgeCommand) -> Result<()> {
     match command {
+        EdgeCommand::Token { region, token } => token.create(Role::Edge, region).await?,
         EdgeCommand::List { admin } => {
             let listed =
                 admin.call(async |core| core.list_edges(ListEdgesRequest {}).await).await?;
@@ -60,7 +71,8 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
         return print_json(&edges.iter().map(to_json).collect());
     }
-    let header = ["NAME", "REGION", "STATE", "COMPLETE", "WAITING", "ID"].map(str::to_owned);
+    let header =
+        ["NAME", "REGION", "STATE", "COMPLETE", "WAITING", "KEYS", "ID"].map(str::to_owned);
     let row = |edge: &EdgeStatus| {
         let state = match (edge.is_connected, edge.reported_ms) {
             (true, _) => format!("connected to {}", edge.core),
@@ -69,7 +81,15 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
         };
         let EdgeStatus { name, region, id, .. } = edge.clone();
         let waiting = format!("{} KiB", edge.waiting_bytes.div_ceil(1024));
-        [name, region, state, age(edge.complete_to_ms), waiting, id]
+        [
+            name,
+            region,
+            state,
+            age(edge.complete_to_ms),
+            waiting,
+            if edge.is_behind { "behind" } else { "current" }.into(),
+            id,
+        ]
     };
     print!("{}", table([header].into_iter().chain(edges.iter().map(row)).collect()));
 }

@@ -1,34 +1,45 @@
 //! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
 
-mod ca;
 mod client;
 mod cores;
 mod edges;
+mod keys;
 mod progress;
 mod settings;
 mod shards;
 mod status;
 mod table;
+mod tenants;
+mod tokens;
 
 use anyhow::Result;
 use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Makes the certificates with which nodes recognise each other
-    #[command(subcommand)]
-    Ca(ca::CaCommand),
     /// Shows how the cluster is, and what needs attention
     Status(status::StatusArgs),
-    /// Lists, drains and removes cores
-    #[command(subcommand)]
+    /// Adds, lists, drains and removes cores
+    #[command(subcommand, visible_alias = "core")]
     Node(cores::NodeCommand),
     /// Lists shards, with their leaders and replicas
     #[command(subcommand)]
     Shard(shards::ShardCommand),
-    /// Lists and removes edges
+    /// Adds, lists and removes edges
     #[command(subcommand)]
     Edge(edges::EdgeCommand),
+    /// Creates, shows and deletes tenants
+    #[command(subcommand)]
+    Tenant(tenants::TenantCommand),
+    /// Creates, lists and revokes keys
+    #[command(subcommand)]
+    Key(keys::KeyCommand),
+    /// Lists and revokes the tokens by which nodes enrol
+    #[command(subcommand)]
+    Token(tokens::TokenCommand),
+    /// Shows the certificate authority that clients have to trust
+    #[command(subcommand)]
+    Ca(tokens::CaCommand),
     /// Shows and changes the settings that all cores share, such as retention
     #[command(subcommand)]
     Settings(settings::SettingsCommand),
@@ -39,7 +50,10 @@ pub enum Command {
 
 pub async fn run(command: Command) -> Result<()> {
     match command {
-        Command::Ca(command) => ca::run(command),
+        Command::Ca(command) => tokens::show_authority(command).await,
+        Command::Tenant(command) => tenants::run(command).await,
+        Command::Key(command) => keys::run(command).await,
+        Command::Token(command) => tokens::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Node(command) => cores::run(command).await,
         Command::Shard(command) => shards::run(command).await,

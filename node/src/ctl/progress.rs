@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::time::{Instant, sleep};
 use tributary_proto::admin::StatusAnswer;
 
-use super::client::AdminArgs;
+use super::client::{AdminArgs, Denied};
 use super::table::{size, time};
 use crate::admin::cluster_json::{given, is_settled};
 
@@ -83,7 +83,9 @@ async fn status_once_reachable(admin: &AdminArgs) -> Result<StatusAnswer> {
     let began = Instant::now();
     loop {
         match admin.status().await {
-            Err(_) if began.elapsed() < UNREACHABLE_TIMEOUT => sleep(ASK_EVERY).await,
+            Err(error) if began.elapsed() < UNREACHABLE_TIMEOUT && !error.is::<Denied>() => {
+                sleep(ASK_EVERY).await
+            }
             status => return status,
         }
     }

@@ -15,9 +15,9 @@ pub enum SettingsCommand {
     Show(AdminArgs),
     /// Changes a setting on all cores
     Set {
-        /// Path as in the configuration file, such as store.retention.raw or store.tenants.shop.raw
+        /// Path as in the configuration file, such as store.retention.raw
         name: String,
-        /// A duration, such as 30d. `inherit` removes a setting of a tenant
+        /// A duration, such as 30d
         value: String,
         /// Confirms a shorter retention, which deletes older data for good
         #[arg(long)]

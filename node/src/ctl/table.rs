@@ -3,11 +3,25 @@
 use tributary_proto::Clock;
 
 use crate::clock::SystemClock;
+use crate::config::Duration;
 
 pub(super) fn age(at_ms: Option<i64>) -> String {
     at_ms.map_or("never".into(), |at_ms| {
         format!("{} ago", time((SystemClock.now_ms() - at_ms).max(0) as u64 / 1000))
     })
+}
+
+pub(super) fn expiry(at_ms: Option<i64>) -> String {
+    match at_ms.map(|at_ms| at_ms - SystemClock.now_ms()) {
+        None => "never".into(),
+        Some(..=0) => format!("expired {}", age(at_ms)),
+        Some(left_ms) => format!("in {}", time(left_ms as u64 / 1000)),
+    }
+}
+
+/// The time at which something expires that lives for `ttl` from now on.
+pub(super) fn after(ttl: Duration) -> i64 {
+    SystemClock.now_ms() + ttl.as_ms() as i64
 }
 
 pub(super) fn time(seconds: u64) -> String {

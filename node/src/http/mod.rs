@@ -2,8 +2,10 @@
 //! time. The routes are in the module of each port. Also reads and writes RFC 3339 times.
 
 mod escape_request;
+mod guard;
 pub mod rfc3339;
 mod serve;
 mod write_timeout;
 
+pub use guard::{Demands, Guard};
 pub use serve::{Options, Protocol, serve};

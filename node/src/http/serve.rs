@@ -16,13 +16,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
 
 use super::escape_request::EscapeRequest;
 use super::write_timeout::WriteTimeout;
 
-#[derive(Clone, Copy, Debug)]
+/// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections. `tributary ctl` connects for
+/// each call.
+const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Debug)]
 pub struct Options {
     /// Maximum number of open connections. Further ones wait in the backlog of the listeners.
     pub max_connections: usize,
@@ -33,12 +39,13 @@ pub struct Options {
     /// How long running requests may take after shutdown begins.
     pub grace: Duration,
     pub protocol: Protocol,
+    pub tls: TlsPolicy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     Http1,
-    /// HTTP/2 without TLS, for gRPC.
+    /// HTTP/2, for gRPC.
     Http2,
 }
 
@@ -50,6 +57,7 @@ impl Default for Options {
             write_timeout: Duration::from_secs(30),
             grace: Duration::from_millis(500),
             protocol: Protocol::Http1,
+            tls: TlsPolicy::Off,
         }
     }
 }
@@ -62,13 +70,17 @@ pub async fn serve(
     shutdown: Shutdown,
 ) {
     let permits = Arc::new(Semaphore::new(options.max_connections));
+    let tls = TlsAcceptor::new(
+        &options.tls,
+        if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Http2 },
+    );
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             () = shutdown.requested() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             (stream, permit) = accept(&listeners, &permits) => {
-                let connection = handle_connection(stream, router.clone(), options, shutdown.clone());
+                let connection = handle_connection(stream, tls.clone(), router.clone(), options.clone(), shutdown.clone());
                 connections.spawn(async move {
                     connection.await;
                     drop(permit);
@@ -82,7 +94,7 @@ pub async fn serve(
             log_panic(ended);
         }
     };
-    if tokio::time::timeout(options.grace, drained).await.is_err() {
+    if timeout(options.grace, drained).await.is_err() {
         warn!(
             connections = connections.len(),
             "closing connections whose requests did not finish in time"
@@ -107,7 +119,7 @@ async fn accept(
             Err(error) => {
                 // Probably out of file descriptors. Wait, to avoid a busy loop.
                 warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                sleep(Duration::from_millis(100)).await;
             }
         }
     }
@@ -115,12 +127,21 @@ async fn accept(
 
 async fn handle_connection(
     stream: TcpStream,
+    tls: TlsAcceptor,
     router: Router,
     options: Options,
     shutdown: Shutdown,
 ) {
     // Responses are written at once, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
+    let accepted = tokio::select! {
+        accepted = timeout(options.header_timeout, Box::pin(tls.accept(stream))) => accepted,
+        () = shutdown.requested() => return,
+    };
+    let stream = match accepted.unwrap_or_else(|late| Err(late.into())) {
+        Ok(stream) => stream,
+        Err(error) => return debug!(%error, "a TLS handshake has failed"),
+    };
     let stream = WriteTimeout::new(stream, options.write_timeout);
     let builder = Builder::new(TokioExecutor::new());
     match options.protocol {
@@ -129,7 +150,11 @@ async fn handle_connection(
             builder.http1().timer(TokioTimer::new()).header_read_timeout(options.header_timeout);
             converse(builder, EscapeRequest::new(stream), router, shutdown).await;
         }
-        Protocol::Http2 => converse(builder.http2_only(), stream, router, shutdown).await,
+        Protocol::Http2 => {
+            let _ =
+                timeout(MAX_HTTP2_AGE, converse(builder.http2_only(), stream, router, shutdown))
+                    .await;
+        }
     }
 }
 
@@ -167,7 +192,7 @@ mod tests {
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::{Notify, watch};
-    use tokio::time::{Instant, timeout};
+    use tokio::time::Instant;
 
     use super::*;
 

@@ -1,12 +1,15 @@
 //! A minimal HTTP/1.1 client for probes. It opens a connection for each request and reads only the status, without
-//! redirects or TLS.
+//! redirects.
 
 use std::io;
 use std::net::SocketAddr;
 
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tributary_access::Fingerprint;
+use tributary_link::pki::NODE_DNS_NAME;
+use tributary_link::tcp::{self, Alpn};
 
 #[derive(Clone, Debug)]
 pub(super) struct ProbeRequest {
@@ -15,6 +18,9 @@ pub(super) struct ProbeRequest {
     method: &'static str,
     /// Additional headers, each with its line end.
     headers: &'static str,
+    pub(super) key: Option<String>,
+    /// The authority of the port's certificate, if the port speaks TLS.
+    pub(super) authority: Option<Fingerprint>,
 }
 
 #[derive(Debug, Error)]
@@ -34,33 +40,59 @@ const STATUS_BYTES: usize = 12;
 
 impl ProbeRequest {
     pub(super) fn get(address: SocketAddr, path: &str) -> Self {
-        ProbeRequest { address, path: path.to_owned(), method: "GET", headers: "" }
+        ProbeRequest {
+            address,
+            path: path.to_owned(),
+            method: "GET",
+            headers: "",
+            key: None,
+            authority: None,
+        }
     }
 
     /// An OTLP request without spans, which is an empty protobuf message.
     pub(super) fn post_no_spans(address: SocketAddr) -> Self {
         ProbeRequest {
-            address,
-            path: "/v1/traces".to_owned(),
             method: "POST",
             headers: "Content-Type: application/x-protobuf\r\nContent-Length: 0\r\n",
+            ..ProbeRequest::get(address, "/v1/traces")
         }
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}{}", self.address, self.path)
+        format!("{}://{}{}", self.scheme(), self.address, self.path)
+    }
+
+    pub(super) fn scheme(&self) -> &'static str {
+        if self.authority.is_some() { "https" } else { "http" }
     }
 
     /// Succeeds if the response has a status of 2xx. The caller must set a timeout.
     pub(super) async fn send(&self) -> Result<(), RequestError> {
         let unreachable = |error| RequestError::Connect(self.address, error);
-        let mut stream = TcpStream::connect(self.address).await.map_err(unreachable)?;
-        let ProbeRequest { address, path, method, headers } = self;
+        let stream = TcpStream::connect(self.address).await.map_err(unreachable)?;
+        match self.authority {
+            Some(authority) => {
+                let connected =
+                    Box::pin(tcp::connect(stream, authority, NODE_DNS_NAME, Alpn::Http1)).await;
+                self.exchange(Box::new(connected.map_err(unreachable)?)).await
+            }
+            None => self.exchange(stream).await,
+        }
+    }
+
+    async fn exchange(
+        &self,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    ) -> Result<(), RequestError> {
+        let ProbeRequest { address, path, method, headers, key, .. } = self;
+        let key = key.as_ref().map(|key| format!("X-API-Key: {key}\r\n")).unwrap_or_default();
         let head = format!(
             "{method} {path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: tributary-probe\r\n\
-             Connection: close\r\n{headers}\r\n"
+             Connection: close\r\n{headers}{key}\r\n"
         );
         stream.write_all(head.as_bytes()).await?;
+        stream.flush().await?;
         let mut status = [0; STATUS_BYTES];
         stream.read_exact(&mut status).await?;
         // Read the whole response: otherwise closing resets the connection, which the server may log as an error.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tributary_access::Fingerprint;
 use tributary_spanmetrics::Labels;
 
 use super::request::ProbeRequest;
@@ -26,6 +27,13 @@ impl Target {
         Target::new(job, ProbeRequest::post_no_spans(address))
     }
 
+    /// Sends a key with each probe, over TLS if there is an `authority`.
+    pub fn with_credentials(mut self, key: &str, authority: Option<Fingerprint>) -> Self {
+        self.request.key = Some(key.into());
+        self.request.authority = authority;
+        self
+    }
+
     pub fn with_label(mut self, name: &str, value: &str) -> Self {
         self.labels.set(name, value);
         self
@@ -33,6 +41,10 @@ impl Target {
 
     pub fn url(&self) -> String {
         self.request.url()
+    }
+
+    pub fn scheme(&self) -> &'static str {
+        self.request.scheme()
     }
 
     pub fn address(&self) -> SocketAddr {

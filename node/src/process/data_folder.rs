@@ -1,5 +1,7 @@
 //! The data folder of a process.
 
+use std::fs::{Permissions, set_permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,6 +10,8 @@ use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
 
 use super::options::Options;
+use crate::config::Config;
+use crate::identity::{Joining, NodeIdentity, Role};
 
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
@@ -27,6 +31,19 @@ impl DataFolder {
         let (disk, path) = (open_disk(options)?, options.data.clone());
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
         Ok(DataFolder { disk, path, _lock: lock })
+    }
+
+    /// Reads the node's identity, or gets one at the first start. Only the owner can read the folder from then on.
+    pub(crate) async fn identity(
+        &self,
+        role: Role,
+        joining: &Joining,
+        config: &Config,
+    ) -> Result<Arc<NodeIdentity>> {
+        set_permissions(&self.path, Permissions::from_mode(0o700)).with_context(|| {
+            format!("{} holds private keys, and cannot be closed to other users: run the node as its owner", self.path.display())
+        })?;
+        Box::pin(NodeIdentity::obtain(role, joining, config, self.disk.clone())).await
     }
 
     /// The context for errors of opening something in the folder.

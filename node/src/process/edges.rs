@@ -1,15 +1,17 @@
 //! What every process does with the edges that it runs.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rand::Rng;
-use tributary_edge::receivers::{Listeners, Receivers};
+use tributary_edge::receivers::{self, Listeners, Receivers};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_proto::{BootId, EdgeId, Shards};
 use tributary_spanmetrics::Labels;
 
+use super::ports::listen_anywhere;
+use super::protection::Protection;
 use super::running::Process;
+use crate::probe::Target;
 use crate::{demo, health};
 
 impl Process {
@@ -22,7 +24,9 @@ impl Process {
         labels: &Labels,
         shards: Arc<dyn Shards>,
     ) -> Result<EdgeHandle, EdgeError> {
-        let options = self.options.config.edge.options(dir, labels);
+        let access = self.guard.access.clone();
+        let options =
+            tributary_edge::Options { access, ..self.options.config.edge.options(dir, labels) };
         let journal_limit = options.journal_limit_bytes;
         let files = self.folder.disk.clone();
         let (edge, handle) =
@@ -50,20 +54,34 @@ impl Process {
     }
 
     pub(crate) fn start_receivers(&mut self, listeners: Listeners, edge: EdgeHandle) {
-        let receivers = Receivers::new(self.options.config.receivers.options(), listeners, edge);
+        self.receive(listeners, edge, self.protection.clone());
+    }
+
+    fn receive(
+        &mut self,
+        listeners: Listeners,
+        edge: EdgeHandle,
+        Protection { keys, tls }: Protection,
+    ) {
+        let options = receivers::Options { keys, tls, ..self.options.config.receivers.options() };
+        let receivers = Receivers::new(options, listeners, edge);
         self.input_stage.spawn("the receivers", |shutdown| receivers.run(shutdown));
     }
 
-    /// Sends the demo's traffic of one region to an OTLP/gRPC receiver.
-    pub(crate) fn start_traffic(
+    /// Sends the demo's traffic of one region to an edge, through open receivers of its own on loopback. Returns the target
+    /// by which they can be probed.
+    pub(crate) async fn start_demo(
         &mut self,
         seed: u64,
         region: &str,
-        receiver: SocketAddr,
-    ) -> anyhow::Result<()> {
-        let traffic = demo::Traffic::new(seed, region, receiver, self.clock.clone())?;
+        edge: EdgeHandle,
+    ) -> anyhow::Result<Target> {
+        let (grpc, grpc_address) = listen_anywhere().await?;
+        let (http, http_address) = listen_anywhere().await?;
+        self.receive(Listeners { grpc: vec![grpc], http: vec![http] }, edge, Protection::default());
+        let traffic = demo::Traffic::new(seed, region, grpc_address, self.clock.clone())?;
         self.input_stage.spawn("the demo", |shutdown| traffic.run(shutdown));
-        Ok(())
+        Ok(Target::receiver("tributary-edge", http_address).with_label("region", region))
     }
 }
 

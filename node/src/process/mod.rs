@@ -5,12 +5,14 @@ mod data_folder;
 mod edges;
 mod options;
 pub(crate) mod ports;
+mod protection;
 mod running;
 mod signals;
 mod stage;
 
 pub(crate) use data_folder::DataFolder;
 pub use options::Options;
+pub(crate) use protection::Protection;
 pub(crate) use running::Process;
 pub(crate) use signals::StopSignals;
 pub(crate) use stage::Stage;

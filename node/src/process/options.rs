@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::config::Config;
+use crate::identity::Joining;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -11,6 +12,7 @@ pub struct Options {
     /// The number that is added to every port.
     pub port_offset: u16,
     pub config: Config,
+    pub joining: Joining,
     /// The seed of the demo's traffic, if the process runs the demo.
     pub demo: Option<u64>,
 }

@@ -1,49 +1,76 @@
-//! The ports of a process, on loopback only: 127.0.0.1, and ::1 if the machine has IPv6.
+//! The ports of a process, and its listeners.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, Result, bail};
 use tokio::net::TcpListener;
 use tributary_edge::receivers::Listeners;
 
+use crate::config::{Listen, ListenAddress};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ports {
-    pub(crate) otlp_grpc: u16,
-    pub(crate) otlp_http: u16,
-    pub(crate) api: u16,
+    pub(crate) otlp_grpc: ListenAddress,
+    pub(crate) otlp_http: ListenAddress,
+    pub(crate) api: ListenAddress,
     /// VictoriaMetrics's port, with the same API.
-    pub(crate) api_second: u16,
-    pub(crate) self_metrics: u16,
-    pub(crate) span_metrics: u16,
-    pub(crate) health: u16,
+    pub(crate) api_second: ListenAddress,
+    pub(crate) self_metrics: ListenAddress,
+    pub(crate) span_metrics: ListenAddress,
+    pub(crate) health: ListenAddress,
     /// UDP, for other nodes.
-    pub(crate) link: u16,
-    pub(crate) admin: u16,
+    pub(crate) link: ListenAddress,
+    pub(crate) admin: ListenAddress,
 }
 
 impl Ports {
-    pub(crate) fn with_offset(offset: u16) -> anyhow::Result<Self> {
-        let port = |base: u16| {
-            base.checked_add(offset).with_context(|| {
+    pub(crate) fn new(listen: &Listen, offset: u16) -> Result<Self> {
+        let port = |own: &str, usual| -> Result<ListenAddress> {
+            let ListenAddress { ip, port } = listen.resolve(own, usual).with_context(|| {
+                format!(
+                    "cannot listen on {:?}: give an IP address, such as 0.0.0.0",
+                    listen.address
+                )
+            })?;
+            let port = port.checked_add(offset).with_context(|| {
                 let most = u16::MAX - 13133;
                 format!("--port-offset {offset} is too large, since ports end at 65535: use at most {most}")
-            })
+            })?;
+            Ok(ListenAddress { ip, port })
         };
         Ok(Ports {
-            otlp_grpc: port(4317)?,
-            otlp_http: port(4318)?,
-            api: port(9090)?,
-            api_second: port(8428)?,
-            self_metrics: port(8888)?,
-            span_metrics: port(8889)?,
-            health: port(13133)?,
-            link: port(7443)?,
-            admin: port(7444)?,
+            otlp_grpc: port(&listen.otlp_grpc, 4317)?,
+            otlp_http: port(&listen.otlp_http, 4318)?,
+            api: port(&listen.api, 9090)?,
+            api_second: port(&listen.api_second, 8428)?,
+            self_metrics: port(&listen.self_metrics, 8888)?,
+            span_metrics: port(&listen.span_metrics, 8889)?,
+            health: port(&listen.health, 13133)?,
+            link: port(&listen.link, 7443)?,
+            admin: port(&listen.admin, 7444)?,
         })
     }
 
-    pub(crate) async fn listen_for_otlp(&self) -> anyhow::Result<Listeners> {
+    /// Whether other machines may reach any port but that for health checks.
+    pub(crate) fn is_exposed(&self) -> bool {
+        let Ports {
+            otlp_grpc,
+            otlp_http,
+            api,
+            api_second,
+            self_metrics,
+            span_metrics,
+            health: _,
+            link,
+            admin,
+        } = self;
+        ![otlp_grpc, otlp_http, api, api_second, self_metrics, span_metrics, link, admin]
+            .into_iter()
+            .all(ListenAddress::is_loopback)
+    }
+
+    pub(crate) async fn listen_for_otlp(&self) -> Result<Listeners> {
         Ok(Listeners {
             grpc: listen(self.otlp_grpc, "OTLP/gRPC").await?,
             http: listen(self.otlp_http, "OTLP/HTTP").await?,
@@ -51,16 +78,42 @@ impl Ports {
     }
 }
 
-pub(crate) fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
+impl ListenAddress {
+    pub(crate) fn is_loopback(&self) -> bool {
+        self.ip.is_none_or(|ip| ip.is_loopback())
+    }
+
+    /// The address of the port's only or first socket.
+    pub(crate) fn socket(&self) -> SocketAddr {
+        (self.ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), self.port).into()
+    }
+
+    /// The address at which the process reaches its own port.
+    pub(crate) fn local(&self) -> SocketAddr {
+        match self.ip {
+            Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => (Ipv4Addr::LOCALHOST, self.port).into(),
+            Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => (Ipv6Addr::LOCALHOST, self.port).into(),
+            Some(_) | None => self.socket(),
+        }
+    }
 }
 
-/// Listens on a port of all loopback addresses. `what` names its purpose in errors.
-pub(crate) async fn listen(port: u16, what: &str) -> anyhow::Result<Vec<TcpListener>> {
-    let mut listeners = Vec::new();
-    for address in
-        [SocketAddr::from((Ipv4Addr::LOCALHOST, port)), (Ipv6Addr::LOCALHOST, port).into()]
-    {
+/// Joins a host name or an IP address with a port.
+pub(crate) fn with_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// Whether an address with a port, such as `localhost:7444`, is on this machine.
+pub(crate) fn is_on_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
+
+/// Listens on a TCP port. `what` names its purpose in errors.
+pub(crate) async fn listen(at: ListenAddress, what: &str) -> Result<Vec<TcpListener>> {
+    let (mut listeners, port) = (Vec::new(), at.port);
+    let second = at.ip.is_none().then(|| SocketAddr::from((Ipv6Addr::LOCALHOST, port)));
+    for address in [at.socket()].into_iter().chain(second) {
         match TcpListener::bind(address).await {
             Ok(listener) => listeners.push(listener),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => bail!(
@@ -68,7 +121,7 @@ pub(crate) async fn listen(port: u16, what: &str) -> anyhow::Result<Vec<TcpListe
                  with --port-offset N",
                 address.ip()
             ),
-            Err(error) if address.is_ipv6() && is_no_such_address(&error) => {}
+            Err(error) if Some(address) == second && is_no_such_address(&error) => {}
             Err(error) => {
                 return Err(error).with_context(|| format!("cannot listen on {address} ({what})"));
             }
@@ -84,7 +137,7 @@ fn is_no_such_address(error: &io::Error) -> bool {
 }
 
 /// Listens on a free loopback port that the system chooses.
-pub(crate) async fn listen_anywhere() -> anyhow::Result<(TcpListener, SocketAddr)> {
+pub(crate) async fn listen_anywhere() -> Result<(TcpListener, SocketAddr)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
         .context("cannot find a free loopback port")?;
@@ -98,9 +151,9 @@ mod tests {
 
     #[test]
     fn offset_moves_all_ports_and_never_overflows() {
-        let ports = Ports::with_offset(1000).expect("fits");
-        assert_eq!((ports.otlp_grpc, ports.health), (5317, 14133));
-        let error = Ports::with_offset(60000).expect_err("beyond").to_string();
+        let ports = Ports::new(&Listen::default(), 1000).expect("fits");
+        assert_eq!((ports.otlp_grpc.port, ports.health.port), (5317, 14133));
+        let error = Ports::new(&Listen::default(), 60000).expect_err("beyond").to_string();
         assert_eq!(
             error,
             "--port-offset 60000 is too large, since ports end at 65535: use at most 52402"
@@ -120,7 +173,10 @@ mod tests {
     #[tokio::test]
     async fn error_for_a_port_in_use_names_the_port_and_the_option() {
         let (_held, address) = listen_anywhere().await.expect("binds");
-        let error = listen(address.port(), "OTLP/gRPC").await.expect_err("taken").to_string();
+        let error = listen(ListenAddress { ip: None, port: address.port() }, "OTLP/gRPC")
+            .await
+            .expect_err("taken")
+            .to_string();
         assert!(error.contains(&format!("port {} (OTLP/gRPC) is already in use", address.port())));
         assert!(error.contains("--port-offset"));
     }

@@ -1,18 +1,27 @@
 //! The parts that every running process has.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
+use axum::Router;
 use tokio::net::TcpListener;
+use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
+use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Clock;
+use tributary_spanmetrics::Tenant;
 
 use super::data_folder::DataFolder;
 use super::options::Options;
-use super::ports::{Ports, loopback};
+use super::ports::{Ports, is_on_loopback, with_port};
+use super::protection::{Protection, follow_files, remind_of_open_ports};
 use super::stage::Stage;
 use crate::clock::SystemClock;
+use crate::config::ListenAddress;
 use crate::health::{self, Health};
+use crate::http::{Demands, Guard};
+use crate::identity::NodeIdentity;
 use crate::probe::{self, Prober, Target};
 use crate::self_metrics::{self, Registry};
 use crate::{memory, scrape};
@@ -22,6 +31,11 @@ pub(crate) struct Process {
     pub(crate) options: Options,
     pub(crate) ports: Ports,
     pub(crate) folder: DataFolder,
+    /// `None` for `tributary dev` on loopback, which needs no certificates.
+    pub(crate) identity: Option<Arc<NodeIdentity>>,
+    /// That of the ports for clients.
+    pub(crate) protection: Protection,
+    pub(crate) guard: Guard,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) registry: Registry,
     pub(crate) health: Health,
@@ -36,37 +50,149 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(options: Options, ports: Ports, folder: DataFolder) -> Self {
+    pub(crate) fn new(
+        options: Options,
+        ports: Ports,
+        folder: DataFolder,
+        identity: Option<Arc<NodeIdentity>>,
+        access: Arc<Access>,
+    ) -> Result<Self> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let registry = Registry::default();
-        registry.add(&[], self_metrics::process);
-        registry.add(&[], memory::metrics);
-        registry.add(&[], self_metrics::build_info);
-        Process {
+        let listen = &options.config.listen;
+        remind_of_open_ports(listen);
+        let certificates =
+            identity.as_ref().map(|identity| identity.server.clone()).unwrap_or_default();
+        let mut input_stage = Stage::new();
+        if !listen.tls.certificate.is_empty() {
+            input_stage.spawn_endless(
+                "the reader of listen.tls",
+                follow_files(listen.tls.clone(), certificates.clone())?,
+            );
+        }
+        let protection = Protection::of_clients(listen, ports.is_exposed(), certificates);
+        let mut process = Process {
             options,
             ports,
             folder,
+            identity,
+            guard: Guard {
+                access,
+                keys: protection.keys,
+                clock: clock.clone(),
+                denied: Arc::default(),
+            },
+            protection,
             health: Health::new(clock.clone()),
             clock,
-            registry,
-            probe_targets: vec![Target::receiver("tributary-edge", loopback(ports.otlp_http))],
+            registry: Registry::default(),
+            probe_targets: Vec::new(),
             scraped_edges: scrape::Edges::default(),
-            input_stage: Stage::new(),
+            input_stage,
             edge_stage: Stage::new(),
             health_stage: Stage::new(),
+        };
+        process.observe();
+        let receiver = process
+            .own_target(ports.otlp_http, |address| Target::receiver("tributary-edge", address));
+        process.probe_targets.push(receiver);
+        Ok(process)
+    }
+
+    fn observe(&self) {
+        self.registry.add(&[], self_metrics::process);
+        self.registry.add(&[], memory::metrics);
+        self.registry.add(&[], self_metrics::build_info);
+        let Guard { access, denied, .. } = self.guard.clone();
+        self.registry.add(&[], move || access.collect());
+        let help = "Requests to other ports than those for OTLP that had no valid key for what they asked.";
+        self.registry
+            .add(&[], move || vec![denied.metric("tributary_http_requests_denied_total", help)]);
+        if let Some(identity) = self.identity.clone() {
+            let watched = identity.clone();
+            self.registry.add(&[], move || identity.collect());
+            self.health.watch("certificate", move || watched.health());
         }
+    }
+
+    /// Whether the node and its cores are all on loopback, with no keys. Its own metrics then belong to the tenant `default`,
+    /// so that `up` can be queried at once.
+    fn is_local(&self) -> bool {
+        let cores = self.identity.iter().flat_map(|identity| identity.credentials().cores);
+        !Protection::is_needed(&self.options.config.listen, self.ports.is_exposed())
+            && !self.options.config.listen.without_keys
+            && cores.into_iter().all(|core| is_on_loopback(&core.link))
+    }
+
+    /// A target on a port of this process. Beyond one machine, the node's name tells its series from those of other nodes.
+    pub(crate) fn own_target(
+        &self,
+        port: ListenAddress,
+        target: impl FnOnce(SocketAddr) -> Target,
+    ) -> Target {
+        let target = target(port.local());
+        let Some(identity) = self.identity.as_ref().filter(|_| !self.is_local()) else {
+            return target;
+        };
+        let authority = self.protection.has_tls().then_some(identity.authority);
+        target
+            .with_credentials(self.guard.access.probe_key(), authority)
+            .with_label("instance", &with_port(identity.link.name().short(), port.port))
+    }
+
+    /// The address of a port for clients, for the banner.
+    pub(crate) fn address(&self, port: ListenAddress) -> String {
+        let host = self
+            .identity
+            .as_ref()
+            .and_then(|identity| identity.hosts.first())
+            .filter(|_| !port.is_loopback());
+        with_port(host.map_or("localhost", String::as_str), port.port)
+    }
+
+    pub(crate) fn url(&self, port: ListenAddress) -> String {
+        format!(
+            "{}://{}",
+            if self.protection.has_tls() { "https" } else { "http" },
+            self.address(port)
+        )
     }
 
     /// Creates the prober, which stores its samples through `edge`.
     pub(crate) fn prober(&self, edge: EdgeHandle) -> (Prober, probe::Handle) {
-        let own = Target::page("tributary", loopback(self.ports.self_metrics), "/metrics");
-        let (options, others) = (probe::Options::default(), self.probe_targets.clone());
-        Prober::new(options, own, others, self.registry.clone(), edge, self.clock.clone())
+        let own = self.own_target(self.ports.self_metrics, |address| {
+            Target::page("tributary", address, "/metrics")
+        });
+        let tenant = if self.is_local() { Tenant::default() } else { Tenant::system() };
+        let options = probe::Options { tenant, ..probe::Options::default() };
+        Prober::new(
+            options,
+            own,
+            self.probe_targets.clone(),
+            self.registry.clone(),
+            edge,
+            self.clock.clone(),
+        )
+    }
+
+    /// Starts an HTTP server for clients.
+    pub(crate) fn serve(
+        &mut self,
+        name: &'static str,
+        listeners: Vec<TcpListener>,
+        router: Router,
+        demands: Demands,
+    ) {
+        self.input_stage.serve(
+            name,
+            listeners,
+            self.guard.protect(router, demands),
+            self.protection.tls.clone(),
+        );
     }
 
     pub(crate) fn serve_self_metrics(&mut self, listeners: Vec<TcpListener>) {
         let router = self_metrics::router(self.registry.clone());
-        self.input_stage.serve("the self-metrics port", listeners, router);
+        self.serve("the self-metrics port", listeners, router, |_| Some(Permission::Observe));
     }
 
     pub(crate) fn serve_span_metrics(&mut self, listeners: Vec<TcpListener>) {
@@ -75,11 +201,18 @@ impl Process {
         let scrape = scrape::Scrape::new(options, self.scraped_edges.clone());
         let metrics = scrape.metrics().clone();
         self.registry.add(&[], move || metrics.collect());
-        self.input_stage.serve("the span metrics port", listeners, scrape::router(scrape));
+        self.serve("the span metrics port", listeners, scrape::router(scrape), |_| {
+            Some(Permission::Data(Scope::Read))
+        });
     }
 
     pub(crate) fn serve_health(&mut self, listeners: Vec<TcpListener>) {
-        self.health_stage.serve("the health port", listeners, health::router(self.health.clone()));
+        self.health_stage.serve(
+            "the health port",
+            listeners,
+            health::router(self.health.clone()),
+            TlsPolicy::Off,
+        );
     }
 
     /// Waits until a task ends unexpectedly.

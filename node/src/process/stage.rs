@@ -5,6 +5,7 @@ use axum::Router;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Shutdown;
 
 use crate::http;
@@ -65,10 +66,10 @@ impl Stage {
         name: &'static str,
         listeners: Vec<TcpListener>,
         router: Router,
+        tls: TlsPolicy,
     ) {
-        self.spawn(name, |shutdown| {
-            http::serve(listeners, router, http::Options::default(), shutdown)
-        });
+        let options = http::Options { tls, ..http::Options::default() };
+        self.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
     }
 
     /// Waits until a task fails, that is, until it ends before the stage is stopped.

@@ -3,17 +3,18 @@
 use std::io;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use futures::stream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use tributary_spanmetrics::{Naming, Tenant};
+use tributary_access::Caller;
+use tributary_spanmetrics::Naming;
 
 use super::accept;
 use super::edges::Edges;
@@ -24,7 +25,6 @@ use super::walk::GroupWalk;
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub tenant: Tenant,
     pub naming: Naming,
     /// Maximum number of concurrent requests. Further ones get the status 503.
     pub max_concurrent: usize,
@@ -32,7 +32,7 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Options { tenant: Tenant::default(), naming: Naming::default(), max_concurrent: 16 }
+        Options { naming: Naming::default(), max_concurrent: 16 }
     }
 }
 
@@ -63,7 +63,11 @@ pub fn router(scrape: Scrape) -> Router {
         .with_state(scrape)
 }
 
-async fn metrics(State(scrape): State<Scrape>, headers: HeaderMap) -> Response {
+async fn metrics(
+    State(scrape): State<Scrape>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+) -> Response {
     scrape.metrics.requests.add(1);
     let Ok(permit) = scrape.permits.clone().try_acquire_owned() else {
         scrape.metrics.rejected.add(1);
@@ -74,7 +78,7 @@ async fn metrics(State(scrape): State<Scrape>, headers: HeaderMap) -> Response {
     };
     let format = accept::format(&headers);
     let use_gzip = accept::gzip(&headers);
-    let walk = GroupWalk::new(scrape.options.tenant.clone(), scrape.edges);
+    let walk = GroupWalk::new(caller.tenant, scrape.edges);
     let body = ResponseBody {
         page: MetricsPage::new(format, scrape.options.naming.clone(), walk),
         gzip: use_gzip.then(GzipStream::new),
@@ -135,7 +139,8 @@ mod tests {
     async fn request_over_the_limit_gets_503_until_another_ends() {
         let options = Options { max_concurrent: 1, ..Options::default() };
         let scrape = Scrape::new(options, Edges::default());
-        let request = || metrics(State(scrape.clone()), HeaderMap::new());
+        let request =
+            || metrics(State(scrape.clone()), Extension(Caller::default()), HeaderMap::new());
         let first = request().await;
         assert_eq!(first.status(), StatusCode::OK);
         let second = request().await;

@@ -69,7 +69,8 @@ impl World {
         }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let router = router(Scrape::new(options, scraped));
+        let router = router(Scrape::new(options, scraped))
+            .layer(axum::Extension(tributary_access::Caller::default()));
         // The server outlives the edges, to test requests after these have ended.
         tokio::spawn(http::serve(vec![listener], router, http_options, never()));
         World { edges, address, stop, running }

@@ -51,7 +51,7 @@ fn exchanges() -> Vec<Exchange> {
     let hello = Hello { version: LINK_VERSION, edge: BYTES, ..Hello::default() };
     let welcome = HelloAnswer { version: LINK_VERSION, cluster: BYTES, shards: 16, level: 2 };
     let core = CoreMember { address: "a:7443".into(), name: "a".into(), ..Default::default() };
-    let identity = CoreIdentity { node: 7, member: Some(core.clone()), ..Default::default() };
+    let identity = CoreIdentity { node: 7, ..Default::default() };
     let reads = [ReadAnswer { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];
     let append =
         AppendEntries { raft_group: 3, vote, before: ENTRY, committed: None, lengths: vec![9] };
@@ -92,6 +92,7 @@ fn exchanges() -> Vec<Exchange> {
             AnswerKind::Watermarks,
             [WatermarksAnswer { answers: commands.to_vec() }],
         ),
+        exchange(Watch::default(), AnswerKind::Watch, [WatchAnswer::default()]),
         exchange(Identify {}, AnswerKind::Identify, [identity]),
         exchange(StatusRequest {}, AnswerKind::Status, [StatusAnswer::default()]),
         exchange(ReadShards { shards: vec![2, 3] }, AnswerKind::ReadShards, reads),
@@ -99,6 +100,7 @@ fn exchanges() -> Vec<Exchange> {
         exchange(Delete { shard: 3 }, AnswerKind::Delete, commands),
         exchange(Join { node: 7, member: Some(core) }, AnswerKind::Join, [BYTES]),
         exchange(heartbeat, AnswerKind::Heartbeat, [followed]),
+        exchange(Usage::default(), AnswerKind::Usage, [UsageAnswer::default()]),
         exchange(append, AnswerKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY },

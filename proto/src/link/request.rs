@@ -67,6 +67,7 @@ requests! {
     Propose(Propose) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
     Watermarks(Watermarks) -> Vec<CommandAnswer> =
         |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
+    Watch(Watch) -> WatchAnswer = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(StatusRequest) -> StatusAnswer = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_answer::Outcome =
@@ -76,6 +77,7 @@ requests! {
     Join(Join) -> Bytes = |_, answer| Some(answer);
     Heartbeat(Heartbeat) -> HeartbeatAnswer =
         |request, answer| (answer.followers().count() == request.leads.len()).then_some(answer);
+    Usage(Usage) -> UsageAnswer = |_, answer| Some(answer);
     AppendEntries(AppendEntries) -> append_answer::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> VoteAnswer = |_, answer| answer.vote.is_some().then_some(answer);
     Forward(Forward) -> forward_answer::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);

@@ -48,7 +48,7 @@ impl MetaCheckpoint {
 }
 
 impl MetaReplica {
-    /// Reads the last checkpoint. The first cores of a new cluster pass its `first` state instead.
+    /// Reads the last checkpoint. The founder of a new cluster passes its `first` state instead.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
@@ -85,6 +85,7 @@ impl MetaReplica {
         entries: Vec<Entry<TypeConfig>>,
     ) -> serde_json::Result<Vec<Response>> {
         let mut applied = self.applied.lock().await;
+        let directory_version = applied.state.directory.version;
         let mut responses = Vec::new();
         for entry in entries {
             let mut response = Response::default();
@@ -99,8 +100,11 @@ impl MetaReplica {
             responses.push(response);
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
-        if applied.entries - checkpoint.entries
-            > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
+        // A core that starts while it is cut off applies nothing behind its checkpoint, and must not accept a revoked key.
+        let has_new_keys = applied.state.directory.version != directory_version;
+        if has_new_keys
+            || applied.entries - checkpoint.entries
+                > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
         {
             match self.disk.replace(META_FILE, checked_json::encode(&*applied)).await {
                 Ok(()) => checkpoint = applied.position(),
@@ -146,6 +150,7 @@ impl MetaReplica {
     fn publish(&self, applied: &MetaCheckpoint, checkpoint: LogPosition) {
         self.node.offer_roster(&applied.state.roster);
         self.node.state.send_replace(Arc::new(applied.state.clone()));
+        self.node.access.offer(&applied.state.directory);
         self.state.send_replace(Some(ReplicaState {
             stream: STREAM,
             applied: applied.position(),

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::info;
+use tributary_link::PeerIdentity;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{
-    AnswerKind, Empty, ForwardAnswer, Join, ReadAnswer, ReadOutcome, ReadShards, RequestKind,
-    ShardList,
+    AnswerKind, Empty, FollowerState, ForwardAnswer, HeartbeatAnswer, Join, ReadAnswer,
+    ReadOutcome, ReadShards, RequestKind, ShardList,
 };
 use tributary_store::DeleteRequest;
 
 use crate::cluster::edge_service::EdgeService;
 use crate::cluster::handle::{Cluster, is_heard};
+use crate::cluster::membership_error::MembershipError;
 use crate::cluster::shard_reads::ShardReader;
 use crate::replication::exports::ReplicaExports;
 use crate::replication::raft_groups::ChangeError;
@@ -32,7 +34,7 @@ impl CoreService {
 
     pub(super) async fn answer(
         &self,
-        peer: &PeerName,
+        peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
     ) -> AnswerKind {
@@ -43,7 +45,7 @@ impl CoreService {
     /// Hands a request to the part that answers it. An error is the reason why that part is unavailable.
     async fn dispatch(
         &self,
-        peer: &PeerName,
+        peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
     ) -> Result<AnswerKind, String> {
@@ -57,9 +59,9 @@ impl CoreService {
             RequestKind::Watermarks(request) => {
                 edges.watermarks(request).await.unwrap_or_else(Into::into)
             }
-            _ if !matches!(peer, PeerName::Core(_)) => {
-                AnswerKind::Rejected(format!("{peer} is no core"))
-            }
+            RequestKind::Watch(request) => edges.watch(request).await.unwrap_or_else(Into::into),
+            _ if !peer.name.is_core() => AnswerKind::Rejected(format!("{} is no core", peer.name)),
+            request if self.is_removed(peer) => self.answer_removed_core(&request),
             RequestKind::Identify(_) => unreachable!("`LinkedCore` answers this request"),
             RequestKind::Join(request) => match Box::pin(self.join(peer, request)).await {
                 Ok(()) => AnswerKind::Join(checked_json::encode(&*cluster.node.roster())),
@@ -70,6 +72,7 @@ impl CoreService {
                 AnswerKind::Heartbeat(groups.answer_heartbeat(&request)?)
             }
             RequestKind::Status(_) => AnswerKind::Status(cluster.own_status().await),
+            RequestKind::Usage(request) => AnswerKind::Usage(cluster.own_usage(&request).await?),
             RequestKind::ReadShards(request) => AnswerKind::ReadShards(ReadAnswer {
                 outcome: Some(self.read(&request, bulk).await?),
             }),
@@ -118,23 +121,42 @@ impl CoreService {
         })
     }
 
+    fn is_removed(&self, core: &PeerIdentity) -> bool {
+        self.cluster.node.roster().has_revoked(&core.key.to_string())
+    }
+
+    /// A core whose enrolment has ended gets nothing but the roster, from which it learns that.
+    fn answer_removed_core(&self, request: &RequestKind) -> AnswerKind {
+        let RequestKind::Heartbeat(heartbeat) = request else {
+            return AnswerKind::Rejected(MembershipError::Removed.to_string());
+        };
+        AnswerKind::Heartbeat(HeartbeatAnswer {
+            followers: vec![FollowerState::Missing.into(); heartbeat.leads.len()],
+            roster: checked_json::encode(&*self.cluster.node.roster()),
+            now_ms: self.cluster.node.clock.now_ms(),
+            ..HeartbeatAnswer::default()
+        })
+    }
+
     /// Enters a new core into the roster. It takes the place of an earlier core of its name, unless that one still runs.
     async fn join(
         &self,
-        peer: &PeerName,
+        peer: &PeerIdentity,
         Join { node: id, member }: Join,
     ) -> Result<(), ChangeError> {
         let Cluster { node, groups, .. } = &self.cluster;
-        let member = member.filter(|member| *peer == PeerName::Core(member.name.clone()));
+        let member = member.filter(|member| {
+            peer.name == PeerName::Core(member.name.clone()) && member.key == peer.key.to_string()
+        });
         let member = member.ok_or_else(|| {
-            ChangeError::Refused(format!("{peer} can only join under its own name"))
+            ChangeError::Refused(format!("{} can only join with its own name and key", peer.name))
         })?;
         // A request that cannot succeed now must not stay in the log: the earlier core may be back by the time it is applied.
         groups.change_state(&MetaCommand::Barrier).await?;
         if let Some(earlier) = node.roster().id_of(&member.name).filter(|earlier| *earlier != id) {
             if self.cluster.answers(earlier).await {
                 return Err(ChangeError::Refused(format!(
-                    "a core named {} is running in the cluster: give the new core a certificate with a name of its own",
+                    "a core named {} is running in the cluster: give the new core a token with another name",
                     member.name
                 )));
             }

@@ -1,23 +1,26 @@
 //! What edges said of themselves since this node started.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tributary_proto::admin::EdgeStatus;
+use tributary_proto::admin::{EdgeStatus, TenantUse};
+use tributary_proto::link::NodeUsage;
 use tributary_proto::{Clock, EdgeId};
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct EdgeReport {
     /// What waited in its outbox.
     pub waiting_messages: u64,
     pub waiting_bytes: u64,
+    pub directory_version: u64,
+    pub tenants: BTreeMap<String, TenantUse>,
     /// When it arrived.
     pub at_ms: i64,
 }
 
 pub struct EdgeReports {
     clock: Arc<dyn Clock>,
-    by_edge: Mutex<HashMap<EdgeId, EdgeReport>>,
+    by_edge: Mutex<BTreeMap<EdgeId, EdgeReport>>,
 }
 
 impl EdgeReports {
@@ -30,19 +33,29 @@ impl EdgeReports {
 
     /// For other cores: an edge reports to one of them.
     pub(crate) fn all(&self) -> Vec<EdgeStatus> {
-        let reports = self.by_edge.lock().expect("nothing panics while it is held").clone();
-        let status = |(id, report): (EdgeId, EdgeReport)| EdgeStatus {
+        let reports = self.by_edge.lock().expect("nothing panics while it is held");
+        let status = |(id, report): (&EdgeId, &EdgeReport)| EdgeStatus {
             id: id.to_string(),
             reported_ms: Some(report.at_ms),
             waiting_messages: report.waiting_messages,
             waiting_bytes: report.waiting_bytes,
+            directory_version: report.directory_version,
             is_connected: self.is_recent(report),
             ..EdgeStatus::default()
         };
-        reports.into_iter().map(status).collect()
+        reports.iter().map(status).collect()
     }
 
-    fn is_recent(&self, report: EdgeReport) -> bool {
+    /// What tenants use of the edges that are connected.
+    pub(crate) fn usage(&self) -> Vec<NodeUsage> {
+        let reports = self.by_edge.lock().expect("nothing panics while it is held");
+        let recent = reports.iter().filter(|(_, report)| self.is_recent(report));
+        recent
+            .map(|(id, report)| NodeUsage { id: id.to_string(), tenants: report.tenants.clone() })
+            .collect()
+    }
+
+    fn is_recent(&self, report: &EdgeReport) -> bool {
         self.clock.now_ms() - report.at_ms <= Self::AWAY_AFTER_MS
     }
 
@@ -51,6 +64,6 @@ impl EdgeReports {
         let report = EdgeReport { at_ms: self.clock.now_ms(), ..report };
         let mut reports = self.by_edge.lock().expect("nothing panics while it is held");
         let before = reports.insert(edge, report);
-        before.is_none_or(|before| !self.is_recent(before))
+        before.is_none_or(|before| !self.is_recent(&before))
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::info;
 use tributary_journal::decode_message;
-use tributary_link::pki::PeerName;
+use tributary_link::PeerIdentity;
 use tributary_proto::link::{
-    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, Watermarks,
-    WatermarksAnswer,
+    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, Watch,
+    WatchAnswer, Watermarks, WatermarksAnswer,
 };
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
 
@@ -27,6 +27,11 @@ use crate::state::meta_state::EdgeMember;
 const NO_MAJORITY: &str = "this core does not hear most of its cluster";
 /// How long a new edge waits for its entry in the cluster's state. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a `Watch` waits for a change.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a `Watch` looks whether the edge was removed, the roster has changed, or this core stops.
+const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
+const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
 /// The result of a step. An error is the refusal that the edge gets.
 type Answered<T> = Result<T, Refusal>;
@@ -47,15 +52,24 @@ impl From<Refusal> for AnswerKind {
     }
 }
 
-/// The service for the edge that has this name in its certificate.
+/// The service for one edge.
 pub(super) struct EdgeService<'a> {
     pub(super) cluster: &'a Cluster,
-    pub(super) peer: &'a PeerName,
+    pub(super) peer: &'a PeerIdentity,
 }
 
 impl EdgeService<'_> {
     pub(super) async fn hello(&self, hello: Hello) -> Answered<AnswerKind> {
-        let Hello { version, region, edge, waiting_messages, waiting_bytes, levels } = hello;
+        let Hello {
+            version,
+            region,
+            edge,
+            waiting_messages,
+            waiting_bytes,
+            levels,
+            directory_version,
+            tenants,
+        } = hello;
         if version != LINK_VERSION {
             return Err(Refusal::Elsewhere(format!(
                 "the edge speaks version {version} of the link, and this core {LINK_VERSION}: run the same release on both"
@@ -63,15 +77,18 @@ impl EdgeService<'_> {
         }
         self.check_serving()?;
         self.check_majority()?;
+        self.check_enrolled().map_err(Refusal::Unavailable)?;
         let id = edge[..]
             .try_into()
             .map(EdgeId)
             .map_err(|_| Refusal::Rejected("the edge's id is malformed".into()))?;
         let (roster, name, levels) =
-            (self.cluster.node.roster(), self.peer.to_string(), levels.unwrap_or_default());
+            (self.cluster.node.roster(), self.peer.name.to_string(), levels.unwrap_or_default());
         self.join(id, EdgeMember { name, region: region.clone(), levels }).await?;
-        if self.cluster.reports.add(id, EdgeReport { waiting_messages, waiting_bytes, at_ms: 0 }) {
-            info!(peer = %self.peer, region, "an edge has connected");
+        let report =
+            EdgeReport { waiting_messages, waiting_bytes, directory_version, tenants, at_ms: 0 };
+        if self.cluster.reports.add(id, report) {
+            info!(peer = %self.peer.name, region, "an edge has connected");
         }
         Ok(AnswerKind::Hello(HelloAnswer {
             version: LINK_VERSION,
@@ -79,6 +96,34 @@ impl EdgeService<'_> {
             shards: roster.shards.into(),
             level: roster.level,
         }))
+    }
+
+    pub(super) async fn watch(&self, request: Watch) -> Answered<AnswerKind> {
+        let (node, began) = (&self.cluster.node, Instant::now());
+        let mut directories = node.access.subscribe();
+        loop {
+            self.check_cluster(&request.cluster)?;
+            self.check_enrolled().map_err(Refusal::Rejected)?;
+            // A core that is cut off would keep the edge from hearing of a revoked key.
+            self.check_majority()?;
+            let (directory, roster) = (directories.borrow_and_update().clone(), node.roster());
+            let is_newer = directory.version > request.directory_version;
+            if is_newer
+                || roster.version > request.roster_version
+                || began.elapsed() >= WATCH_TIMEOUT
+            {
+                let directory = is_newer.then(|| {
+                    serde_json::to_vec(&directory.for_edges())
+                        .expect("text and numbers can be encoded")
+                });
+                return Ok(AnswerKind::Watch(WatchAnswer {
+                    directory: directory.unwrap_or_default().into(),
+                    roster_version: roster.version,
+                    cores: roster.addresses(),
+                }));
+            }
+            let _ = timeout(WATCH_CHECK_EVERY, directories.changed()).await;
+        }
     }
 
     pub(super) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
@@ -117,14 +162,10 @@ impl EdgeService<'_> {
 
     /// Checks that this core takes the messages of an edge.
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
-        self.check_serving()?;
-        let (node, name) = (&self.cluster.node, self.peer.to_string());
-        if cluster != self.cluster_id() {
-            return Err(Refusal::Elsewhere(format!(
-                "this core belongs to cluster {}, and the edge to another one: correct link.cores of the edge",
-                node.roster().cluster
-            )));
-        }
+        self.check_cluster(cluster)?;
+        // An edge would drop a batch that is rejected.
+        self.check_enrolled().map_err(Refusal::Unavailable)?;
+        let (node, name) = (&self.cluster.node, self.peer.name.to_string());
         if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
             return Ok(());
         }
@@ -157,12 +198,32 @@ impl EdgeService<'_> {
         }
     }
 
+    fn check_enrolled(&self) -> Result<(), String> {
+        let (node, key) = (&self.cluster.node, self.peer.key.to_string());
+        if node.state().enrolments.ended.contains_key(&key) || node.roster().has_revoked(&key) {
+            return Err(REMOVED.into());
+        }
+        Ok(())
+    }
+
+    /// Checks that this core serves the edges of the cluster with this id.
+    fn check_cluster(&self, cluster: &[u8]) -> Answered<()> {
+        self.check_serving()?;
+        if cluster != self.cluster_id() {
+            return Err(Refusal::Elsewhere(format!(
+                "this core belongs to cluster {}, and the edge to another one",
+                self.cluster.node.roster().cluster
+            )));
+        }
+        Ok(())
+    }
+
     fn check_serving(&self) -> Answered<()> {
         let node = &self.cluster.node;
         let reason = if node.is_stopping() {
             "this core is stopping"
         } else if node.departure().is_some() {
-            "this core is leaving the cluster: list the others in link.cores of the edge"
+            "this core is leaving the cluster"
         } else if !self.cluster.groups.has_state() {
             "this core has no copy of the cluster's state yet"
         } else {

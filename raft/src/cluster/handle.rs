@@ -1,6 +1,7 @@
 //! The cluster as one of its cores sees it, and the changes that an operator makes to it.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tributary_proto::admin::StatusAnswer;
@@ -23,12 +24,20 @@ pub struct Cluster {
     pub node: Arc<RaftNode>,
     pub groups: Arc<RaftGroups>,
     pub(crate) reports: Arc<EdgeReports>,
+    /// The number of today's groups of the tenants that have a limit, as this core has counted it last.
+    pub(super) counted_groups: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
 impl Cluster {
     pub fn new(store: StoreHandle, groups: Arc<RaftGroups>) -> Self {
         let node = groups.node.clone();
-        Cluster { store, reports: Arc::new(EdgeReports::new(node.clock.clone())), node, groups }
+        Cluster {
+            store,
+            reports: Arc::new(EdgeReports::new(node.clock.clone())),
+            counted_groups: Arc::default(),
+            node,
+            groups,
+        }
     }
 
     /// Begins to drain the core with this name or id, and returns its id. Without `force`, three cores must remain,
@@ -66,7 +75,18 @@ impl Cluster {
 
     /// Begins to replace the replicas of the lost core with this name or id, and returns its id.
     pub async fn remove(&self, core: &str) -> Result<String, ChangeError> {
-        let id = self.find_core(core)?;
+        let enrolled = self.node.state().enrolments.nodes.get(&format!("core/{core}")).cloned();
+        let id = match (self.find_core(core), enrolled) {
+            // The others have replaced the core already, or it has never joined.
+            (Err(_), Some(enrolled)) => {
+                let end = MetaCommand::EndEnrolment {
+                    key: enrolled.key,
+                    now_ms: self.node.clock.now_ms(),
+                };
+                return self.groups.change_state(&end).await.map(|()| String::new());
+            }
+            (found, _) => found?,
+        };
         self.check_removable(id).await.map_err(ChangeError::Refused)?;
         self.groups.change_state(&MetaCommand::RemoveCore { id }).await?;
         Ok(id_text(id))
@@ -97,6 +117,17 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Whether the node with this name, such as `edge/eu-1`, runs and is in touch with the cluster.
+    pub async fn is_connected(&self, name: &str) -> bool {
+        if let Some(core) = name.strip_prefix("core/") {
+            let Some(id) = self.node.roster().id_of(core) else { return false };
+            return self.answers(id).await || is_heard(&self.status().await, id);
+        }
+        let (status, state) = (self.status().await, self.node.state());
+        let has_name = |id| state.edges.get(id).is_some_and(|edge| edge.name == name);
+        status.edges.iter().any(|edge| edge.is_connected && has_name(&edge.id))
     }
 
     /// Whether a core answers this one now. It does so even while it opens its data.

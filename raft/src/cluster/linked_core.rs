@@ -1,6 +1,7 @@
 //! A core from its start until its data is open: it finds its cluster, and checks that it may take part.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -8,20 +9,20 @@ use futures::FutureExt;
 use futures::future::{join_all, select_ok};
 use openraft::AsyncRuntime;
 use rand::Rng;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_journal::disk::Disk;
-use tributary_link::LinkService;
 use tributary_link::pki::PeerName;
+use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_proto::Clock;
-use tributary_proto::link::{AnswerKind, CoreIdentity, RequestKind};
+use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
 
 use crate::adapter::meta_replica::META_FILE;
 use crate::adapter::runtime::Runtime;
 use crate::cluster::core_service::CoreService;
-use crate::cluster::discovery::{Discovery, Found, own_address};
 use crate::cluster::membership_error::MembershipError;
-use crate::node::core_links::CoreLinks;
+use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
 use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
@@ -29,6 +30,9 @@ use crate::state::checked_json;
 use crate::state::roster::{Departure, Roster};
 
 const STARTING: &str = "this core is starting";
+/// The pause between two attempts to join, and between two lines about them in the log.
+const JOIN_PAUSE: Duration = Duration::from_millis(200);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Answers other nodes from the moment when the core listens. Until its data is open, it only says who it is.
 pub struct LinkedCore {
@@ -78,8 +82,9 @@ impl LinkedCore {
             file.update(|record| *record = new).await?;
         }
         let NodeRecord { id, mut former_peers, .. } = file.record();
-        former_peers.retain(|address| !options.initial_members.contains(address));
-        options.initial_members.extend(former_peers);
+        options.founds &= former_peers.is_empty();
+        former_peers.retain(|address| !options.peers.contains(address));
+        options.peers.extend(former_peers);
         Ok(Arc::new(LinkedCore {
             id,
             boot: random(),
@@ -90,25 +95,23 @@ impl LinkedCore {
         }))
     }
 
-    /// Finds the core's cluster. A core without data waits until it has joined or formed one. The link must answer meanwhile.
+    /// Finds the core's cluster. A core without data waits until it has joined or founded one. The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut roster = match self.file.record().roster {
             Some(roster) => roster,
             None => Box::pin(self.find_cluster()).await?,
         };
-        let mut options = self.options.clone();
         if let Some(links) = &self.links {
             if let Some(newer) = self.newer_roster(links, &roster).await? {
                 roster = newer;
                 self.file.update(|record| record.roster = Some(roster.clone())).await?;
             }
-            check_membership(self.id, &options, &roster)?;
-            let reached_at = self.reach_self(links, &roster.cores[&self.id].address).await?;
-            options.address = own_address(&options, links, reached_at);
+            check_membership(self.id, &self.options, &roster)?;
+            self.check_no_twin(links, &roster.cores[&self.id].address).await?;
         }
         Ok(RaftNode::new(
             self.id,
-            options,
+            self.options.clone(),
             roster,
             Some(self.file.clone()),
             self.links.clone(),
@@ -125,27 +128,60 @@ impl LinkedCore {
         let (id, options) = (self.id, &self.options);
         // A folder that has shards but no roster was restored from an export. It begins alone, and others can join it.
         let restored_shards = Store::shard_count(&*self.file.disk).await?;
-        let found = match &self.links {
-            Some(links) if restored_shards.is_none() && !options.initial_members.is_empty() => {
-                Discovery { id, options, links }.find_cluster().await?
-            }
-            Some(_) | None => {
+        let record = match self.links.as_ref().filter(|_| !options.founds) {
+            Some(_) if restored_shards.is_some() => return Err(MembershipError::Restored),
+            Some(links) => NodeRecord {
+                id,
+                roster: Some(self.ask_to_join(links).await?),
+                ..NodeRecord::default()
+            },
+            None => {
                 let shards = restored_shards.unwrap_or(options.shards);
-                Found::First(Roster::first(
-                    [(id, options.member())].into(),
-                    shards,
-                    options.settings.clone(),
-                ))
+                let roster = Roster::first(id, options.member(), shards, options.settings.clone());
+                NodeRecord {
+                    id,
+                    roster: Some(roster),
+                    lacks_first_replicas: true,
+                    ..NodeRecord::default()
+                }
             }
         };
-        let (first_roster, roster) = match found {
-            Found::First(roster) => (Some(roster.clone()), roster),
-            Found::Joined(roster) => (None, roster),
-        };
-        let new =
-            NodeRecord { id, roster: Some(roster.clone()), first_roster, ..NodeRecord::default() };
-        self.file.update(|record| *record = new).await?;
-        Ok(roster)
+        self.file.update(|stored| *stored = record).await?;
+        Ok(self.file.record().roster.expect("it was just written"))
+    }
+
+    /// Asks the peers until one of them has entered this core into its roster.
+    async fn ask_to_join(&self, links: &CoreLinks) -> Result<Roster, MembershipError> {
+        let peers = &self.options.peers;
+        let mut log_next = Instant::now() + LOG_EVERY;
+        loop {
+            let mut problems = Vec::new();
+            let found =
+                join_all(Vec::from_iter(peers.iter().map(|address| links.identify(address)))).await;
+            for (address, core) in peers.iter().zip(found) {
+                if let Err(problem) = core {
+                    problems.push(problem);
+                    continue;
+                }
+                let join = Join { node: self.id, member: Some(self.options.member()) };
+                match links.to(address, ANSWER_TIMEOUT).ask(join, Bytes::new()).await {
+                    Ok(roster) => match checked_json::decode(&roster) {
+                        Some(roster) => return Ok(roster),
+                        None => problems
+                            .push(format!("{address} has sent a roster that cannot be read")),
+                    },
+                    Err(LinkError::Rejected(reason)) => {
+                        return Err(MembershipError::Refused(reason));
+                    }
+                    Err(error) => problems.push(format!("{address}: {error}")),
+                }
+            }
+            if Instant::now() >= log_next {
+                log_next = Instant::now() + LOG_EVERY;
+                info!("this core cannot join its cluster yet: {}", problems.join("; "));
+            }
+            sleep(JOIN_PAUSE).await;
+        }
     }
 
     /// Returns the roster of the first other core that answers, if it is newer. The core does not wait for one to come up.
@@ -174,7 +210,7 @@ impl LinkedCore {
             }
             .boxed()
         };
-        let asked: Vec<_> = others.chain(&self.options.initial_members).cloned().map(ask).collect();
+        let asked: Vec<_> = others.chain(&self.options.peers).cloned().map(ask).collect();
         if asked.is_empty() {
             return Ok(None);
         }
@@ -187,42 +223,19 @@ impl LinkedCore {
         }
     }
 
-    /// Returns an address at which this process answers. Fails if another process has the core's id at its `known` address.
-    async fn reach_self(
-        &self,
-        links: &CoreLinks,
-        known: &str,
-    ) -> Result<Option<String>, MembershipError> {
+    /// Fails if another process has the core's id at its `known` address.
+    async fn check_no_twin(&self, links: &CoreLinks, known: &str) -> Result<(), MembershipError> {
         match links.identify(known).await {
-            Ok(core) if core.boot == self.boot => return Ok(Some(known.to_owned())),
-            Ok(core) if core.node == self.id => {
-                return Err(MembershipError::Twin { address: known.to_owned() });
+            Ok(core) if core.node == self.id && core.boot != self.boot => {
+                Err(MembershipError::Twin { address: known.to_owned() })
             }
-            Ok(_) | Err(_) => {}
+            Ok(_) | Err(_) => Ok(()),
         }
-        let listed = &self.options.initial_members;
-        let answers =
-            join_all(Vec::from_iter(listed.iter().map(|address| links.identify(address)))).await;
-        let own = answers
-            .iter()
-            .position(|answer| answer.as_ref().is_ok_and(|core| core.boot == self.boot));
-        Ok(own.map(|position| listed[position].clone()))
     }
 
     fn identity(&self) -> CoreIdentity {
-        let NodeRecord { roster, first_roster, .. } = self.file.record();
-        let encode =
-            |roster: Option<Roster>| roster.as_ref().map(checked_json::encode).unwrap_or_default();
-        CoreIdentity {
-            node: self.id,
-            boot: self.boot,
-            member: Some(self.options.member()),
-            roster: encode(roster),
-            first_roster: encode(first_roster),
-            shards: self.options.shards.into(),
-            settings: self.options.settings.0.clone(),
-            initial_members: self.options.initial_members.clone(),
-        }
+        let roster = self.file.record().roster.as_ref().map(checked_json::encode);
+        CoreIdentity { node: self.id, boot: self.boot, roster: roster.unwrap_or_default() }
     }
 }
 
@@ -232,8 +245,8 @@ impl LinkService for LinkedCore {
         self.id
     }
 
-    async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        match (peer, request, self.service.get()) {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+        match (&peer.name, request, self.service.get()) {
             (PeerName::Core(_), RequestKind::Identify(_), _) => {
                 AnswerKind::Identify(self.identity())
             }
@@ -258,9 +271,10 @@ pub(super) fn check_membership(
         (Some(own), _) if own.name != *name && roster.cores.len() > 1 => {
             Err(MembershipError::FolderOfOther { owner: own.name.clone(), name: name.clone() })
         }
-        (Some(_), _) => Ok(()),
         (None, Some(Departure::JournalSent)) => Err(MembershipError::Drained),
         (None, _) if roster.id_of(name).is_some() => Err(MembershipError::NameTaken),
+        _ if roster.has_revoked(&options.key) => Err(MembershipError::Removed),
+        (Some(_), _) => Ok(()),
         (None, _) => Err(MembershipError::Replaced),
     }
 }

@@ -9,7 +9,7 @@ pub enum MembershipError {
     Disk(#[from] DiskError),
     #[error(
         "the file NODE in the data folder is damaged or missing. If the cluster has other cores, start this one with an \
-         empty folder, and it copies its data from them. Otherwise see docs/backup.md"
+         empty folder and a token for its name, and it copies its data from them. Otherwise see docs/backup.md"
     )]
     Damaged,
     #[error(
@@ -18,7 +18,7 @@ pub enum MembershipError {
     FolderOfOther { owner: String, name: String },
     #[error(
         "another process runs as this core at {address}, so one of the two data folders is a copy: stop that process, or \
-         start this one with a certificate of its own and an empty folder"
+         start this one with an empty folder and a token of its own"
     )]
     Twin { address: String },
     #[error(
@@ -26,22 +26,21 @@ pub enum MembershipError {
     )]
     NeedsLink,
     #[error(
-        "the core at {address} belongs to another cluster than this data folder: correct link.initial_members, or start with an empty folder"
+        "the core at {address} belongs to another cluster than this data folder: correct link.cores, or start with an empty folder"
     )]
     OtherCluster { address: String },
     #[error(
-        "the first cores of a cluster need the same {fields}, and the core at {address} differs from this one"
+        "the data folder was restored from an export, so it cannot join a cluster: found a new one with --init"
     )]
-    OtherSettings { address: String, fields: String },
+    Restored,
     #[error(
-        "link.initial_members must list each core once. Each core needs a certificate with a name of its own, and a data \
-         folder that is no copy of another one"
+        "this core was removed from its cluster: switch it off, or start it with an empty data folder and a new token"
     )]
-    Duplicates,
+    Removed,
     #[error("{0}")]
     Refused(String),
     #[error(
-        "this core was drained and has left its cluster: switch it off, or start it with an empty data folder to join again"
+        "this core was drained and has left its cluster: switch it off, or start it with an empty data folder and a new token"
     )]
     Drained,
     #[error(

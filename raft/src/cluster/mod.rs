@@ -1,12 +1,11 @@
 //! The cluster as a whole.
 //!
-//! - `linked_core` finds a core's cluster at its start. `discovery` forms a new cluster, or joins one.
+//! - `linked_core` finds a core's cluster at its start: it founds one, or joins one.
 //! - `core_service` answers other cores, and `edge_service` answers edges. `shard_reads` reads through other cores.
 //! - `handle` has what an operator does, and `status` and `warnings` what an operator sees. `upkeep` is what a core does
-//!   without being asked.
+//!   without being asked. `usage` adds up what tenants use.
 
 pub(crate) mod core_service;
-pub(crate) mod discovery;
 pub(crate) mod edge_reports;
 pub(crate) mod edge_service;
 pub(crate) mod handle;
@@ -15,4 +14,5 @@ pub(crate) mod membership_error;
 pub(crate) mod shard_reads;
 pub(crate) mod status;
 pub(crate) mod upkeep;
+pub(crate) mod usage;
 pub(crate) mod warnings;

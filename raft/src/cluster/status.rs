@@ -59,7 +59,11 @@ impl Cluster {
         let name = roster.name(self.node.id);
         StatusAnswer {
             shards,
-            cores: vec![CoreStatus { round_trips_us, ..CoreStatus::default() }],
+            cores: vec![CoreStatus {
+                round_trips_us,
+                directory_version: self.node.access.directory().version,
+                ..CoreStatus::default()
+            }],
             edges: self
                 .reports
                 .all()
@@ -108,6 +112,7 @@ impl Cluster {
                 round_trips_us: reported
                     .map(|core| core.round_trips_us.clone())
                     .unwrap_or_default(),
+                directory_version: reported.map_or(0, |core| core.directory_version),
                 node,
             }
         });
@@ -118,6 +123,7 @@ impl Cluster {
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.node.id),
             level: roster.level,
+            directory_version: meta.directory.version,
             settings: roster.settings.0.clone(),
             warnings: warnings(&self.node, &cores),
             cores,

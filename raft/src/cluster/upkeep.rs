@@ -14,7 +14,7 @@ use crate::state::meta_command::MetaCommand;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Keeps the core's entry in the roster up to date, and replaces dead cores. Returns when this core has to end.
+    /// Keeps the core's entry in the roster up to date, replaces dead cores, and counts the groups of tenants. Returns when this core has to end.
     pub async fn keep_up(&self) -> MembershipError {
         let node = &self.node;
         let work = Box::pin(async {
@@ -27,6 +27,7 @@ impl Cluster {
         });
         tokio::select! {
             never = work => never,
+            never = Box::pin(self.limit_groups()) => never,
             () = node.await_roster(|roster| check_membership(node.id, &node.options, roster).is_err()) => {
                 check_membership(node.id, &node.options, &node.roster()).expect_err("a core never gets its place back")
             }
@@ -51,7 +52,7 @@ impl Cluster {
         else {
             return;
         };
-        for address in &node.options.initial_members {
+        for address in &node.options.peers {
             let is_known =
                 roster.cores.iter().any(|(id, core)| core.address == *address && node.is_up(*id));
             if !is_known && let Ok(core) = links.identify(address).await {

@@ -25,11 +25,9 @@ pub(crate) struct NodeRecord {
     pub(crate) id: u64,
     /// `None` until the core belongs to a cluster.
     pub(crate) roster: Option<Roster>,
-    /// The roster with which the cluster began, if this core is in it.
-    pub(crate) first_roster: Option<Roster>,
-    /// Whether the core has created its share of the cluster's first, empty replicas. It must never do that again, since it
-    /// would forget its votes.
-    pub(crate) has_first_replicas: bool,
+    /// Whether the core founds its cluster, and still has to create the first, empty replicas. It must never do that again,
+    /// since it would forget its votes.
+    pub(crate) lacks_first_replicas: bool,
     /// The addresses of the cluster that has replaced this core, until the core has joined it again.
     pub(crate) former_peers: Vec<String>,
 }

@@ -9,10 +9,15 @@ pub struct CoreOptions {
     /// The name in the core's certificate, without `core/`.
     pub name: String,
     pub zone: String,
-    /// The address at which the other cores reach this one. If it is empty, the core finds it out.
+    /// The address at which the other cores reach this one.
     pub address: String,
-    /// The addresses of the cores that form a new cluster, or through which this core finds its cluster.
-    pub initial_members: Vec<String>,
+    pub admin_address: String,
+    /// The hash of the core's public key, in hexadecimal digits.
+    pub key: String,
+    /// Whether a core without a roster founds a cluster. Otherwise it joins that of its `peers`.
+    pub founds: bool,
+    /// Addresses at which the core looks for its cluster, beside those in its roster.
+    pub peers: Vec<String>,
     /// The number of shards and the settings of a new cluster. An existing cluster keeps its own.
     pub shards: u16,
     pub settings: Settings,
@@ -27,7 +32,10 @@ impl Default for CoreOptions {
             name: String::new(),
             zone: String::new(),
             address: String::new(),
-            initial_members: Vec::new(),
+            admin_address: String::new(),
+            key: String::new(),
+            founds: false,
+            peers: Vec::new(),
             shards: tributary_store::Options::default().shards,
             settings: Settings::default(),
             levels: Levels::SUPPORTED,
@@ -41,6 +49,8 @@ impl CoreOptions {
     pub(crate) fn member(&self) -> CoreMember {
         CoreMember {
             address: self.address.clone(),
+            admin_address: self.admin_address.clone(),
+            key: self.key.clone(),
             name: self.name.clone(),
             zone: self.zone.clone(),
             release: env!("CARGO_PKG_VERSION").into(),

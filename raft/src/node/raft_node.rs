@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
+use tributary_access::Access;
 use tributary_proto::Clock;
 use tributary_proto::link::Request;
 
@@ -31,6 +32,8 @@ const MAX_LAG: Duration = Duration::from_secs(2);
 pub struct RaftNode {
     /// The node's id, which it keeps as long as its data.
     pub id: u64,
+    /// The tenants and keys as the local replica of the cluster's state has them.
+    pub access: Arc<Access>,
     pub(crate) options: CoreOptions,
     /// `None` for a store that belongs to no cluster, as in benchmarks.
     pub(crate) file: Option<Arc<NodeFile>>,
@@ -62,6 +65,7 @@ impl RaftNode {
         let roster = Arc::new(roster);
         let node = RaftNode {
             id,
+            access: Arc::default(),
             options,
             file,
             links,

@@ -56,14 +56,9 @@ impl ReplicatedStore {
         let groups = RaftGroups::new(&options, node.clone());
         let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
         let first_state =
-            record.first_roster.filter(|_| !record.has_first_replicas).map(MetaState::first);
-        let begins_here = |shard: &ShardId| {
-            node.is_alone()
-                || first_state.as_ref().is_some_and(|state| {
-                    state.placements[&(*shard).into()].voters.contains(&node.id)
-                })
-        };
-        let to_create: Vec<_> = (0..options.shards).map(ShardId).filter(begins_here).collect();
+            record.roster.filter(|_| record.lacks_first_replicas).map(MetaState::first);
+        let to_create: Vec<_> =
+            (0..options.shards).map(ShardId).filter(|_| node.is_alone()).collect();
         let (store, handle, log, shards) =
             Store::open(disk, options, groups.clone(), &to_create).await?;
         release_leftovers(&handle).await;
@@ -87,8 +82,7 @@ impl ReplicatedStore {
         options: Options,
     ) -> disk::Result<(Self, StoreHandle)> {
         let core = CoreOptions::default();
-        let roster =
-            Roster::first([(1, core.member())].into(), options.shards, core.settings.clone());
+        let roster = Roster::first(1, core.member(), options.shards, core.settings.clone());
         Self::open(disk, options, RaftNode::new(1, core, roster, None, None, Arc::new(UnusedClock)))
             .await
     }
@@ -144,7 +138,7 @@ async fn create_first_replicas(
     });
     join_all(Vec::from_iter(writes)).await.into_iter().collect::<Result<(), _>>()?;
     let file = node.file.as_ref().expect("the first state is from this file");
-    Ok(file.update(|record| record.has_first_replicas = true).await?)
+    Ok(file.update(|record| record.lacks_first_replicas = false).await?)
 }
 
 async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shutdown: Shutdown) {

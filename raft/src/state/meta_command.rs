@@ -1,9 +1,13 @@
 //! The commands that change the state of the cluster. Each is safe to apply twice.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+use tributary_access::{DirectoryChange, Fingerprint};
 use tributary_proto::link::CoreMember;
 use tributary_ring::REPLICAS;
 
+use crate::state::enrolments::{Applicant, Token};
 use crate::state::meta_state::{EdgeMember, MetaState, Placement};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::roster::{Departure, newest_level};
@@ -35,7 +39,7 @@ pub enum MetaCommand {
     JournalSent {
         id: u64,
     },
-    /// Declares a core lost, on the word of an operator.
+    /// Declares a core lost on the word of an operator, and ends its enrolment.
     RemoveCore {
         id: u64,
     },
@@ -54,6 +58,22 @@ pub enum MetaCommand {
     },
     /// Raises the format level to the newest one that any core reads, if all nodes read it.
     FinishUpgrade,
+    ChangeDirectory(DirectoryChange),
+    CreateToken {
+        fingerprint: Fingerprint,
+        token: Token,
+        now_ms: i64,
+    },
+    RevokeToken {
+        fingerprint: Fingerprint,
+    },
+    /// Enrols a node, and ends the enrolment of an earlier one with its name.
+    Enrol(Applicant),
+    /// Ends the enrolment of the node with this key.
+    EndEnrolment {
+        key: String,
+        now_ms: i64,
+    },
 }
 
 /// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
@@ -90,7 +110,12 @@ impl MetaState {
                     *departure = Departure::JournalSent;
                 }
             }
-            MetaCommand::RemoveCore { id } => self.depart(id, Departure::Lost)?,
+            MetaCommand::RemoveCore { id } => {
+                self.depart(id, Departure::Lost)?;
+                if let Some(core) = self.roster.cores.get(&id) {
+                    self.revoke_core(core.key.clone());
+                }
+            }
             MetaCommand::ReplaceCore { id } => {
                 self.roster.may_replace(id)?;
                 self.depart(id, Departure::Lost)?;
@@ -108,8 +133,54 @@ impl MetaState {
                 self.roster.settings = to;
             }
             MetaCommand::FinishUpgrade => self.finish_upgrade()?,
+            MetaCommand::ChangeDirectory(change) => {
+                Arc::make_mut(&mut self.directory).apply(change)?
+            }
+            MetaCommand::CreateToken { fingerprint, token, now_ms } => {
+                Arc::make_mut(&mut self.enrolments).add_token(fingerprint, token, now_ms);
+            }
+            MetaCommand::RevokeToken { fingerprint } => {
+                Arc::make_mut(&mut self.enrolments).tokens.remove(&fingerprint);
+            }
+            MetaCommand::Enrol(applicant) => self.enrol(&applicant)?,
+            MetaCommand::EndEnrolment { key, now_ms } => self.end_enrolment(&key, now_ms),
         }
         Ok(())
+    }
+
+    fn enrol(&mut self, applicant: &Applicant) -> MetaAnswer {
+        let Applicant { key, now_ms, .. } = applicant;
+        if self.enrolments.of_key(key).is_some() {
+            return Ok(());
+        }
+        if self.roster.has_revoked(key) || self.enrolments.ended.contains_key(key) {
+            return Err(
+                "this node was removed from the cluster: start it with an empty data folder".into(),
+            );
+        }
+        let (name, node) = Arc::make_mut(&mut self.enrolments).use_token(applicant)?;
+        if let Some(earlier) = self.enrolments.nodes.get(&name).map(|earlier| earlier.key.clone()) {
+            self.end_enrolment(&earlier, *now_ms);
+        }
+        Arc::make_mut(&mut self.enrolments).nodes.insert(name, node);
+        Ok(())
+    }
+
+    fn end_enrolment(&mut self, key: &str, now_ms: i64) {
+        match self.enrolments.of_key(key).map(|(name, _)| name.clone()) {
+            Some(name) if name.starts_with("core/") => self.revoke_core(key.to_owned()),
+            Some(name) => {
+                let enrolments = Arc::make_mut(&mut self.enrolments);
+                enrolments.nodes.remove(&name);
+                enrolments.end_edge(key.to_owned(), now_ms);
+            }
+            None => {}
+        }
+    }
+
+    fn revoke_core(&mut self, key: String) {
+        Arc::make_mut(&mut self.enrolments).nodes.retain(|_, node| node.key != key);
+        self.roster.revoked_keys.insert(key);
     }
 
     /// Checks that an edge may send under this id, and that its build fits the cluster.
@@ -130,6 +201,12 @@ impl MetaState {
     fn put_core(&mut self, id: u64, member: CoreMember) -> MetaAnswer {
         let roster = &mut self.roster;
         member.levels.unwrap_or_default().check(&member.name, roster.level)?;
+        if roster.has_revoked(&member.key) {
+            return Err(format!(
+                "{} was removed from the cluster: start it with an empty data folder and a new token",
+                member.name
+            ));
+        }
         if !roster.cores.contains_key(&id) {
             if roster.departures.contains_key(&id) {
                 return Err(format!(
@@ -145,7 +222,8 @@ impl MetaState {
                 self.placements.values_mut().for_each(|placement| placement.entries = 0);
             }
         }
-        roster.cores.insert(id, member);
+        self.note_founder(&member);
+        self.roster.cores.insert(id, member);
         Ok(())
     }
 
@@ -168,10 +246,16 @@ impl MetaState {
                     || (*id != RaftGroupId::META && placement.learners.contains(core))
             })
         };
-        self.roster.cores.retain(|id, _| match self.roster.departures.get(id) {
-            None | Some(Departure::Draining) => true,
-            Some(Departure::JournalSent | Departure::Lost) => is_needed(id),
-        });
+        let has_left = |id: &u64, _: &mut CoreMember| match self.roster.departures.get(id) {
+            None | Some(Departure::Draining) => false,
+            Some(Departure::JournalSent | Departure::Lost) => !is_needed(id),
+        };
+        for (id, core) in Vec::from_iter(self.roster.cores.extract_if(.., has_left)) {
+            // A core that the others have replaced by themselves may come back.
+            if !self.roster.is_lost(id) {
+                self.revoke_core(core.key);
+            }
+        }
     }
 
     fn finish_upgrade(&mut self) -> MetaAnswer {

@@ -1,5 +1,8 @@
+use tributary_access::Fingerprint;
 use tributary_proto::link::{CoreMember, Levels};
 
+use super::enrolments::{Applicant, Token};
+use super::meta_command::MetaCommand;
 use super::meta_command::MetaCommand::*;
 use super::meta_state::{EdgeMember, MetaState};
 use super::roster::{Departure, Roster};
@@ -10,6 +13,7 @@ fn core(number: u64, zone: char, newest: u32) -> CoreMember {
     CoreMember {
         name: format!("core-{number}"),
         zone: zone.into(),
+        key: format!("key-{number}"),
         levels,
         ..CoreMember::default()
     }
@@ -19,7 +23,7 @@ fn core(number: u64, zone: char, newest: u32) -> CoreMember {
 fn cluster(zones: &str) -> MetaState {
     let cores = (1..).zip(zones.chars()).map(|(id, zone)| (id, core(id, zone, 1))).collect();
     let settings = Settings([(Settings::REPLACE_AFTER.into(), 1000)].into());
-    MetaState::first(Roster::first(cores, 16, settings))
+    MetaState::first(Roster { cores, ..Roster::first(1, core(1, 'a', 1), 16, settings) })
 }
 
 fn report_that_all_has_moved(state: &mut MetaState) {
@@ -100,4 +104,78 @@ fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
     for command in [edge(1, 1), put(2, 1), put(3, 1)] {
         assert!(state.apply(command).unwrap_err().contains("too old"));
     }
+}
+
+/// Adds a token that expires at the time 10.
+fn create_token(secret: &str, token: Token) -> MetaCommand {
+    CreateToken {
+        fingerprint: Fingerprint::of(secret),
+        token: Token { expires_ms: 10, ..token },
+        now_ms: 0,
+    }
+}
+
+fn applicant(secret: &str, key: &str) -> Applicant {
+    let token = Fingerprint::of(secret);
+    Applicant { token, key: key.into(), is_core: false, wanted_name: "host".into(), now_ms: 9 }
+}
+
+#[test]
+fn a_token_enrols_as_many_keys_as_it_allows_each_under_a_free_name() {
+    let mut state = cluster("a");
+    let create =
+        create_token("t", Token { uses_left: 2, location: "eu".into(), ..Token::default() });
+    state.apply(create.clone()).unwrap();
+    for (wrong, reason) in [
+        (applicant("other", "k1"), "unknown"),
+        (Applicant { now_ms: 10, ..applicant("t", "k1") }, "expired"),
+        (Applicant { is_core: true, ..applicant("t", "k1") }, "other role"),
+    ] {
+        assert!(state.apply(Enrol(wrong)).unwrap_err().contains(reason), "{reason}");
+    }
+    for key in ["k1", "k1", "k2", "k1"] {
+        state.apply(Enrol(applicant("t", key))).unwrap();
+    }
+    state.apply(create).unwrap();
+    assert!(state.apply(Enrol(applicant("t", "k3"))).unwrap_err().contains("used up"));
+    assert_eq!(
+        Vec::from_iter(state.enrolments.nodes.keys()),
+        ["core/core-1", "edge/host", "edge/host-k2"]
+    );
+    assert_eq!(state.enrolments.nodes["edge/host"].location, "eu");
+}
+
+#[test]
+fn a_node_whose_name_was_given_to_another_stays_out() {
+    let mut state = cluster("ab");
+    for (is_core, name, old_key) in [(false, "eu", "k"), (true, "core-2", "key-2")] {
+        let token = Token {
+            is_for_cores: is_core,
+            name: Some(name.into()),
+            uses_left: 9,
+            ..Token::default()
+        };
+        state.apply(create_token(name, token)).unwrap();
+        let enrol = |key| Enrol(Applicant { is_core, ..applicant(name, key) });
+        state.apply(enrol(old_key)).unwrap();
+        state.apply(enrol(name)).unwrap();
+        assert!(state.apply(enrol(old_key)).unwrap_err().contains("was removed"), "{name}");
+    }
+}
+
+#[test]
+fn only_an_operator_ends_the_enrolment_of_a_core() {
+    let mut state = cluster("abcdef");
+    for command in [
+        ReplaceCore { id: 4 },
+        RemoveCore { id: 5 },
+        DrainCore { id: 6, force: false },
+        JournalSent { id: 6 },
+    ] {
+        state.apply(command).unwrap();
+    }
+    report_that_all_has_moved(&mut state);
+    let returns = [4, 5, 6]
+        .map(|old| state.apply(PutCore { id: 10 + old, member: core(old, 'x', 1) }).is_ok());
+    assert_eq!(returns, [true, false, false]);
 }

@@ -1,12 +1,14 @@
-//! The state of the cluster: its roster, its edges, and where the replicas are.
+//! The state of the cluster: its roster, its tenants and keys, its nodes, and where the replicas are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use tributary_access::Directory;
 use tributary_proto::EdgeId;
-use tributary_proto::link::Levels;
+use tributary_proto::link::{CoreMember, Levels};
 
+use crate::state::enrolments::{Enrolment, Enrolments};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::roster::Roster;
 use crate::state::topology::Topology;
@@ -14,6 +16,9 @@ use crate::state::topology::Topology;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaState {
     pub(crate) roster: Roster,
+    /// The two large parts are shared, since the state is copied after each entry.
+    pub directory: Arc<Directory>,
+    pub enrolments: Arc<Enrolments>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
     pub(crate) placements: BTreeMap<RaftGroupId, Placement>,
@@ -54,10 +59,22 @@ impl MetaState {
                 topology.holders(*id).into_iter().filter(|core| !voters.contains(core)).collect();
             (*id, Placement { entries: 0, voters: voters.iter().copied().collect(), learners })
         };
-        MetaState {
+        let mut state = MetaState {
             roster,
-            edges: BTreeMap::new(),
+            directory: Arc::new(Directory::first()),
             placements: topology.voters.iter().map(place).collect(),
+            ..MetaState::default()
+        };
+        topology.roster.cores.values().for_each(|core| state.note_founder(core));
+        state
+    }
+
+    /// Enrols a core that has needed no token, since it has founded the cluster.
+    pub(crate) fn note_founder(&mut self, core: &CoreMember) {
+        let name = format!("core/{}", core.name);
+        if !core.key.is_empty() && !self.enrolments.nodes.contains_key(&name) {
+            let enrolment = Enrolment { key: core.key.clone(), ..Enrolment::default() };
+            Arc::make_mut(&mut self.enrolments).nodes.insert(name, enrolment);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The state of the cluster, and the rules by which it changes. No IO.
 
 pub(crate) mod checked_json;
+pub(crate) mod enrolments;
 pub(crate) mod meta_command;
 #[cfg(test)]
 mod meta_command_test;

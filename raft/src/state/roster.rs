@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_proto::EdgeId;
+use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
 use tributary_ring::REPLICAS;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::state::checked_json;
 use crate::state::settings::Settings;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub struct Roster {
     pub cores: Cores,
     /// The cores that are leaving or have left. An id stays here for ever, so that it cannot join again.
     pub departures: BTreeMap<u64, Departure>,
+    /// The hashes of the keys of cores that were removed or drained. They stay for ever, since cores renew their own certificates.
+    pub(crate) revoked_keys: BTreeSet<String>,
     /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
     pub(crate) edges_of_cores: BTreeSet<String>,
 }
@@ -43,16 +45,15 @@ pub enum Departure {
 }
 
 impl Roster {
-    /// The roster of a new cluster. Each of the first cores computes the same one. Their random ids make the cluster's id.
-    pub(crate) fn first(cores: Cores, shards: u16, settings: Settings) -> Self {
-        let ids = checked_json::encode(&Vec::from_iter(cores.keys()));
+    /// The roster of a new cluster. The random id of its founder makes the cluster's id.
+    pub(crate) fn first(id: u64, founder: CoreMember, shards: u16, settings: Settings) -> Self {
         Roster {
-            cluster: format!("{:032x}", xxh3_128(&ids)),
+            cluster: format!("{:032x}", xxh3_128(&id.to_be_bytes())),
             version: 1,
             shards,
-            level: cores.values().map(newest_level).min().unwrap_or_default(),
+            level: newest_level(&founder),
             settings,
-            cores,
+            cores: [(id, founder)].into(),
             ..Roster::default()
         }
     }
@@ -66,6 +67,20 @@ impl Roster {
     pub fn staying(&self) -> impl Iterator<Item = (u64, &CoreMember)> {
         let cores = self.cores.iter().map(|(id, core)| (*id, core));
         cores.filter(|(id, _)| !self.departures.contains_key(id))
+    }
+
+    /// Where the cores are that are not leaving.
+    pub fn addresses(&self) -> Vec<CoreAddress> {
+        let address = |core: &CoreMember| CoreAddress {
+            link: core.address.clone(),
+            admin: core.admin_address.clone(),
+        };
+        self.staying().map(|(_, core)| address(core)).collect()
+    }
+
+    /// Whether the core with this key has been removed or drained.
+    pub fn has_revoked(&self, key: &str) -> bool {
+        self.revoked_keys.contains(key)
     }
 
     /// The id of the core that has this name, and is not lost.

@@ -15,6 +15,12 @@ const BASE_ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
 impl Settings {
     pub const MAX_ROUND_TRIP: &str = "cluster.max_round_trip";
     pub const REPLACE_AFTER: &str = "cluster.replace_after";
+    pub const CERTIFICATE_LIFETIME: &str = "cluster.certificate_lifetime";
+
+    /// How long the certificates for the link live.
+    pub fn certificate_lifetime(&self) -> Duration {
+        self.get(Self::CERTIFICATE_LIFETIME)
+    }
 
     /// The longest round trip between two cores for which the timers allow.
     pub(crate) fn max_round_trip(&self) -> Duration {

@@ -9,8 +9,7 @@ use crate::support::{LONG, Node, TestCluster, send, settle, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_core_grows_to_four_and_is_drained() {
-    let mut cluster = TestCluster::new(0);
-    cluster.options.initial_members.truncate(1);
+    let cluster = TestCluster::new(0);
     let mut first = cluster.start(1, MemoryDisk::new()).await;
     send(&[&first], 1..=3).await;
     let start = |number| cluster.start(number, MemoryDisk::new());
@@ -87,12 +86,11 @@ async fn all_cores_get_new_addresses_at_once() {
     send(&[&nodes[0]], 1..=2).await;
     let disks = nodes.map(Node::crash);
     cluster.addresses.rotate_left(3);
-    cluster.options.initial_members =
-        cluster.addresses[1..=3].iter().map(ToString::to_string).collect();
+    cluster.options.peers = cluster.addresses[1..=3].iter().map(ToString::to_string).collect();
     let [first, second, third] = cluster.start_on(disks).await;
     send(&[&first], 3..=3).await;
     settle(&[&first, &second, &third], 3).await;
-    let is_new = |address| cluster.options.initial_members.contains(&address);
+    let is_new = |address| cluster.options.peers.contains(&address);
     until("the roster", || {
         first.groups.node.roster().cores.values().all(|core| is_new(core.address.clone()))
     })

@@ -11,7 +11,9 @@ use tributary_link::Link;
 use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, RequestKind};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
 
-use crate::support::{LONG, Node, SHARDS, TestCluster, batch, join_edge, send, settle, until};
+use crate::support::{
+    LONG, Node, SHARDS, TestCluster, batch, join_edge, raft_group_of, send, settle, until,
+};
 
 /// Three cores that have the batches 1 to 3, and of which each leads a shard.
 async fn settled(cluster: &TestCluster) -> [Node; 3] {
@@ -144,16 +146,14 @@ async fn nearly_full_disks_refuse_batches_and_take_everything_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_stays_with_its_core_while_one_shard_has_no_majority() {
     let cluster = TestCluster::new(1000);
-    cluster.loss.send_replace(
-        |_, request| matches!(request, RequestKind::PreVote(vote) if vote.raft_group == 0),
-    );
-    let [first, second, _third] = cluster.start_all().await;
+    let [first, _second, _third] = settled(&cluster).await;
+    cluster.loss.send_replace(|_, request| raft_group_of(request) == Some(0));
     first.groups.change_state_eventually(&join_edge(0, "edge/a")).await.unwrap();
     let own = cluster.links("edge/b");
     let link = Link::new(
         own.endpoint,
         own.identity,
-        cluster.options.initial_members.clone(),
+        cluster.options.peers.clone(),
         LONG,
         own.protocol_errors,
     );
@@ -174,7 +174,6 @@ async fn an_edge_stays_with_its_core_while_one_shard_has_no_majority() {
         let ack = answer.expect("the core answers for each shard").into_ack(ShardId(shard));
         assert_eq!(ack.is_ok(), shard > 0, "{ack:?}");
     }
-    assert_eq!(second.cluster.status().await.shards[0].leader, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

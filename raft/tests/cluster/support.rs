@@ -4,18 +4,18 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use time::OffsetDateTime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_link::pki::{KeyedCertificate, PeerName, create_authority, issue};
+use tributary_link::pki::{Authority, NodeKey, PeerName};
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, LinkServer, LinkService, ProtocolErrors};
+use tributary_link::{Identity, LinkServer, LinkService, PeerIdentity, ProtocolErrors};
+use tributary_proto::admin::StatusAnswer;
 use tributary_proto::link::{AnswerKind, Levels, RequestKind};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
@@ -32,9 +32,11 @@ pub(crate) const SHARDS: u16 = 4;
 /// Elections take seconds on a busy machine.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// The configuration of cores, which have numbers as their names. The cores 1 to 3 form the cluster.
+/// The configuration of cores, which have numbers as their names. Core 1 founds the cluster.
 pub(crate) struct TestCluster {
-    authority: KeyedCertificate,
+    authority: Authority,
+    /// The key of each core, by its number. Number 0 is that of an edge.
+    keys: [NodeKey; 8],
     /// The address of each core, by its number.
     pub(crate) addresses: [SocketAddr; 8],
     pub(crate) options: CoreOptions,
@@ -56,6 +58,16 @@ impl ShardReader for EmptyReader {
 /// Says whether a request gets lost, given the numbers of the cores at both of its ends.
 type Loss = fn([usize; 2], &RequestKind) -> bool;
 
+/// The Raft group in which a request replicates or elects.
+pub(crate) fn raft_group_of(request: &RequestKind) -> Option<u32> {
+    match request {
+        RequestKind::AppendEntries(request) => Some(request.raft_group),
+        RequestKind::PreVote(request) => Some(request.raft_group),
+        RequestKind::RequestVote(request) => Some(request.raft_group),
+        _ => None,
+    }
+}
+
 /// The service of a core, behind a network that loses some requests.
 struct LossyService {
     number: usize,
@@ -69,9 +81,9 @@ impl LinkService for LossyService {
         self.service.core_id()
     }
 
-    async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
         let is_lost = *self.loss.borrow();
-        if let PeerName::Core(name) = peer
+        if let PeerName::Core(name) = &peer.name
             && is_lost([name.parse().expect("names are numbers"), self.number], &request)
         {
             return AnswerKind::Unavailable("the request was lost".into());
@@ -99,15 +111,16 @@ impl TestCluster {
         let ip = Ipv4Addr::new(127, 0, 0, NEXT_HOST.fetch_add(1, Ordering::Relaxed));
         let sockets = [(); 8].map(|()| UdpSocket::bind((ip, 0)).expect("a port is free"));
         let addresses = sockets.map(|socket| socket.local_addr().expect("it is bound"));
-        let initial_members = addresses[1..=3].iter().map(ToString::to_string).collect();
+        let peers = addresses[1..=3].iter().map(ToString::to_string).collect();
         let settings = Settings([(Settings::MAX_ROUND_TRIP.into(), 100)].into());
         TestCluster {
-            authority: create_authority(OffsetDateTime::now_utc(), 10).expect("makes keys"),
+            authority: Authority::create(now_ms()).expect("makes keys"),
+            keys: [(); 8].map(|()| NodeKey::generate()),
             addresses,
             options: CoreOptions {
                 shards: SHARDS,
                 entries_kept,
-                initial_members,
+                peers,
                 settings,
                 ..CoreOptions::default()
             },
@@ -118,22 +131,30 @@ impl TestCluster {
     }
 
     pub(crate) fn links(&self, name: &str) -> CoreLinks {
-        let own = issue(
-            &self.authority,
-            &name.parse().expect("a valid name"),
-            OffsetDateTime::now_utc(),
-            10,
-        )
-        .expect("makes keys");
+        let name: PeerName = name.parse().expect("a valid name");
+        let (key, lifetime) =
+            (&self.keys[name.short().parse().unwrap_or(0)], Duration::from_secs(3600));
+        let own = self.authority.link_certificate(&name, &key.public(), now_ms(), lifetime);
         CoreLinks {
             endpoint: Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a port is free"),
-            identity: Identity::new(&self.authority.certificate, &own).expect("valid"),
+            identity: Identity::new(&self.authority.certificate, &own.expect("signs"), key)
+                .expect("valid"),
             protocol_errors: self.protocol_errors.clone(),
         }
     }
 
+    /// Founds a cluster, and waits until three cores have all shards.
     pub(crate) async fn start_all(&self) -> [Node; 3] {
-        self.start_on([(); 3].map(|()| MemoryDisk::new())).await
+        let nodes = self.start_on([(); 3].map(|()| MemoryDisk::new())).await;
+        let began = Instant::now();
+        loop {
+            let status = nodes[0].cluster.status().await;
+            if is_complete(&status, 3) {
+                return nodes;
+            }
+            assert!(began.elapsed() < LONG, "the cluster does not form: {status:?}");
+            sleep(Duration::from_millis(50)).await;
+        }
     }
 
     pub(crate) async fn start_on(&self, [first, second, third]: [MemoryDisk; 3]) -> [Node; 3] {
@@ -157,6 +178,8 @@ impl TestCluster {
         let options = CoreOptions {
             name: number.to_string(),
             address: address.to_string(),
+            key: links.identity.key().to_string(),
+            founds: number == 1,
             ..self.options.clone()
         };
         let core = LinkedCore::open(Arc::new(disk.clone()), options, Some(links)).await?;
@@ -257,12 +280,22 @@ fn has(view: &View, seq: u64) -> bool {
     view.completeness().complete_to_ms == Some(seq as i64 * 1000)
 }
 
+fn now_ms() -> i64 {
+    UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
+}
+
+fn is_complete(status: &StatusAnswer, cores: usize) -> bool {
+    let mut groups = status.shards.iter().chain(&status.state);
+    status.cores.len() == cores
+        && groups
+            .all(|group| group.shortage.is_empty() && !group.is_moving && !group.leader.is_empty())
+}
+
 /// Waits until the cluster consists of these cores, and each shard has exactly three equal replicas that end with the batch `seq`.
 pub(crate) async fn settle(nodes: &[&Node], seq: u64) {
     let began = Instant::now();
     loop {
         let status = nodes[0].cluster.status().await;
-        let mut groups = status.shards.iter().chain(&status.state);
         let mut replicas = Vec::new();
         for view in nodes.iter().flat_map(|node| node.store.views()) {
             replicas.push((
@@ -272,10 +305,7 @@ pub(crate) async fn settle(nodes: &[&Node], seq: u64) {
             ));
         }
         replicas.sort();
-        if status.cores.len() == nodes.len()
-            && groups.all(|group| {
-                group.shortage.is_empty() && !group.is_moving && !group.leader.is_empty()
-            })
+        if is_complete(&status, nodes.len())
             && replicas.chunk_by(PartialEq::eq).all(|equal| equal.len() == 3 && equal[0].1)
         {
             return;

@@ -8,7 +8,7 @@ use tributary_proto::link::RequestKind;
 use tributary_proto::{OtherNodes, ShardId};
 use tributary_raft::ShardReads;
 
-use crate::support::{LONG, Node, SHARDS, TestCluster, reach, send, settle, until};
+use crate::support::{LONG, Node, SHARDS, TestCluster, raft_group_of, reach, send, settle, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lacks_purged_entries_gets_a_copy() {
@@ -100,17 +100,13 @@ async fn a_busy_shard_is_copied_without_beginning_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_core_that_lags_in_one_shard_answers_queries_for_its_other_shards() {
     let cluster = TestCluster::new(1000);
-    // The third core is cut off in shard 0 and the second in shard 1, so neither can answer for all shards.
-    cluster.loss.send_replace(|cores, request| {
-        let shard = match request {
-            RequestKind::AppendEntries(request) => request.raft_group,
-            RequestKind::PreVote(request) => request.raft_group,
-            RequestKind::RequestVote(request) => request.raft_group,
-            _ => return false,
-        };
-        (shard == 0 && cores.contains(&3)) || (shard == 1 && cores.contains(&2))
-    });
     let [first, second, third] = cluster.start_all().await;
+    // The third core is cut off in shard 0 and the second in shard 1, so neither can answer for all shards.
+    cluster.loss.send_replace(|cores, request| match raft_group_of(request) {
+        Some(0) => cores.contains(&3),
+        Some(1) => cores.contains(&2),
+        _ => false,
+    });
     send(&[&first], 1..=1).await;
     until("the third core", || ShardReads::new(third.cluster.clone()).elsewhere() == [ShardId(0)])
         .await;

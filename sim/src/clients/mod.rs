@@ -19,8 +19,10 @@ use tokio::time::{sleep, timeout};
 mod exporter;
 mod front;
 mod habit;
+mod operator;
 
 pub(crate) use habit::Habit;
+pub(crate) use operator::{Entry, Operator};
 
 use crate::cluster::{EdgeNode, Life};
 use crate::invariants::Observed;

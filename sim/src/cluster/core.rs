@@ -17,7 +17,7 @@ use tributary_raft::{
 };
 use tributary_store::{Options, StoreHandle};
 
-use super::identities::core_address;
+use super::identities::{Authority, core_address};
 use super::observed_service::ObservedService;
 use super::outage::{Machine, StopSlot};
 use crate::clock::SteppingClock;
@@ -34,19 +34,22 @@ const REPLACE_AFTER_MS: u64 = 15_000;
 pub(crate) struct CoreNode {
     pub(crate) machine: Machine,
     pub(crate) name: String,
+    authority: Authority,
     state: Arc<Mutex<CoreState>>,
 }
 
 /// What the scenario and the lives of a core share.
-#[derive(Default)]
 pub(crate) struct CoreState {
+    identity: Identity,
+    /// Whether the core is started with `--init`.
+    founds: bool,
     /// `None` while the core is down.
     life: Option<CoreLife>,
     /// Whether the machine runs a core. Otherwise it is a spare.
     pub(crate) is_in_use: bool,
     /// Whether the core listens on its other port.
     pub(crate) has_moved: bool,
-    pub(crate) initial_members: Vec<String>,
+    pub(crate) peers: Vec<String>,
     /// Whether the core has learnt that it was replaced, and waits to be started again.
     pub(crate) needs_restart: bool,
 }
@@ -65,34 +68,50 @@ impl CoreNode {
     pub(crate) fn start(
         number: u8,
         cores: u8,
-        identity: Identity,
+        authority: &Authority,
         observed: Observed,
         course: Course,
     ) -> Self {
-        let initial_members =
-            (1..=cores).map(|core| core_address(core, false).to_string()).collect();
+        let peers = (1..=cores).map(|core| core_address(core, false).to_string()).collect();
+        let name = format!("core-{number}");
         let state = Arc::new(Mutex::new(CoreState {
+            identity: authority.issue(&format!("core/{name}")),
+            founds: number == 1,
+            life: None,
             is_in_use: number <= cores,
-            initial_members,
-            ..CoreState::default()
+            peers,
+            has_moved: false,
+            needs_restart: false,
         }));
         let (disk, stop) = (SimDisk::new(course.plant), StopSlot::default());
         let setting = Setting {
             disk: disk.clone(),
             state: state.clone(),
             stop: stop.clone(),
-            identity,
             observed,
             course,
             number,
         };
-        let (world, name) = (Handle::current(), format!("core-{number}"));
+        let world = Handle::current();
         let node =
             world.create_node().name(&name).ip(core_address(number, false).ip()).init(move || {
                 let disk = setting.disk.reopen();
                 Setting { disk, ..setting.clone() }.live()
             });
-        CoreNode { machine: Machine { node: node.build(), disk, stop }, name, state }
+        CoreNode {
+            machine: Machine { node: node.build(), disk, stop },
+            name,
+            authority: authority.clone(),
+            state,
+        }
+    }
+
+    /// Gives the machine an empty disk and a new key, with which it joins the others.
+    pub(crate) async fn install_anew(&self) {
+        self.machine.disk.erase().await;
+        let mut state = self.state();
+        (state.identity, state.founds) =
+            (self.authority.issue(&format!("core/{}", self.name)), false);
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, CoreState> {
@@ -132,7 +151,6 @@ struct Setting {
     disk: SimDisk,
     state: Arc<Mutex<CoreState>>,
     stop: StopSlot,
-    identity: Identity,
     observed: Observed,
     course: Course,
     number: u8,
@@ -157,7 +175,8 @@ impl Setting {
     }
 
     async fn run(&self) -> Result<(), MembershipError> {
-        let Setting { disk, identity, observed, course, number, .. } = self.clone();
+        let Setting { disk, observed, course, number, .. } = self.clone();
+        let identity = lock(&self.state).identity.clone();
         let _home = DataDir::take(&disk).await.expect("the disk is sound");
         let address = core_address(number, lock(&self.state).has_moved);
         let endpoint = udp::endpoint(address, Some(identity.server_config()))
@@ -222,11 +241,14 @@ impl Setting {
             (Settings::MAX_ROUND_TRIP.into(), 100),
             (Settings::REPLACE_AFTER.into(), replace_after_ms),
         ];
-        let usual = CoreOptions::default();
+        let (usual, state) = (CoreOptions::default(), lock(&self.state));
         CoreOptions {
             name: format!("core-{}", self.number),
             zone: format!("zone {}", self.number),
-            initial_members: lock(&self.state).initial_members.clone(),
+            address: core_address(self.number, state.has_moved).to_string(),
+            key: state.identity.key().to_string(),
+            founds: state.founds,
+            peers: state.peers.clone(),
             shards: self.course.shards(),
             settings: Settings(settings.into()),
             entries_kept: *[0, 20, usual.entries_kept].choose(&mut thread_rng()).expect("some"),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use madsim::rand::{Rng, thread_rng};
 use madsim::runtime::Handle;
 use tokio::time::{Instant, sleep};
+use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
 use tributary_journal::DataDir;
 use tributary_link::{Identity, Link};
@@ -46,6 +47,7 @@ pub(crate) struct EdgeNode {
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
+    pub(crate) access: Arc<Access>,
     pub(crate) producer: ProducerId,
     /// In the world's time. Its producer has sent no watermark before.
     pub(crate) began_ms: i64,
@@ -141,8 +143,10 @@ impl Setting {
             max_span_ahead: Duration::from_secs(FUTURE_S),
             ..Config::default()
         };
+        let access = Arc::new(Access::default());
         let options = Options {
             config,
+            access: access.clone(),
             grace: GRACE,
             segment_bytes: SEGMENT_BYTES,
             queue_bytes: QUEUE_BYTES,
@@ -163,17 +167,23 @@ impl Setting {
             ANSWER_TIMEOUT,
             self.observed.protocol_errors.clone(),
         );
-        let shards =
-            RemoteShards::load(link, self.region.into(), Levels::SUPPORTED, files.clone()).await?;
+        let shards = RemoteShards::load(
+            Arc::new(link),
+            self.region.into(),
+            Levels::SUPPORTED,
+            files.clone(),
+            access.clone(),
+        )
+        .await?;
         let shards = Arc::new(shards);
         let (edge, handle) = Edge::open(options, fresh, files, clock, shards.clone()).await?;
-        let reports = tokio::spawn(shards.report(handle.id(), handle.metrics().clone()));
+        let reports = tokio::spawn(shards.keep_in_touch(handle.id(), handle.metrics().clone()));
         if handle.metrics().journal_records_damaged.get() > 0 {
             self.observed.tell_damage();
         }
         let (sender, stopped) = Shutdown::channel();
         let producer = ProducerId { edge: self.id, boot };
-        let life = Life { handle, producer, began_ms };
+        let life = Life { handle, access, producer, began_ms };
         *self.slot.lock().expect("nothing panics while it is held") = Some(life);
         *self.stop.lock().expect("nothing panics while it is held") = Some(sender);
         edge.run(stopped).await;

@@ -1,14 +1,16 @@
 //! The addresses and certificates of all nodes.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
-use time::OffsetDateTime;
 use tributary_link::Identity;
-use tributary_link::pki::{KeyedCertificate, create_authority, issue};
+use tributary_link::pki::{self, NodeKey};
 
 use crate::clock::now_ms;
 
 const PORT: u16 = 7443;
+/// Longer than any run. Renewals need the admin port, which is not simulated.
+const LIFETIME: Duration = Duration::from_secs(86_400);
 
 /// Where a core listens. The first one has the number 1. Each has a second port, to which it can move.
 pub(crate) fn core_address(number: u8, has_moved: bool) -> SocketAddr {
@@ -21,20 +23,18 @@ pub(crate) fn edge_ip(number: u8) -> Ipv4Addr {
 }
 
 /// Issues certificates of an authority of this world's own.
-pub(crate) struct Authority(KeyedCertificate);
+#[derive(Clone)]
+pub(crate) struct Authority(pki::Authority);
 
 impl Authority {
     pub(crate) fn new() -> Self {
-        Authority(create_authority(now(), 10).expect("makes keys"))
+        Authority(pki::Authority::create(now_ms()).expect("makes keys"))
     }
 
+    /// Makes a new key and its certificate.
     pub(crate) fn issue(&self, name: &str) -> Identity {
-        let name = name.parse().expect("a valid name");
-        let own = issue(&self.0, &name, now(), 10).expect("makes keys");
-        Identity::new(&self.0.certificate, &own).expect("valid")
+        let (name, key) = (name.parse().expect("a valid name"), NodeKey::generate());
+        let own = self.0.link_certificate(&name, &key.public(), now_ms(), LIFETIME).expect("signs");
+        Identity::new(&self.0.certificate, &own, &key).expect("valid")
     }
-}
-
-fn now() -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(now_ms() / 1000).expect("the simulated time is a date")
 }

@@ -6,8 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
 use tributary_journal::decode_message;
-use tributary_link::LinkService;
-use tributary_link::pki::PeerName;
+use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{AnswerKind, RequestKind};
 use tributary_proto::{
     BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
@@ -33,7 +32,7 @@ impl LinkService for ObservedService {
         self.core.core_id()
     }
 
-    async fn answer(&self, peer: &PeerName, request: RequestKind, bulk: Bytes) -> AnswerKind {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
         if self.plant == Some(Plant::WrongAnswer)
             && matches!(request, RequestKind::Hello(_))
             && thread_rng().gen_bool(0.5)

@@ -53,7 +53,7 @@ pub(super) async fn change(cores: &[CoreNode], trace: &Trace) -> Result<bool, Vi
     core.unplug();
     let disk = &core.machine.disk;
     match change {
-        Join | LoseDisk => disk.erase().await,
+        Join | LoseDisk => core.install_anew().await,
         NewAddress => core.state().has_moved ^= true,
         Drain | Vanish => {}
         LoseLastWrites => {
@@ -91,13 +91,13 @@ pub(super) async fn change(cores: &[CoreNode], trace: &Trace) -> Result<bool, Vi
     Ok(true)
 }
 
-/// Lists the present addresses in `initial_members` of all cores, as an operator would.
+/// Lists the present addresses in the configuration of all cores, as an operator would.
 fn update_configurations(cores: &[CoreNode]) {
     let in_use = (1..).zip(cores).filter(|(_, core)| core.state().is_in_use);
     let addresses: Vec<_> = in_use
         .map(|(number, core)| core_address(number, core.state().has_moved).to_string())
         .collect();
-    cores.iter().for_each(|core| core.state().initial_members.clone_from(&addresses));
+    cores.iter().for_each(|core| core.state().peers.clone_from(&addresses));
 }
 
 /// Starts the cores again that have ended because they were replaced, as the binary does by itself.

@@ -15,7 +15,7 @@ use tributary_store::{StoreHandle, View};
 
 use super::changes;
 use super::summary::Summary;
-use crate::clients::{Clients, Habit};
+use crate::clients::{Clients, Habit, Operator};
 use crate::clock::{LONGEST_STEP_S, now_ms};
 use crate::cluster::{Authority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage, core_address};
 use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
@@ -38,6 +38,7 @@ struct World {
     /// One; or three, which have all shards; or five, which have three replicas of each. A changing cluster also has spares.
     cores: Vec<CoreNode>,
     clients: Rc<Clients>,
+    operator: Operator,
     summary: Summary,
 }
 
@@ -66,6 +67,7 @@ async fn storm_and_heal(world: Rc<World>) -> Result<(), Violation> {
         spawn_local(Rc::clone(&world.clients).send_on_and_on()),
         spawn_local(Rc::clone(&world).step_clocks_on_and_on()),
         spawn_local(Rc::clone(&world).cut_on_and_on()),
+        spawn_local(Rc::clone(&world).change_directory_on_and_on()),
     ];
     let troubles = (0..2).map(|edge| spawn_local(Rc::clone(&world).trouble_on_and_on(edge)));
     storm.extend(troubles);
@@ -100,11 +102,10 @@ impl World {
             if course.is_replicated { *[3, 5].choose(&mut thread_rng()).expect("some") } else { 1 };
         let machines = if course.is_changing { changes::MACHINES } else { count };
         let core = |number| {
-            let identity = authority.issue(&format!("core/core-{number}"));
             CoreNode::start(
                 number,
                 count,
-                identity,
+                &authority,
                 observed.clone(),
                 Course { plant: of_core, ..course },
             )
@@ -137,6 +138,7 @@ impl World {
             observed,
             cores,
             clients: Rc::new(clients),
+            operator: Operator::default(),
             summary,
         }
     }
@@ -188,6 +190,15 @@ impl World {
         sleep(Duration::from_millis(ms)).await;
         machine.come_up();
         self.trace.event(format_args!("{name}: up"));
+    }
+
+    async fn change_directory_on_and_on(self: Rc<Self>) {
+        loop {
+            pause(1..3_000).await;
+            if self.operator.change(&self.cores).await {
+                self.summary.count(|counts| &mut counts.directory_changes);
+            }
+        }
     }
 
     /// An edge's clock steps by minutes, there or back.
@@ -375,6 +386,15 @@ impl World {
             invariants::closed_refuses_batches(&self.observed, &life.store).await?;
             invariants::promql_agrees(life, &exact, complete_to_ms).await?;
         }
+        let directories = || {
+            let of_cores = self
+                .cores
+                .iter()
+                .filter_map(CoreNode::life)
+                .map(|life| life.cluster.node.state().directory.clone());
+            of_cores.chain(lives.iter().map(|life| life.access.directory())).collect()
+        };
+        invariants::directories_agree(directories, self.operator.promised.take()).await?;
         invariants::replicas_are_alike(&stores).await
     }
 

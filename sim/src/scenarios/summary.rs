@@ -27,6 +27,8 @@ pub(crate) struct Counts {
     pub(crate) damaged: usize,
     /// Changes of the cluster: cores that joined, left, moved, or lost data.
     pub(crate) changes: usize,
+    /// Acknowledged changes of tenants and keys.
+    pub(crate) directory_changes: usize,
     /// Repeats to an edge that has just started.
     pub(crate) remembered: usize,
     /// The number of records that were trimmed from the journals.
@@ -56,7 +58,7 @@ impl Summary {
 }
 
 impl Counts {
-    fn named(&self) -> [(&'static str, u64); 13] {
+    fn named(&self) -> [(&'static str, u64); 14] {
         [
             ("requests", self.requests as u64),
             ("tries", self.tries as u64),
@@ -69,6 +71,7 @@ impl Counts {
             ("steps", self.clock_steps as u64),
             ("damaged", self.damaged as u64),
             ("changes", self.changes as u64),
+            ("directory-changes", self.directory_changes as u64),
             ("trimmed", self.trimmed),
             ("forgotten", self.forgotten),
         ]

@@ -18,6 +18,8 @@ pub(super) struct KnownGroup {
     pub(super) interned: Interned,
     /// Whether a text of the group was shortened.
     pub(super) shortened: bool,
+    /// Whether the rules leave its spans out. It is then never interned.
+    pub(super) is_left_out: bool,
     /// The last request that had this group, and the group's latest cell in it.
     pub(super) request: u32,
     pub(super) cell: u32,
@@ -107,6 +109,7 @@ impl KnownGroups {
             encoded_len,
             interned,
             shortened,
+            is_left_out: false,
             request: 0,
             cell: 0,
         });

@@ -16,6 +16,7 @@
 //! usually allocates nothing per span: each resource and each group is decoded once and then cached. The
 //! cache only saves work; a new walker returns the same results.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use prost::DecodeError;
@@ -23,6 +24,7 @@ use thiserror::Error;
 
 mod admission;
 mod attribute_keys;
+mod grouping;
 mod json;
 mod known;
 mod padded;
@@ -43,10 +45,10 @@ use crate::layout::LayoutId;
 use crate::request_deltas::RequestDeltas;
 use crate::tenant::Tenant;
 use crate::wire::BrokenWire;
-use attribute_keys::AttributeKeys;
+use grouping::Grouping;
 use known::KnownGroups;
 use pending::PendingSpans;
-use resources::{Resource, Resources};
+use resources::Resources;
 use walk::Walk;
 
 pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
@@ -98,6 +100,8 @@ pub struct Walked {
     pub clamped: u64,
     /// Accepted spans that were counted in an overflow group.
     pub overflowed: u64,
+    /// Accepted spans that the rules leave out.
+    pub left_out: u64,
     /// Spans in an unusual protobuf encoding, which took the slow path.
     pub slow: u64,
     /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero means that
@@ -119,8 +123,7 @@ const SERVICE_NAME: &str = "service.name";
 pub struct Walker {
     config: Arc<Config>,
     groups: Arc<GroupTable>,
-    span_keys: AttributeKeys,
-    resource_keys: AttributeKeys,
+    grouping: Grouping,
     cache: WalkerCache,
     layout: LayoutId,
 }
@@ -128,7 +131,8 @@ pub struct Walker {
 /// The cache that a walker keeps between requests.
 #[derive(Debug)]
 struct WalkerCache {
-    tenants: Vec<Tenant>,
+    /// A number for each tenant, which is part of the keys of the two caches.
+    tenants: HashMap<Tenant, u32>,
     resources: Resources,
     known: KnownGroups,
     pending: PendingSpans,
@@ -141,18 +145,17 @@ struct WalkerCache {
 impl Walker {
     /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes collide.
     pub fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
-        let span_keys = AttributeKeys::new(config.dimensions.iter().map(String::as_str));
-        let resource_keys = Resource::keys(&config.dimensions);
+        let grouping = Grouping::new(&config);
         let layout = config.layout.id();
         let cache = WalkerCache {
-            tenants: Vec::new(),
+            tenants: HashMap::new(),
             resources: Resources::new(seed),
             known: KnownGroups::new(seed),
             pending: PendingSpans::new(),
             generation: groups.generation().past(),
             request: 0,
         };
-        Walker { config, groups, span_keys, resource_keys, cache, layout }
+        Walker { config, groups, grouping, cache, layout }
     }
 
     pub fn walk(
@@ -167,7 +170,7 @@ impl Walker {
         let known_before = self.cache.known.len();
         let mut walk = Walk::new(
             &self.config,
-            [&self.span_keys, &self.resource_keys],
+            &self.grouping,
             tenant,
             &mut self.cache,
             RequestDeltas::new(self.layout),
@@ -213,12 +216,8 @@ impl WalkerCache {
     }
 
     fn tenant(&mut self, tenant: &Tenant) -> u32 {
-        let found = self.tenants.iter().position(|known| known == tenant);
-        let at = found.unwrap_or_else(|| {
-            self.tenants.push(tenant.clone());
-            self.tenants.len() - 1
-        });
-        at as u32
+        let next = self.tenants.len() as u32;
+        *self.tenants.entry(tenant.clone()).or_insert(next)
     }
 }
 
@@ -228,5 +227,7 @@ mod legal_encodings_test;
 mod legal_json_test;
 #[cfg(test)]
 mod oracle_test;
+#[cfg(test)]
+mod rules_test;
 #[cfg(test)]
 mod walker_test;

@@ -43,7 +43,7 @@ impl TestWalker {
 
     pub(super) fn with_limit(config: &Config, groups: usize) -> Self {
         let config = Arc::new(config.clone());
-        let groups = Arc::new(GroupTable::new(groups, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(groups));
         TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 

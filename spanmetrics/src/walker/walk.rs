@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::common::v1::AnyValue;
 use prost::Message;
 
 use super::admission::{AcceptedTimes, Admission};
-use super::attribute_keys::AttributeKeys;
+use super::grouping::{DecodedGroup, Grouping};
 use super::known::SignatureEntry;
 use super::padded::{PaddedBytes, WINDOW_BYTES};
 use super::pending::{MAX_PENDING, PendingSpan};
@@ -16,17 +16,14 @@ use super::signature::{READ_BEHIND, Signature};
 use super::slow_path::SpanView;
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
-use super::text_limit::TextLimit;
 use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, WalkerCache, slow_path};
 use crate::codec::Writer;
 use crate::config::Config;
 use crate::exemplar::SpanIds;
-use crate::group::{Group, GroupId, SpanKind, StatusCode};
+use crate::group::{GroupId, SpanKind, StatusCode};
 use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable};
-use crate::labels::Labels;
 use crate::request_deltas::RequestDeltas;
 use crate::tenant::Tenant;
-use crate::text::text;
 use crate::window::WindowEnd;
 use crate::wire::{each_message, each_message_range};
 
@@ -45,9 +42,8 @@ const SCOPE_SPANS_SPANS: u32 = 2;
 
 /// The state of reading one request.
 pub(super) struct Walk<'a> {
-    pub(super) config: &'a Config,
-    pub(super) span_keys: &'a AttributeKeys,
-    pub(super) resource_keys: &'a AttributeKeys,
+    config: &'a Config,
+    pub(super) grouping: &'a Grouping,
     tenant: &'a Tenant,
     tenant_at: u32,
     cache: &'a mut WalkerCache,
@@ -86,10 +82,9 @@ struct CurrentWindow {
 }
 
 impl<'a> Walk<'a> {
-    /// The keys are those of span attributes and of resource attributes.
     pub(super) fn new(
         config: &'a Config,
-        [span_keys, resource_keys]: [&'a AttributeKeys; 2],
+        grouping: &'a Grouping,
         tenant: &'a Tenant,
         cache: &'a mut WalkerCache,
         partial: RequestDeltas,
@@ -97,8 +92,7 @@ impl<'a> Walk<'a> {
     ) -> Self {
         Walk {
             config,
-            span_keys,
-            resource_keys,
+            grouping,
             tenant,
             tenant_at: cache.tenant(tenant),
             cache,
@@ -119,6 +113,7 @@ impl<'a> Walk<'a> {
                 shortened: 0,
                 clamped: 0,
                 overflowed: 0,
+                left_out: 0,
                 slow: 0,
                 exemplars: Vec::new(),
             },
@@ -128,7 +123,7 @@ impl<'a> Walk<'a> {
 
 impl Walk<'_> {
     pub(super) fn protobuf(&mut self, bytes: &[u8]) -> Result<(), Broken> {
-        let mut values = vec![None; self.span_keys.len()];
+        let mut values = vec![None; self.grouping.span_keys.len()];
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
             let resource = self.resource(&bytes[range.clone()])?;
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
@@ -152,7 +147,12 @@ impl Walk<'_> {
             return self.slow_span(span, resource);
         }
         let copied = [span, &[0; WINDOW_BYTES]].concat();
-        self.span(&copied, 0..span.len(), resource, &mut vec![None; self.span_keys.len()])?;
+        self.span(
+            &copied,
+            0..span.len(),
+            resource,
+            &mut vec![None; self.grouping.span_keys.len()],
+        )?;
         self.count_pending(&copied)
     }
 
@@ -177,9 +177,12 @@ impl Walk<'_> {
         if let Some(known) = self.cache.resources.find(self.tenant_at, bytes) {
             return Ok(known);
         }
-        let values =
-            slow_path::attributes(bytes, slow_path::RESOURCE_ATTRIBUTES, self.resource_keys)?;
-        let resource = Resource::of(&values, &self.config.dimensions);
+        let values = slow_path::attributes(
+            bytes,
+            slow_path::RESOURCE_ATTRIBUTES,
+            &self.grouping.resource_keys,
+        )?;
+        let resource = Resource::of(&values, &self.grouping.attributes);
         Ok(self.cache.resources.add(self.tenant_at, bytes, resource))
     }
 
@@ -193,8 +196,12 @@ impl Walk<'_> {
         values: &mut [Option<PaddedBytes<'s>>],
     ) -> Result<(), Broken> {
         values.fill(None);
-        let read =
-            span::read(&bytes[range.start..], bytes.len() - range.end, self.span_keys, values);
+        let read = span::read(
+            &bytes[range.start..],
+            bytes.len() - range.end,
+            &self.grouping.span_keys,
+            values,
+        );
         if let Some(raw) = read
             && let signature =
                 &mut self.cache.pending.signatures[self.cache.pending.spans.len() % MAX_PENDING]
@@ -264,9 +271,9 @@ impl Walk<'_> {
                 Ok(())
             };
         }
-        let mut values = vec![None; self.span_keys.len()];
+        let mut values = vec![None; self.grouping.span_keys.len()];
         let from = &bytes[range.start..];
-        let raw = span::read(from, bytes.len() - range.end, self.span_keys, &mut values);
+        let raw = span::read(from, bytes.len() - range.end, &self.grouping.span_keys, &mut values);
         let is_common = values.iter().flatten().all(|value| span::is_scalar(value.bytes()));
         let Some(raw) = raw.filter(|_| is_common) else {
             return self.slow_span(&bytes[range.clone()], resource);
@@ -274,31 +281,35 @@ impl Walk<'_> {
         if !self.admit(end_ns) {
             return Ok(());
         }
-        let (id, encoded, shortened) = self.common_group(resource, &raw, &values)?;
+        let decoded = self.common_group(resource, &raw, &values)?;
         let signature = self.cache.pending.signatures[at].blocks();
+        let Some(DecodedGroup { group, shortened }) = decoded else {
+            let known = self.cache.known.add(hash, signature, 0, false);
+            self.cache.known.get_mut(known).is_left_out = true;
+            self.walked.left_out += 1;
+            return Ok(());
+        };
+        let mut w = Writer::new();
+        group.encode(&mut w);
+        let (id, encoded) = (group.id(self.tenant), w.into_bytes());
         let known = self.cache.known.add(hash, signature, encoded.len(), shortened);
         self.new_groups.push(NewGroup { known, hash, id, encoded });
         self.count(known, start_ns, end_ns, ids)
     }
 
-    /// Decodes the group of a span on the fast path. Returns its id, its encoding, and whether a text was
-    /// shortened.
+    /// Decodes the group of a span on the fast path.
     fn common_group(
         &self,
         resource: u32,
         raw: &RawSpan<'_>,
         values: &[Option<PaddedBytes<'_>>],
-    ) -> Result<(GroupId, Vec<u8>, bool), Broken> {
+    ) -> Result<Option<DecodedGroup>, Broken> {
         let decode = |value: &Option<PaddedBytes<'_>>| {
             value.map(|v| AnyValue::decode(v.bytes())).transpose()
         };
         let values = values.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
         let resource = self.cache.resources.get(resource);
-        let (group, shortened) =
-            group(self.config, resource, raw.name.bytes(), raw.kind, raw.status, &values)?;
-        let mut w = Writer::new();
-        group.encode(&mut w);
-        Ok((group.id(self.tenant), w.into_bytes(), shortened))
+        self.grouping.group(resource, raw.name.bytes(), raw.kind, raw.status, &values)
     }
 
     #[cold]
@@ -309,20 +320,23 @@ impl Walk<'_> {
         if !self.admit(span.end_ns) {
             return Ok(());
         }
-        let values = slow_path::attributes(bytes, slow_path::SPAN_ATTRIBUTES, self.span_keys)?;
+        let values =
+            slow_path::attributes(bytes, slow_path::SPAN_ATTRIBUTES, &self.grouping.span_keys)?;
         let resource = self.cache.resources.get(resource);
-        let (group, shortened) =
-            group(self.config, resource, span.name, span.kind, span.status, &values)?;
-        self.decoded(group, shortened, &span)
+        let decoded = self.grouping.group(resource, span.name, span.kind, span.status, &values)?;
+        self.decoded(decoded, &span)
     }
 
     /// Counts a span whose group was decoded.
     pub(super) fn decoded(
         &mut self,
-        group: Group,
-        shortened: bool,
+        decoded: Option<DecodedGroup>,
         span: &SpanView<'_>,
     ) -> Result<(), Broken> {
+        let Some(DecodedGroup { group, shortened }) = decoded else {
+            self.walked.left_out += 1;
+            return Ok(());
+        };
         let mut w = Writer::new();
         group.encode(&mut w);
         let encoded = w.into_bytes();
@@ -366,6 +380,10 @@ impl Walk<'_> {
         end_ns: u64,
         ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
+        if self.cache.known.get(known).is_left_out {
+            self.walked.left_out += 1;
+            return Ok(());
+        }
         // An end before the start means that the clock was set back. The span is counted with a duration of
         // zero.
         let duration_ns = end_ns.saturating_sub(start_ns);
@@ -499,39 +517,4 @@ fn sign(
     }
     signature.end();
     is_signed
-}
-
-/// Decodes a group. Returns whether a text in it was shortened.
-pub(super) fn group(
-    config: &Config,
-    resource: &Resource,
-    name: &[u8],
-    kind: i32,
-    status: i32,
-    values: &[Option<AnyValue>],
-) -> Result<(Group, bool), Broken> {
-    let mut limit = TextLimit { any_shortened: resource.service_shortened };
-    let name = str::from_utf8(name).map_err(|_| Broken::Text)?;
-    let mut dimensions = Labels::default();
-    for (at, dimension) in config.dimensions.iter().enumerate() {
-        match values.get(at).and_then(Option::as_ref) {
-            Some(value) => dimensions.set(dimension.as_str(), limit.shorten(text(value))),
-            None => {
-                if let Some(text) = resource.dimensions.get(at).and_then(Option::as_ref) {
-                    limit.any_shortened |= resource.shortened >> at & 1 == 1;
-                    dimensions.set(dimension.as_str(), text.as_str());
-                }
-            }
-        }
-    }
-    let group = Group {
-        service: resource.service.clone(),
-        span_name: limit.shorten(name.to_owned()),
-        // Kinds that this version of the protocol does not know count as unspecified.
-        kind: SpanKind::from_number(kind).unwrap_or_default(),
-        status: StatusCode::from_number(status).unwrap_or_default(),
-        dimensions,
-        external: config.external.clone(),
-    };
-    Ok((group, limit.any_shortened))
 }

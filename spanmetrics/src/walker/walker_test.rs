@@ -11,11 +11,11 @@ use super::{Config, Encoding, MAX_CELLS, Tenant, WalkError};
 use crate::group::{SpanKind, StatusCode};
 use crate::window::WindowEnd;
 
-fn attribute(key: &str, value: Value) -> KeyValue {
+pub(super) fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
 }
 
-fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
+pub(super) fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
     Span {
         name: name.into(),
         kind: 2,
@@ -26,7 +26,7 @@ fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
     }
 }
 
-fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
+pub(super) fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
     let resource = Resource {
         attributes: vec![attribute("service.name", Value::StringValue("shop".into()))],
         ..Default::default()

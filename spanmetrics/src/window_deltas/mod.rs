@@ -382,7 +382,7 @@ mod tests {
             shards in 1..5u16,
         ) {
             let layout = Layout::default();
-            let groups = Arc::new(GroupTable::new(100, Labels::default()));
+            let groups = Arc::new(GroupTable::new(100));
             let (mut window_deltas, mut other) = (WindowDeltas::default(), WindowDeltas::default());
             let mut expected = DeltaSet::default();
             for (at, request) in requests.iter().enumerate() {
@@ -431,7 +431,7 @@ mod tests {
 
     #[test]
     fn totals_include_flushed_and_open_windows() {
-        let (layout, groups) = (Layout::default(), GroupTable::new(10, Labels::default()));
+        let (layout, groups) = (Layout::default(), GroupTable::new(10));
         let (mut window_deltas, mut expected) = (WindowDeltas::default(), DeltaSet::default());
         add(
             &[(0, 1, 1, 5000), (0, 1, 2, 7000)],

@@ -173,7 +173,7 @@ impl HotPath {
     fn new(exemplars: bool) -> Self {
         let dimensions = DIMENSIONS.map(str::to_owned).to_vec();
         let config = Arc::new(Config { dimensions, exemplars, ..Config::default() });
-        let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(1 << 20));
         let walker = Walker::new(config.clone(), groups.clone(), 0x5eed);
         HotPath { config, groups, walker, gathered: WindowDeltas::default() }
     }

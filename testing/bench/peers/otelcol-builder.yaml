@@ -15,6 +15,9 @@ exporters:
   - gomod: go.opentelemetry.io/collector/exporter/otlphttpexporter v0.159.0
   - gomod: go.opentelemetry.io/collector/exporter/nopexporter v0.159.0
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/exporter/prometheusexporter v0.159.0
+extensions:
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension v0.159.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/basicauthextension v0.159.0
 providers:
   - gomod: go.opentelemetry.io/collector/confmap/provider/fileprovider v1.65.0
   - gomod: go.opentelemetry.io/collector/confmap/provider/envprovider v1.65.0

@@ -104,7 +104,7 @@ impl TestWalker {
 
     fn new() -> Self {
         let config = Arc::new(Self::config());
-        let groups = Arc::new(GroupTable::new(1 << 20, config.external.clone()));
+        let groups = Arc::new(GroupTable::new(1 << 20));
         TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 

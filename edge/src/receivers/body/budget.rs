@@ -5,9 +5,11 @@
 
 use std::num::NonZero;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread::available_parallelism;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tributary_access::fits_share;
 
 use crate::memory_limits::{LARGE_BYTES, MemoryLimits};
 use crate::metrics::EdgeMetrics;
@@ -24,6 +26,8 @@ pub(crate) struct BodyBudget {
     memory_limits: MemoryLimits,
     /// The bytes that large bodies must leave free for small ones.
     reserve_bytes: usize,
+    /// The bytes that all bodies of this tenant hold, if it has to leave room for others.
+    share: Option<Arc<AtomicUsize>>,
 }
 
 /// Allows processing of one large body. Released when it is dropped.
@@ -42,7 +46,12 @@ impl BodyBudget {
         let reserve_bytes = (bytes / RESERVED_FRACTION).min(bytes.saturating_sub(request_bytes));
         let threads = available_parallelism().map_or(1, NonZero::get);
         let processing = Arc::new(Semaphore::new(threads.div_ceil(2)));
-        BodyBudget { free, processing, metrics, memory_limits, reserve_bytes }
+        BodyBudget { free, processing, metrics, memory_limits, reserve_bytes, share: None }
+    }
+
+    /// The same budget for the bodies of one tenant.
+    pub(crate) fn with_share(&self, share: Option<Arc<AtomicUsize>>) -> Self {
+        BodyBudget { share, ..self.clone() }
     }
 
     /// Waits until a large body may be processed. Hold the permit only while computing, not while
@@ -55,7 +64,13 @@ impl BodyBudget {
         let permits =
             self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed");
         let (metrics, memory_limits) = (self.metrics.clone(), self.memory_limits.clone());
-        BodyPermit { permits, metrics, memory_limits, reserve_bytes: self.reserve_bytes }
+        BodyPermit {
+            permits,
+            metrics,
+            memory_limits,
+            reserve_bytes: self.reserve_bytes,
+            share: self.share.clone(),
+        }
     }
 
     #[cfg(test)]
@@ -71,6 +86,7 @@ pub(crate) struct BodyPermit {
     metrics: Arc<EdgeMetrics>,
     memory_limits: MemoryLimits,
     reserve_bytes: usize,
+    share: Option<Arc<AtomicUsize>>,
 }
 
 impl BodyPermit {
@@ -89,21 +105,34 @@ impl BodyPermit {
         if is_large && budget.available_permits() < self.reserve_bytes.saturating_add(bytes) {
             return Err(RejectReason::Busy);
         }
+        // The only body of a tenant may be as large as any.
+        let left = budget.available_permits().saturating_sub(bytes);
+        let held =
+            self.share.as_ref().map(|held| held.load(Relaxed)).filter(|held| *held > self.bytes());
+        if held.is_some_and(|held| !fits_share((held + bytes) as u64, left as u64)) {
+            return Err(RejectReason::Busy);
+        }
         self.permits.merge(budget.try_acquire_many_owned(more).map_err(|_| RejectReason::Busy)?);
         self.metrics.buffered_bytes.add(bytes as u64);
+        if let Some(held) = &self.share {
+            held.fetch_add(bytes, Relaxed);
+        }
         Ok(())
     }
 
     pub(crate) fn shrink(&mut self, bytes: usize) {
         if let Some(permit) = self.permits.split(bytes) {
             self.metrics.buffered_bytes.sub(permit.num_permits() as u64);
+            if let Some(held) = &self.share {
+                held.fetch_sub(permit.num_permits(), Relaxed);
+            }
         }
     }
 }
 
 impl Drop for BodyPermit {
     fn drop(&mut self) {
-        self.metrics.buffered_bytes.sub(self.bytes() as u64);
+        self.shrink(self.bytes());
     }
 }
 
@@ -129,6 +158,21 @@ mod tests {
         large.grow(1).unwrap_err();
         drop(second);
         large.grow(LARGE_BYTES / 4).unwrap();
+    }
+
+    #[test]
+    fn the_bodies_of_one_tenant_leave_half_of_the_budget() {
+        let budget = BodyBudget::new(100, 10, Arc::default(), MemoryLimits::default());
+        let fill = |budget: &BodyBudget| {
+            let body =
+                || Some(budget.permit()).and_then(|mut body| body.grow(10).is_ok().then_some(body));
+            Vec::from_iter(std::iter::from_fn(body))
+        };
+        let [noisy, other] = [(); 2].map(|()| budget.with_share(Some(Arc::default())));
+        let held = fill(&noisy);
+        assert_eq!((held.len(), fill(&other).len()), (5, 2));
+        drop(held);
+        assert_eq!(fill(&noisy).len(), 5);
     }
 
     #[test]

@@ -20,7 +20,6 @@ use crate::receivers::reject_reason::RejectReason;
 use crate::receivers::service::{CallOutcome, Service, catch_panic};
 use crate::receivers::signal::Signal;
 use crate::receivers::status::RpcStatus;
-use crate::receivers::tenant::tenant_of;
 use frame::{Unframer, framed};
 
 mod frame;
@@ -79,10 +78,11 @@ async fn handle(
     let path = head.uri.path();
     if let Some(signal) = Signal::of_grpc_path(path) {
         // Reject the request before any of its message has been received.
-        service.export_handler.admit()?;
-        let open = |coding, length| service.export_handler.unpacker(coding, Some(length));
+        let admission = service.export_handler.admit(&head.headers)?;
+        let open =
+            |coding, length| service.export_handler.unpacker(&admission, coding, Some(length));
         let message = receive(service, head, body, open).await?;
-        let tenant = tenant_of(&head.headers);
+        let tenant = admission.tenant;
         let exporting = service.export_handler.export(signal, tenant, Encoding::Protobuf, message);
         let answer = exporting.await?.encode(Encoding::Protobuf);
         let frame = if answer.is_empty() { EMPTY_MESSAGE } else { framed(&answer) };

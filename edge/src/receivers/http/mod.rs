@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::server::SendResponse;
-use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, EXPECT, RETRY_AFTER};
+use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, EXPECT, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
 use tributary_journal::plants::{self, Plant};
-use tributary_spanmetrics::Encoding;
+use tributary_spanmetrics::{Encoding, Tenant};
 
 use crate::receivers::body::{Body, Coding, DecodedBody};
 use crate::receivers::read_timeout::BodyReadTimeout;
@@ -20,8 +20,7 @@ use crate::receivers::reject_reason::RejectReason;
 use crate::receivers::response::ExportResponse;
 use crate::receivers::service::{CallOutcome, Service, catch_panic};
 use crate::receivers::signal::Signal;
-use crate::receivers::status::{RETRY_AFTER_SECONDS, RpcStatus};
-use crate::receivers::tenant::tenant_of;
+use crate::receivers::status::RpcStatus;
 pub(crate) use tasks::Tasks;
 
 mod tasks;
@@ -90,14 +89,14 @@ pub(crate) async fn answer_http2(
 struct ReceivedRequest {
     signal: Signal,
     encoding: Encoding,
-    headers: HeaderMap,
+    tenant: Tenant,
     body: DecodedBody,
 }
 
 impl ReceivedRequest {
     async fn export(self, service: &Service) -> Result<ExportResponse, RejectReason> {
-        let ReceivedRequest { signal, encoding, headers, body } = self;
-        service.export_handler.export(signal, tenant_of(&headers), encoding, body).await
+        let ReceivedRequest { signal, encoding, tenant, body } = self;
+        service.export_handler.export(signal, tenant, encoding, body).await
     }
 }
 
@@ -112,11 +111,12 @@ async fn receive(
     if head.method != Method::POST {
         return Err(RejectReason::Method);
     }
+    let admission = service.export_handler.admit(&head.headers)?;
     let encoding = encoding.ok_or(RejectReason::ContentType(SUPPORTED_CONTENT_TYPES))?;
     let coding = Coding::of_http(&head.headers)?;
     let limit_bytes = service.export_handler.request_bytes();
     let mut read_timeout = BodyReadTimeout::new(service.timeouts.read);
-    let mut unpacker = service.export_handler.unpacker(coding, body.declared_len())?;
+    let mut unpacker = service.export_handler.unpacker(&admission, coding, body.declared_len())?;
     let mut sent = 0;
     while let Some(part) = read_timeout.wait(body.next()).await? {
         let bytes = part.len();
@@ -128,7 +128,7 @@ async fn receive(
         body.release(bytes);
     }
     let body = unpacker.finish()?;
-    Ok(ReceivedRequest { signal, encoding, headers: head.headers.clone(), body })
+    Ok(ReceivedRequest { signal, encoding, tenant: admission.tenant, body })
 }
 
 fn build_response(
@@ -185,8 +185,10 @@ pub(crate) fn error_response(reason: &RejectReason, encoding: Encoding) -> Respo
     match reason {
         RejectReason::Method => headers.insert(ALLOW, HeaderValue::from_static("POST")),
         RejectReason::Encoding(_) => headers.insert(ACCEPT_ENCODING, Coding::SUPPORTED_BY_HTTP),
-        reason if reason.is_retryable() => headers.insert(RETRY_AFTER, RETRY_AFTER_SECONDS.into()),
-        _ => None,
+        _ if reason.http_status() == StatusCode::UNAUTHORIZED => {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+        }
+        _ => reason.retry_after_s().and_then(|seconds| headers.insert(RETRY_AFTER, seconds.into())),
     };
     response
 }

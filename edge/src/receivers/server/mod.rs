@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_link::tcp::{Alpn, TlsAcceptor};
 
 use super::options::Limits;
 use super::service::Service;
@@ -104,6 +105,8 @@ pub(crate) async fn serve(
     service: Arc<Service>,
     limiter: Arc<ConnectionLimiter>,
 ) {
+    let tls =
+        TlsAcceptor::new(&service.tls, if port == Port::Grpc { Alpn::Http2 } else { Alpn::Both });
     let mut connections = JoinSet::new();
     let accepting = async {
         // A connection without room waits here, and further ones wait in the kernel's queue.
@@ -118,7 +121,8 @@ pub(crate) async fn serve(
                         log_panic(ended);
                     }
                     let connection = Connection { port, age_jitter, _open: open, grant, slot };
-                    let serving = connection.serve(stream, service.clone(), limiter.limits);
+                    let serving =
+                        connection.serve(stream, tls.clone(), service.clone(), limiter.limits);
                     connections.spawn(serving);
                 }
                 Err(error) => {
@@ -155,10 +159,25 @@ struct Connection {
 }
 
 impl Connection {
-    async fn serve(mut self, stream: TcpStream, service: Arc<Service>, limits: Limits) {
+    async fn serve(
+        mut self,
+        stream: TcpStream,
+        tls: TlsAcceptor,
+        service: Arc<Service>,
+        limits: Limits,
+    ) {
         // This only lowers the latency of the small responses, so an error is ignored.
         let _ = stream.set_nodelay(true);
-        let sniffing = timeout(service.timeouts.header, Sniffed::sniff(stream));
+        let sniffing = timeout(service.timeouts.header, async {
+            let stream = Box::pin(tls.accept(stream)).await.inspect_err(|error| {
+                // A load balancer checks a port by a connection without any bytes.
+                if error.kind() != std::io::ErrorKind::UnexpectedEof {
+                    debug!(%error, "a TLS handshake has failed");
+                    service.metrics().connections_ended_tls.add(1);
+                }
+            });
+            Sniffed::sniff(stream?).await
+        });
         let sniffed = tokio::select! {
             sniffed = sniffing => sniffed,
             () = self.slot.evicted() => return,

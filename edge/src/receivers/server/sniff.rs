@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tributary_link::tcp::Stream;
 
 use super::stage::Stage;
 
@@ -27,14 +27,14 @@ pub(crate) struct Sniffed {
     /// The number of bytes in `head`, and how many of them were read again.
     len: usize,
     replayed: usize,
-    stream: TcpStream,
+    stream: Stream,
     /// Notified when bytes are read.
     stage: Option<Stage>,
 }
 
 impl Sniffed {
     /// Reads the first bytes. Returns `None` if the client has disconnected.
-    pub(crate) async fn sniff(stream: TcpStream) -> io::Result<Option<(Protocol, Self)>> {
+    pub(crate) async fn sniff(stream: Stream) -> io::Result<Option<(Protocol, Self)>> {
         let head = [0; PREFACE.len()];
         let mut sniffed = Sniffed { head, len: 0, replayed: 0, stream, stage: None };
         loop {

@@ -22,7 +22,7 @@ use super::Broken;
 use super::resources::Resource;
 use super::slow_path::MAX_ATTRIBUTE_BYTES;
 use super::slow_path::SpanView;
-use super::walk::{Walk, group};
+use super::walk::Walk;
 use crate::exemplar::SpanIds;
 use crate::json::{JsonError, json_text};
 use object::{AttributeValue, Piece};
@@ -31,9 +31,10 @@ use reader::{JsonSpan, JsonTraceReader};
 impl Walk<'_> {
     pub(super) fn json(&mut self, bytes: &[u8]) -> Result<(), Broken> {
         let text = json_text(bytes)?;
-        let (config, keys) = (self.config, [self.span_keys, self.resource_keys]);
+        let grouping = self.grouping;
+        let keys = [&grouping.span_keys, &grouping.resource_keys];
         let reader =
-            JsonTraceReader::new(text, keys, &config.dimensions, |resource, span, values| {
+            JsonTraceReader::new(text, keys, &grouping.attributes, |resource, span, values| {
                 self.json_span(text, resource, span, values)
             });
         reader.read()
@@ -59,9 +60,9 @@ impl Walk<'_> {
             status: scalar::read(text, span.status.code, scalar::integer)?.unwrap_or(0),
             ids: ids(span),
         };
-        let values = decoded(text, values, |at| &self.config.dimensions[at])?;
-        group(self.config, resource, view.name, view.kind, view.status, &values)
-            .and_then(|(group, shortened)| self.decoded(group, shortened, &view))
+        let values = decoded(text, values, |at| &self.grouping.attributes[at])?;
+        let group = self.grouping.group(resource, view.name, view.kind, view.status, &values)?;
+        self.decoded(group, &view)
     }
 }
 

@@ -49,6 +49,12 @@ impl View {
         })
     }
 
+    /// Returns the number of a tenant's groups that have data on the day of `now_ms`.
+    pub async fn groups_today(&self, tenant: &Tenant, now_ms: i64) -> disk::Result<u64> {
+        let Members { day_ms, count, .. } = self.statistics(tenant, SeriesKind::Groups, 0).await?;
+        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) { count } else { 0 })
+    }
+
     async fn statistics(
         &self,
         tenant: &Tenant,

@@ -1,10 +1,12 @@
 //! One connection that is made again when it breaks, in either protocol.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::answer::Answer;
+use super::credentials::Credentials;
 use super::grpc::GrpcChannel;
 use super::http::HttpChannel;
 use super::options::Protocol;
@@ -16,9 +18,14 @@ pub(super) enum Channel {
 }
 
 impl Channel {
-    pub(super) fn new(protocol: Protocol, to: SocketAddr, packing: Packing) -> Self {
+    pub(super) fn new(
+        protocol: Protocol,
+        to: SocketAddr,
+        packing: Packing,
+        credentials: Arc<Credentials>,
+    ) -> Self {
         match protocol {
-            Protocol::Grpc => Channel::Grpc(GrpcChannel::new(to, packing)),
+            Protocol::Grpc => Channel::Grpc(GrpcChannel::new(to, packing, credentials)),
             Protocol::Http => Channel::Http(HttpChannel::new(to, packing)),
         }
     }

@@ -1,6 +1,7 @@
 //! OTLP/gRPC straight on HTTP/2: a body goes to the socket from where it lies, in frames as large as the receiver takes.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -8,15 +9,18 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use h2::{Reason, RecvStream};
 use http::{HeaderMap, Request, header};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 use super::answer::{Answer, of_success};
+use super::credentials::Credentials;
 use super::packing::{Packing, unpack};
 
 pub(super) struct GrpcChannel {
     to: SocketAddr,
     packing: Packing,
+    credentials: Arc<Credentials>,
     live: Mutex<Option<SendRequest<Bytes>>>,
 }
 
@@ -26,8 +30,8 @@ const UNAVAILABLE: &str = "14";
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
 impl GrpcChannel {
-    pub(super) fn new(to: SocketAddr, packing: Packing) -> Self {
-        GrpcChannel { to, packing, live: Mutex::new(None) }
+    pub(super) fn new(to: SocketAddr, packing: Packing, credentials: Arc<Credentials>) -> Self {
+        GrpcChannel { to, packing, credentials, live: Mutex::new(None) }
     }
 
     /// Ready for one more stream, on the connection there is or on a new one.
@@ -50,10 +54,10 @@ impl GrpcChannel {
             .await
             .with_context(|| format!("no connection to {}", self.to))?;
         stream.set_nodelay(true)?;
-        let (sender, connection) = h2::client::handshake(stream).await?;
-        // It ends when the last sender is gone, or with an error that the streams report.
-        tokio::spawn(connection);
-        Ok(sender)
+        match &self.credentials.tls {
+            Some(tls) => handshake(Box::pin(tls.connect(self.to.ip().into(), stream)).await?).await,
+            None => handshake(stream).await,
+        }
     }
 
     pub(super) async fn export(&self, framed: Bytes) -> Answer {
@@ -107,11 +111,22 @@ impl GrpcChannel {
         let headers = request.headers_mut();
         headers.insert(header::CONTENT_TYPE, http::HeaderValue::from_static("application/grpc"));
         headers.insert(header::TE, http::HeaderValue::from_static("trailers"));
+        headers
+            .extend(self.credentials.next_authorization().map(|key| (header::AUTHORIZATION, key)));
         if let Some(name) = self.packing.name() {
             headers.insert("grpc-encoding", http::HeaderValue::from_static(name));
         }
         request
     }
+}
+
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> anyhow::Result<SendRequest<Bytes>> {
+    let (sender, connection) = h2::client::handshake(stream).await?;
+    // It ends when the last sender is gone, or with an error that the streams report.
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 async fn message(body: &mut RecvStream) -> Result<Vec<u8>, h2::Error> {

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::answer::Answer;
 use super::channel::Channel;
+use super::credentials::Credentials;
 use super::options::{Options, Protocol};
 use super::pace::Pace;
 use super::report::{Expected, Percentiles, Report};
@@ -52,7 +53,9 @@ pub async fn prepare(options: Options) -> anyhow::Result<Prepared> {
         Protocol::Grpc => options.connections,
         Protocol::Http => options.connections * options.in_flight,
     };
-    let channel = || Arc::new(Channel::new(options.protocol, options.to, packing));
+    let credentials = Arc::new(Credentials::read(&options)?);
+    let channel =
+        || Arc::new(Channel::new(options.protocol, options.to, packing, credentials.clone()));
     let channels: Vec<_> = (0..connections).map(|_| channel()).collect();
     for channel in &channels {
         channel.connected().await.context("the receiver cannot be reached")?;

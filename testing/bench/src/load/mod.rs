@@ -15,6 +15,7 @@
 
 mod answer;
 mod channel;
+mod credentials;
 mod grpc;
 mod http;
 mod loader;

@@ -1,6 +1,7 @@
 //! The command line of `load`.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -16,6 +17,12 @@ pub struct Options {
     pub to: SocketAddr,
     #[arg(long, value_enum, default_value_t = Protocol::Grpc)]
     pub protocol: Protocol,
+    /// File with keys, one in each line, which requests over gRPC carry in turn
+    #[arg(long, value_name = "FILE", conflicts_with = "protocol")]
+    pub keys: Option<PathBuf>,
+    /// Speaks gRPC over TLS, and trusts the certificate in this file
+    #[arg(long, value_name = "FILE", conflicts_with = "protocol")]
+    pub authority: Option<PathBuf>,
     /// How long new requests are sent; then those in flight are awaited
     #[arg(long, default_value_t = 10.0)]
     pub seconds: f64,

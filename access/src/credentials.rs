@@ -1,0 +1,34 @@
+//! Finds the key and the name of the tenant in the headers of a request, in all forms that clients send today.
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use http::HeaderMap;
+use http::header::{AUTHORIZATION, HeaderName};
+
+const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
+const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
+const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");
+
+pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
+    if let Some(key) = headers.get(API_KEY) {
+        return Some(key.as_bytes().trim_ascii().into());
+    }
+    let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+    let (is, value) = (|name| scheme.eq_ignore_ascii_case(name), value.trim_start());
+    if is("bearer") || is("api-key") {
+        return Some(value.as_bytes().into());
+    }
+    // The key is the password, and the user can be any.
+    let mut user_and_key = BASE64_STANDARD.decode(value).ok().filter(|_| is("basic"))?;
+    let colon = user_and_key.iter().position(|byte| *byte == b':')?;
+    Some(user_and_key.split_off(colon + 1).into())
+}
+
+/// A header that is repeated or is no text gives a name that no tenant has.
+pub(crate) fn tenant_in(headers: &HeaderMap) -> Option<&str> {
+    let mut values = headers.get_all(ORG_ID).into_iter().chain(headers.get_all(TENANT_ID));
+    let first = values.next()?;
+    Some(first.to_str().ok().filter(|_| values.all(|other| other == first)).unwrap_or("?"))
+}

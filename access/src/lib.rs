@@ -1,0 +1,34 @@
+//! Tenants and keys: what a request may do, and how much a tenant may use. No IO.
+//!
+//! ```text
+//! ctl ── DirectoryChange ──▶ the cluster's state ── Directory ──▶ Access, in every core and edge
+//!                                                                   │
+//! request ── headers and a Permission ──▶ Access::authorize ────────┴──▶ Caller, or Denied
+//! ```
+//!
+//! - The [`Directory`] lists the tenants and the hashes of all keys. Each change raises its version.
+//! - [`Access`] holds the newest directory that a process has, and an [`Account`] with the use of each tenant.
+//! - A [`KeyPolicy`] says whether a port demands keys. It depends on where the node listens, never on the request.
+
+mod access;
+mod account;
+mod authorize;
+#[cfg(test)]
+mod authorize_test;
+mod credentials;
+mod directory;
+mod key;
+mod rate;
+mod secret;
+mod share;
+mod tenant;
+
+pub use access::Access;
+pub use account::{Account, Volume};
+pub use authorize::{Caller, Denied, KeyPolicy, Permission};
+pub use directory::{Directory, DirectoryChange};
+pub use key::{Key, Role, Scope};
+pub use rate::OverLimit;
+pub use secret::{Fingerprint, new_secret};
+pub use share::{QueueShare, TenantSlots, fits_share};
+pub use tenant::{Histogram, Limits, MetricRules, Retention, TenantSpec};

@@ -1,0 +1,98 @@
+//! Keeps one tenant from filling what all tenants share.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Semaphore;
+use tributary_spanmetrics::Tenant;
+
+/// Whether a tenant may hold `held` of a resource of which `free` remains beside that. So one tenant gets at most a half, two
+/// get a third each, and some is always left for the next one. Network switches divide their buffers by this rule.
+pub fn fits_share(held: u64, free: u64) -> bool {
+    held <= free
+}
+
+/// The part that one tenant has of a queue that loses its oldest items first, such as a journal.
+///
+/// Positions count all that was ever added to the queue, by any tenant. Neighbouring additions are merged, so the part is
+/// overestimated by at most one of [`Self::RUNS`] parts of the capacity.
+#[derive(Debug, Default)]
+pub struct QueueShare {
+    runs: VecDeque<Run>,
+    held: u64,
+}
+
+/// Additions of one tenant between two positions.
+#[derive(Debug)]
+struct Run {
+    from: u64,
+    to: u64,
+    amount: u64,
+}
+
+impl QueueShare {
+    const RUNS: u64 = 64;
+
+    /// Takes note that the tenant has added `amount`, after which the queue ends at the position `end`.
+    pub fn add(&mut self, amount: u64, end: u64, capacity: u64) {
+        self.held += amount;
+        match self.runs.back_mut() {
+            Some(run) if end.saturating_sub(run.from) <= capacity / Self::RUNS => {
+                (run.to, run.amount) = (end.max(run.to), run.amount + amount);
+            }
+            Some(_) | None => self.runs.push_back(Run { from: end - amount, to: end, amount }),
+        }
+        self.forget_before(end.saturating_sub(capacity));
+    }
+
+    /// Whether the tenant may add more to a queue that ends at `end` and has `length` of its `capacity` in use.
+    pub fn has_room(&mut self, end: u64, length: u64, capacity: u64) -> bool {
+        self.forget_before(end.saturating_sub(length));
+        fits_share(self.held, capacity.saturating_sub(length))
+    }
+
+    fn forget_before(&mut self, position: u64) {
+        while let Some(run) = self.runs.front().filter(|run| run.to <= position) {
+            self.held -= run.amount;
+            self.runs.pop_front();
+        }
+    }
+}
+
+/// A semaphore for each tenant, whose size follows the tenant's limit.
+#[derive(Debug, Default)]
+pub struct TenantSlots(Mutex<BTreeMap<Tenant, (usize, Arc<Semaphore>)>>);
+
+impl TenantSlots {
+    /// After a change of `slots`, requests that hold or await an old slot end as they are.
+    pub fn of(&self, tenant: &Tenant, slots: usize) -> Arc<Semaphore> {
+        let mut by_tenant = self.0.lock().expect("nothing panics while it is held");
+        match by_tenant.get(tenant) {
+            Some((size, semaphore)) if *size == slots => semaphore.clone(),
+            Some(_) | None => {
+                let semaphore = Arc::new(Semaphore::new(slots));
+                by_tenant.insert(tenant.clone(), (slots, semaphore.clone()));
+                semaphore
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_fills_half_of_a_queue_and_gets_room_as_the_queue_empties() {
+        let (mut noisy, mut quiet) = (QueueShare::default(), QueueShare::default());
+        let (mut end, capacity) = (0, 6400);
+        while noisy.has_room(end, end, capacity) {
+            end += 10;
+            noisy.add(10, end, capacity);
+        }
+        assert_eq!(end, 3210);
+        assert!(quiet.has_room(end, end, capacity));
+        assert!(noisy.has_room(end, end - 200, capacity));
+        assert!(noisy.runs.len() <= 33);
+    }
+}

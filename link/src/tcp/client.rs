@@ -1,0 +1,109 @@
+//! Connects to a node of a cluster of which only the hash of its authority is known.
+//!
+//! The node sends the authority's certificate behind its own. So the client needs one connection, and sends nothing before it
+//! has verified the node.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tributary_access::Fingerprint;
+
+use super::server::Alpn;
+use crate::tls::provider;
+
+/// Makes the handshake with a node that has a certificate of the `authority` for `server_name`. Errors say what is wrong.
+pub async fn connect(
+    stream: TcpStream,
+    authority: Fingerprint,
+    server_name: &'static str,
+    alpn: Alpn,
+) -> io::Result<TlsStream<TcpStream>> {
+    let provider = provider();
+    let verifier =
+        PinnedAuthority { authority, algorithms: provider.signature_verification_algorithms };
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    config.alpn_protocols = alpn.names();
+    let server_name = ServerName::try_from(server_name).map_err(io::Error::other)?;
+    TlsConnector::from(Arc::new(config)).connect(server_name, stream).await.map_err(explain)
+}
+
+fn explain(error: io::Error) -> io::Error {
+    let Some(Error::InvalidCertificate(fault)) =
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+    else {
+        return error;
+    };
+    let advice = match fault {
+        CertificateError::UnknownIssuer => {
+            "its certificate is from the authority of another cluster"
+        }
+        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
+            "its certificate is not valid now, so the clock of one of the two machines is wrong"
+        }
+        _ => "its certificate is not that of a core",
+    };
+    io::Error::other(format!("{advice} ({fault})"))
+}
+
+#[derive(Debug)]
+struct PinnedAuthority {
+    authority: Fingerprint,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for PinnedAuthority {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let authority = others.iter().find(|other| Fingerprint::of(other) == self.authority);
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.ok_or(CertificateError::UnknownIssuer)?.clone())?;
+        let own = ParsedCertificate::try_from(own)?;
+        verify_server_cert_signed_by_trust_anchor(&own, &roots, &[], now, self.algorithms.all)?;
+        verify_server_name(&own, server_name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

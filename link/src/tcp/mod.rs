@@ -1,0 +1,7 @@
+//! TLS on the TCP ports. Only the server shows a certificate.
+
+mod client;
+mod server;
+
+pub use client::connect;
+pub use server::{Alpn, ServerCertificates, Stream, TlsAcceptor, TlsPolicy};

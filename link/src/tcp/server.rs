@@ -1,0 +1,209 @@
+//! Accepts connections with or without TLS. The first byte tells which of the two a client speaks.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, RwLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+
+use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME};
+use crate::tls::{IdentityError, provider, tls};
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
+const NEEDS_TLS: &str = "this port speaks TLS: use https://, and trust the node's certificate or 'tributary ctl ca show'\n";
+/// How long the rest of a refused request is read. Closing a connection with unread bytes resets it, and the client would lose
+/// the answer.
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The certificates that a node shows on its TCP ports. A change applies to later connections.
+#[derive(Debug, Default)]
+pub struct ServerCertificates {
+    of_cluster: RwLock<Option<Arc<CertifiedKey>>>,
+    of_files: RwLock<Option<Arc<CertifiedKey>>>,
+}
+
+impl ServerCertificates {
+    /// Sets the certificate of the cluster's authority. Both texts are PEM, and the chain ends with the authority.
+    pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+        *self.of_cluster.write().expect("nothing panics while it is held") =
+            Some(parse(chain, key)?);
+        Ok(())
+    }
+
+    /// Sets the operator's own certificate. All clients get it, except those that ask for the cluster's own names.
+    pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+        *self.of_files.write().expect("nothing panics while it is held") = Some(parse(chain, key)?);
+        Ok(())
+    }
+}
+
+fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
+    let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+        .map_err(|_| tls("the key is no private key in PEM"))?;
+    CertifiedKey::from_der(chain.map_err(tls)?, key, &provider()).map(Arc::new).map_err(tls)
+}
+
+impl ResolvesServerCert for ServerCertificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let [of_cluster, of_files] = [&self.of_cluster, &self.of_files].map(|certificate| {
+            certificate.read().expect("nothing panics while it is held").clone()
+        });
+        let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
+        of_files.filter(|_| !is_from_cluster).or(of_cluster)
+    }
+}
+
+/// The versions of HTTP that a port speaks. Go's gRPC refuses a server that does not announce HTTP/2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alpn {
+    Http1,
+    Http2,
+    Both,
+}
+
+impl Alpn {
+    pub(super) fn names(self) -> Vec<Vec<u8>> {
+        let [http2, http1] = ["h2", "http/1.1"].map(Vec::from);
+        match self {
+            Alpn::Http1 => vec![http1],
+            Alpn::Http2 => vec![http2],
+            Alpn::Both => vec![http2, http1],
+        }
+    }
+}
+
+/// Whether a port speaks TLS.
+#[derive(Clone, Debug, Default)]
+pub enum TlsPolicy {
+    #[default]
+    Off,
+    Optional(Arc<ServerCertificates>),
+    Required(Arc<ServerCertificates>),
+}
+
+#[derive(Clone)]
+pub struct TlsAcceptor {
+    tls: Option<tokio_rustls::TlsAcceptor>,
+    is_required: bool,
+}
+
+impl TlsAcceptor {
+    pub fn new(policy: &TlsPolicy, alpn: Alpn) -> Self {
+        let (TlsPolicy::Optional(certificates) | TlsPolicy::Required(certificates)) = policy else {
+            return TlsAcceptor { tls: None, is_required: false };
+        };
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("the provider has all versions")
+            .with_no_client_auth()
+            .with_cert_resolver(certificates.clone());
+        config.alpn_protocols = alpn.names();
+        TlsAcceptor {
+            tls: Some(Arc::new(config).into()),
+            is_required: matches!(policy, TlsPolicy::Required(_)),
+        }
+    }
+
+    /// Makes the handshake, or tells a client without TLS that it needs one. The caller must set a timeout.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
+        let Some(tls) = &self.tls else { return Ok(Stream::Plain(stream)) };
+        let mut first = [0; 3];
+        if stream.peek(&mut first).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if first[0] == HANDSHAKE {
+            return Ok(Stream::Tls(Box::new(tls.accept(stream).await?)));
+        }
+        if !self.is_required {
+            return Ok(Stream::Plain(stream));
+        }
+        refuse(stream, &first == b"PRI").await?;
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak TLS"))
+    }
+}
+
+async fn refuse(mut stream: TcpStream, is_http2: bool) -> io::Result<()> {
+    let length = NEEDS_TLS.len();
+    let head = if is_http2 {
+        // Empty SETTINGS, and GOAWAY with the code INADEQUATE_SECURITY. The text is its debug data, which gRPC shows.
+        let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+        let go_away = [0, 0, 8 + length as u8, 7, 0, 0, 0, 0, 0];
+        [&settings[..], &go_away, &[0, 0, 0, 0, 0, 0, 0, 0xc]].concat()
+    } else {
+        let fields =
+            format!("content-type: text/plain\r\ncontent-length: {length}\r\nconnection: close");
+        format!("HTTP/1.1 400 Bad Request\r\n{fields}\r\n\r\n").into_bytes()
+    };
+    stream.write_all(&[&head, NEEDS_TLS.as_bytes()].concat()).await?;
+    stream.shutdown().await?;
+    let _ = timeout(DISCARD_TIMEOUT, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+    Ok(())
+}
+
+/// An accepted connection.
+pub enum Stream {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+/// Calls a method of the stream inside.
+macro_rules! forward {
+    ($stream:ident.$method:ident($($argument:expr),*)) => {
+        match $stream.get_mut() {
+            Stream::Plain(inner) => Pin::new(inner).$method($($argument),*),
+            Stream::Tls(inner) => Pin::new(inner).$method($($argument),*),
+        }
+    };
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        forward!(self.poll_read(cx, buffer))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        forward!(self.poll_write(cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        forward!(self.poll_write_vectored(cx, bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        forward!(self.poll_flush(cx))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        forward!(self.poll_shutdown(cx))
+    }
+}

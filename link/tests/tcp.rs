@@ -1,0 +1,37 @@
+//! A new node recognises a core by the hash of the authority alone.
+#![cfg(feature = "tcp")]
+
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use tokio::net::{TcpListener, TcpStream};
+use tributary_link::pki::{Authority, CORE_DNS_NAME, NodeKey, fingerprint_of};
+use tributary_link::tcp::{Alpn, ServerCertificates, TlsAcceptor, TlsPolicy, connect};
+
+/// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` behind it.
+async fn handshake(issuer: &Authority, trusted: &Authority, name: &str) -> Result<(), String> {
+    let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
+    let own = issuer.server_certificate(&name, &key.public(), &[], now_ms()).expect("issues");
+    let certificates = Arc::new(ServerCertificates::default());
+    certificates.set_of_cluster(&(own + &trusted.certificate), &key.pem()).expect("usable");
+    let acceptor = TlsAcceptor::new(&TlsPolicy::Required(certificates), Alpn::Http2);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
+    let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
+    let accepted = acceptor.accept(listener.accept().await.expect("accepts").0);
+    let authority = fingerprint_of(&trusted.certificate).expect("is PEM");
+    let (_, connected) =
+        tokio::join!(accepted, connect(stream, authority, CORE_DNS_NAME, Alpn::Http2));
+    connected.map(drop).map_err(|error| error.to_string())
+}
+
+fn now_ms() -> i64 {
+    UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
+}
+
+#[tokio::test]
+async fn neither_an_edge_nor_a_stranger_who_shows_the_authority_passes_for_a_core() {
+    let [ours, theirs] = [(); 2].map(|()| Authority::create(now_ms()).expect("creates"));
+    handshake(&ours, &ours, "core/a").await.expect("is a core");
+    assert!(handshake(&theirs, &ours, "core/a").await.unwrap_err().contains("another cluster"));
+    assert!(handshake(&ours, &ours, "edge/a").await.unwrap_err().contains("not that of a core"));
+}

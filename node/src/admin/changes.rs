@@ -1,0 +1,50 @@
+//! Changes of the cluster's state, with their errors as those of gRPC.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+use tributary_access::DirectoryChange;
+use tributary_proto::admin::DirectoryChanged;
+use tributary_raft::{ChangeError, Cluster, MetaCommand};
+
+use super::edges::EdgeDirectory;
+
+/// How long the answer to a change of the directory waits for the nodes that run.
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
+const SPREAD_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) fn refusal(error: ChangeError) -> Status {
+    match error {
+        ChangeError::Unavailable(_) => Status::unavailable(error.to_string()),
+        ChangeError::Refused(reason) => Status::failed_precondition(reason),
+    }
+}
+
+pub(super) async fn change(cluster: &Cluster, command: MetaCommand) -> Result<(), Status> {
+    cluster.groups.change_state(&command).await.map_err(refusal)
+}
+
+/// Changes the directory, waits until the nodes that run use the change, and names all nodes that do not.
+pub(super) async fn change_directory(
+    cluster: &Cluster,
+    wanted: DirectoryChange,
+) -> Result<DirectoryChanged, Status> {
+    change(cluster, MetaCommand::ChangeDirectory(wanted)).await?;
+    let (version, began) = (cluster.node.state().directory.version, Instant::now());
+    loop {
+        let status = cluster.status().await;
+        let edges = EdgeDirectory(cluster.clone()).list_from(&status).into_iter();
+        let edges = edges.map(|edge| (edge.name, edge.directory_version, edge.is_connected));
+        let cores = status.cores.iter().map(|core| {
+            (format!("core/{}", core.name), core.directory_version, core.problem.is_empty())
+        });
+        let behind: Vec<_> = cores.chain(edges).filter(|(_, used, _)| *used < version).collect();
+        if began.elapsed() >= SPREAD_TIMEOUT || !behind.iter().any(|(_, _, runs)| *runs) {
+            return Ok(DirectoryChanged {
+                behind: behind.into_iter().map(|(name, ..)| name).collect(),
+            });
+        }
+        sleep(SPREAD_PAUSE).await;
+    }
+}

@@ -1,0 +1,162 @@
+//! The service by which nodes enrol and renew their certificates. Anyone may call it, so it trusts only tokens and signatures.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+use tonic::{Request, Response, Status};
+use tracing::{info, warn};
+use tributary_access::Fingerprint;
+use tributary_link::pki::{PeerName, PublicKey};
+use tributary_proto::Clock;
+use tributary_proto::admin::enrolment_server::Enrolment;
+use tributary_proto::admin::{
+    DirectoryChanged, EnrolRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RenewRequest,
+};
+use tributary_raft::{Applicant, ChangeError, Cluster, MetaCommand};
+
+use super::changes::{change, refusal};
+use super::keys::put_operator_key;
+use crate::clock::SystemClock;
+use crate::identity::{NodeIdentity, issue_credentials};
+
+/// A name leaves room for the suffix that makes it unique.
+const MAX_WANTED_NAME_BYTES: usize = 54;
+/// The least time between two entries that callers without a known token or key cause.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) struct EnrolmentService {
+    cluster: Cluster,
+    identity: Arc<NodeIdentity>,
+    catching_up: Mutex<()>,
+}
+
+#[async_trait]
+impl Enrolment for EnrolmentService {
+    async fn enrol(
+        &self,
+        request: Request<EnrolRequest>,
+    ) -> Result<Response<NodeCredentials>, Status> {
+        let EnrolRequest { proof, secret, is_core, wanted_name } = request.into_inner();
+        let key = proven(proof, "Enrol", &secret)?;
+        if wanted_name.len() > MAX_WANTED_NAME_BYTES
+            || format!("edge/{wanted_name}").parse::<PeerName>().is_err()
+        {
+            return Err(Status::invalid_argument(format!(
+                "a node's name has 1 to {MAX_WANTED_NAME_BYTES} of a-z, 0-9 and -"
+            )));
+        }
+        let applicant = Applicant {
+            token: Fingerprint::of(secret),
+            key: key.fingerprint().to_string(),
+            is_core,
+            wanted_name,
+            now_ms: SystemClock.now_ms(),
+        };
+        self.enter(applicant).await?;
+        self.credentials(&key, is_core).map(Response::new)
+    }
+
+    async fn renew(
+        &self,
+        request: Request<RenewRequest>,
+    ) -> Result<Response<NodeCredentials>, Status> {
+        let key = proven(request.into_inner().proof, "Renew", "")?;
+        if self.cluster.node.state().enrolments.of_key(&key.fingerprint().to_string()).is_none() {
+            self.catch_up().await?;
+        }
+        self.credentials(&key, false).map(Response::new)
+    }
+
+    async fn recover_key(
+        &self,
+        request: Request<RecoverKeyRequest>,
+    ) -> Result<Response<DirectoryChanged>, Status> {
+        let RecoverKeyRequest { proof, sha256 } = request.into_inner();
+        let key = proven(proof, "RecoverKey", &sha256)?.fingerprint().to_string();
+        let roster = self.cluster.node.roster();
+        let Some((_, core)) =
+            roster.staying().find(|(_, core)| core.key == key && !roster.has_revoked(&key))
+        else {
+            return Err(Status::permission_denied(
+                "the data folder is not that of a core of this cluster",
+            ));
+        };
+        warn!(
+            core = core.name,
+            "the operator key is replaced, on the word of a core's private key"
+        );
+        let fingerprint = Fingerprint::try_from(sha256).map_err(Status::invalid_argument)?;
+        put_operator_key(&self.cluster, fingerprint).await.map(Response::new)
+    }
+}
+
+impl EnrolmentService {
+    pub(crate) fn new(cluster: Cluster, identity: Arc<NodeIdentity>) -> Self {
+        EnrolmentService { cluster, identity, catching_up: Mutex::default() }
+    }
+
+    /// Enters an applicant into the cluster's state, unless it is there.
+    async fn enter(&self, applicant: Applicant) -> Result<(), Status> {
+        if !self.cluster.node.state().enrolments.tokens.contains_key(&applicant.token) {
+            self.catch_up().await?;
+        }
+        let enrolments = self.cluster.node.state().enrolments.clone();
+        if enrolments.of_key(&applicant.key).is_some() {
+            return Ok(());
+        }
+        let (name, _) = enrolments.admit(&applicant).map_err(Status::permission_denied)?;
+        if enrolments.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
+            return Err(Status::unavailable(format!(
+                "{name} is connected, and its name cannot be taken until it has been silent for a while"
+            )));
+        }
+        info!(name, "a node enrols");
+        self.cluster.groups.change_state(&MetaCommand::Enrol(applicant)).await.map_err(|error| {
+            match error {
+                ChangeError::Refused(reason) => Status::permission_denied(reason),
+                ChangeError::Unavailable(_) => refusal(error),
+            }
+        })
+    }
+
+    /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so the
+    /// requests take turns: at most one entry for them is under way.
+    async fn catch_up(&self) -> Result<(), Status> {
+        let _turn = self.catching_up.lock().await;
+        let caught_up = change(&self.cluster, MetaCommand::Barrier).await;
+        sleep(CATCH_UP_PAUSE).await;
+        caught_up
+    }
+
+    /// Issues certificates for a key that is enrolled. Only a call of `Enrol` by a core gets the authority's key.
+    fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, Status> {
+        let (state, roster) = (self.cluster.node.state(), self.cluster.node.roster());
+        let enrolled = state.enrolments.of_key(&key.fingerprint().to_string());
+        let Some((name, enrolment)) =
+            enrolled.filter(|(name, _)| name.starts_with("core/") == is_core)
+        else {
+            return Err(Status::permission_denied(
+                "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token",
+            ));
+        };
+        let authority = self.identity.issuer();
+        let node = NodeCredentials {
+            name: name.clone(),
+            location: enrolment.location.clone(),
+            hosts: enrolment.hosts.clone(),
+            authority_key: if is_core { authority.key.clone() } else { String::new() },
+            cores: roster.addresses(),
+            ..NodeCredentials::default()
+        };
+        issue_credentials(&authority, node, key, roster.settings.certificate_lifetime())
+            .map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+fn proven(proof: Option<KeyProof>, method: &str, argument: &str) -> Result<PublicKey, Status> {
+    PublicKey::proven(&proof.unwrap_or_default(), method, argument)
+        .map_err(|error| Status::permission_denied(error.to_string()))
+}

@@ -1,0 +1,121 @@
+//! What `tributary ctl tenant` asks.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use tonic::Status;
+use tributary_access::{DirectoryChange, Key, Role};
+use tributary_proto::admin::{ApplyTenantRequest, DirectoryChanged, TenantStatus, TenantUse};
+use tributary_proto::{Clock, DAY_MS};
+use tributary_raft::{Cluster, MetaCommand};
+use tributary_spanmetrics::{Naming, Tenant};
+use tributary_store::{DeleteId, DeleteRequest, TimeRange};
+
+use super::changes::{change, change_directory};
+use crate::clock::SystemClock;
+use crate::config::{Config, TenantFile};
+
+pub(crate) struct TenantAdmin(pub(crate) Cluster);
+
+impl TenantAdmin {
+    pub(super) async fn list(&self) -> Vec<TenantStatus> {
+        let directory = self.0.node.access.directory();
+        let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
+        names.extend(directory.tenants.keys().cloned());
+        let usage = self.0.usage(names.iter().map(ToString::to_string).collect()).await;
+        let status = |tenant: Tenant| {
+            let (name, limits) = (tenant.to_string(), directory.limits(&tenant));
+            let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
+            let by_node = usage.tenants.get(&name).map_or(&[][..], Vec::as_slice);
+            TenantStatus {
+                revision: directory.tenants.get(&tenant).map_or(0, |spec| spec.revision),
+                keys: directory.keys.values().filter(opens).count() as u32,
+                total: Some(combine(by_node, |a, b| a + b)),
+                highest: Some(combine(by_node, f64::max)),
+                groups: usage.groups.get(&name).copied().unwrap_or(0),
+                is_full: directory.full_tenants.contains(&tenant),
+                spans_per_second_limit: limits.spans_per_second,
+                samples_per_second_limit: limits.samples_per_second,
+                groups_limit: limits.groups,
+                running_queries_limit: limits.running_queries,
+                name,
+            }
+        };
+        names.into_iter().map(status).collect()
+    }
+
+    /// Returns the file of a tenant, as this core knows it.
+    pub(super) fn get(&self, name: &str) -> Result<String, Status> {
+        let (tenant, directory) = (self.find(name)?, self.0.node.access.directory());
+        let spec = directory.tenants.get(&tenant).cloned().unwrap_or_default();
+        Ok(TenantFile::new(&tenant, spec).to_yaml())
+    }
+
+    pub(super) async fn apply(
+        &self,
+        ApplyTenantRequest { yaml, force }: ApplyTenantRequest,
+    ) -> Result<String, Status> {
+        // The file is compared with the latest state, which this core may not have yet.
+        change(&self.0, MetaCommand::Barrier).await?;
+        let usual = Config::from_settings(&self.0.node.roster().settings).store.retention;
+        let file = TenantFile::parse(Path::new("of the tenant"), &yaml, &usual);
+        let file = file.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let (name, directory) = (file.name(), self.0.node.state().directory.clone());
+        let known = directory.tenants.get(&name).cloned().unwrap_or_default();
+        // Behind a proxy, a tenant has data without ever having been applied.
+        let may_have_data = directory.has_tenant(&name)
+            || self.0.store.views().iter().any(|view| view.tenants().contains(&name));
+        let checked = usual
+            .with(&file.retention)
+            .check_not_shorter(&usual.with(&known.retention.into()), force || !may_have_data);
+        checked.map_err(Status::failed_precondition)?;
+        let spec = Box::new(file.into_spec(known.revision));
+        change_directory(&self.0, DirectoryChange::PutTenant { name: name.clone(), spec }).await?;
+        self.get(name.as_str())
+    }
+
+    /// The data goes first, so that a repeated call finishes an interrupted one.
+    pub(super) async fn delete(&self, name: &str) -> Result<DirectoryChanged, Status> {
+        change(&self.0, MetaCommand::Barrier).await?;
+        let name = self.find(name)?;
+        if name.is_built_in() {
+            return Err(Status::failed_precondition(format!(
+                "every cluster has the tenant {name}"
+            )));
+        }
+        let everything = DeleteRequest {
+            id: DeleteId(rand::random()),
+            tenant: name.clone(),
+            groups: Some(Vec::new()),
+            naming: Naming::default(),
+            series: Vec::new(),
+            range: TimeRange { from_ms: i64::MIN, to_ms: SystemClock.now_ms() + DAY_MS },
+        };
+        self.0
+            .store
+            .delete(everything)
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        change_directory(&self.0, DirectoryChange::DeleteTenant { name }).await
+    }
+
+    fn find(&self, name: &str) -> Result<Tenant, Status> {
+        let known = Tenant::new(name)
+            .ok()
+            .filter(|tenant| self.0.node.access.directory().has_tenant(tenant));
+        known.ok_or_else(|| {
+            Status::not_found(format!(
+                "there is no tenant {name:?}: see 'tributary ctl tenant list'"
+            ))
+        })
+    }
+}
+
+fn combine(by_node: &[TenantUse], with: fn(f64, f64) -> f64) -> TenantUse {
+    let of = |field: fn(&TenantUse) -> f64| by_node.iter().map(field).fold(0.0, with);
+    TenantUse {
+        spans_per_second: of(|used| used.spans_per_second),
+        samples_per_second: of(|used| used.samples_per_second),
+        running_queries: of(|used| used.running_queries as f64) as u64,
+    }
+}

@@ -1,0 +1,146 @@
+//! The commands that let new nodes and clients in: `edge token`, `core token`, `token` and `ca`.
+
+use std::net::Ipv6Addr;
+
+use anyhow::{Result, anyhow};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tributary_access::{Fingerprint, new_secret};
+use tributary_proto::admin::{
+    CreateTokenRequest, GetAuthorityRequest, ListTokensRequest, RevokeTokenRequest, TokenInfo,
+};
+
+use super::client::{AdminArgs, Output, print_json};
+use super::table::{after, expiry, table};
+use crate::config::Duration;
+use crate::identity::{JoinToken, Role};
+
+#[derive(Args)]
+pub struct TokenArgs {
+    /// Host name or IP address under which others reach the node. Without one, the node listens on loopback only
+    #[arg(long = "host", value_name = "HOST")]
+    hosts: Vec<String>,
+    /// Name of the node, which takes the place of an earlier one that is not connected. The default is a free name
+    #[arg(long)]
+    name: Option<String>,
+    /// How long the token can be used. A node needs it only for its first start
+    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    ttl: Duration,
+    /// How many nodes can enrol by the token
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    uses: u32,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Subcommand)]
+pub enum TokenCommand {
+    /// Lists the tokens that can still be used
+    List(AdminArgs),
+    /// Revokes a token. The nodes that have used it stay
+    Revoke {
+        id: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum CaCommand {
+    /// Prints the certificate of the cluster's authority
+    Show(AdminArgs),
+}
+
+impl TokenArgs {
+    /// `location` is the region of an edge, or the zone of a core.
+    pub(super) async fn create(self, role: Role, location: String) -> Result<()> {
+        let TokenArgs { hosts, name, ttl, uses, admin } = self;
+        let listen = match &hosts[..] {
+            [] => "",
+            hosts if hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) => " --listen ::",
+            _ => " --listen 0.0.0.0",
+        };
+        let (secret, is_for_cores) = (new_secret(), role == Role::Core);
+        let name = name.unwrap_or_default();
+        let info = TokenInfo {
+            is_for_cores,
+            name,
+            location,
+            hosts,
+            uses_left: uses,
+            expires_ms: after(ttl),
+            id: String::new(),
+        };
+        let request =
+            CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
+        let answer = admin.call(async |core| core.create_token(request).await).await?;
+        let token = JoinToken {
+            authority: answer.authority_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
+            secret,
+        };
+        let role = if is_for_cores { "core" } else { "edge" };
+        let command = format!(
+            "TRIBUTARY_TOKEN={token} tributary {role} --join {}{listen}",
+            answer.cores.join(",")
+        );
+        match admin.output {
+            Output::Json => print_json(
+                &json!({ "token": token.to_string(), "join": answer.cores, "command": command }),
+            ),
+            Output::Table => {
+                eprintln!("Run this on the new machine within {ttl}. Later starts need no token.");
+                println!("{command}");
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn run(command: TokenCommand) -> Result<()> {
+    let admin = match command {
+        TokenCommand::List(admin) => admin,
+        TokenCommand::Revoke { id, admin } => {
+            admin.call(async |core| core.revoke_token(RevokeTokenRequest { id }).await).await?;
+            admin
+        }
+    };
+    let tokens =
+        admin.call(async |core| core.list_tokens(ListTokensRequest {}).await).await?.tokens;
+    let role = |token: &TokenInfo| if token.is_for_cores { "core" } else { "edge" };
+    if admin.output == Output::Json {
+        let to_json = |token: &TokenInfo| {
+            let TokenInfo { id, name, location, hosts, uses_left, expires_ms, .. } = token;
+            json!({ "id": id, "role": role(token), "name": name, "location": location, "hosts": hosts, "uses_left": uses_left, "expires_ms": expires_ms })
+        };
+        print_json(&tokens.iter().map(to_json).collect());
+        return Ok(());
+    }
+    let header = ["ID", "ROLE", "NAME", "REGION OR ZONE", "HOSTS", "USES LEFT", "EXPIRES"]
+        .map(str::to_owned);
+    let row = |token: TokenInfo| {
+        let role = role(&token).to_owned();
+        [
+            token.id,
+            role,
+            token.name,
+            token.location,
+            token.hosts.join(","),
+            token.uses_left.to_string(),
+            expiry(Some(token.expires_ms)),
+        ]
+    };
+    print!("{}", table([header].into_iter().chain(tokens.into_iter().map(row)).collect()));
+    Ok(())
+}
+
+pub(super) async fn show_authority(CaCommand::Show(admin): CaCommand) -> Result<()> {
+    let certificate = admin
+        .call(async |core| core.get_authority(GetAuthorityRequest {}).await)
+        .await?
+        .certificate;
+    match admin.output {
+        Output::Json => print_json(&json!({ "certificate": certificate })),
+        Output::Table => print!("{certificate}"),
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Checks the key of each request before a handler sees it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+use tonic::Status;
+use tributary_access::{Access, Denied, KeyPolicy, Permission};
+use tributary_proto::{Clock, Counter};
+
+/// Returns what a path demands of a request, or `None` if it is open.
+pub type Demands = fn(&str) -> Option<Permission>;
+
+#[derive(Clone)]
+pub struct Guard {
+    pub access: Arc<Access>,
+    pub keys: KeyPolicy,
+    pub clock: Arc<dyn Clock>,
+    /// The requests that were refused.
+    pub denied: Arc<Counter>,
+}
+
+impl Guard {
+    /// Guards all routes that the router has now. Their handlers find a [`Caller`](tributary_access::Caller) among the
+    /// extensions of the request.
+    pub fn protect(&self, router: Router, demands: Demands) -> Router {
+        router.layer(from_fn_with_state((self.clone(), demands), check))
+    }
+}
+
+async fn check(
+    State((guard, demands)): State<(Guard, Demands)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // The sender of any valid key may learn that a path does not exist.
+    let exists = request.extensions().get::<MatchedPath>().is_some();
+    let Some(wanted) = demands(request.uri().path())
+        .map(|wanted| if exists { wanted } else { Permission::AnyKey })
+    else {
+        return next.run(request).await;
+    };
+    match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {
+        Ok(caller) => {
+            request.extensions_mut().insert(caller);
+            next.run(request).await
+        }
+        Err(denied) => {
+            guard.denied.add(1);
+            let content_type = request.headers().get(header::CONTENT_TYPE);
+            if content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc")) {
+                return grpc_refusal(&denied).into_http();
+            }
+            refusal(&denied)
+        }
+    }
+}
+
+fn grpc_refusal(denied: &Denied) -> Status {
+    match denied.status() {
+        StatusCode::UNAUTHORIZED => Status::unauthenticated(denied.to_string()),
+        StatusCode::FORBIDDEN => Status::permission_denied(denied.to_string()),
+        _ => Status::unavailable(denied.to_string()),
+    }
+}
+
+/// An error in the form of Prometheus's API.
+fn refusal(denied: &Denied) -> Response {
+    let (error_type, advice) = match denied.status() {
+        // After a challenge for Basic authentication, a browser would send the key along with the requests of other sites.
+        StatusCode::UNAUTHORIZED => ("unauthorized", Some((header::WWW_AUTHENTICATE, "Bearer"))),
+        StatusCode::FORBIDDEN => ("forbidden", None),
+        _ => ("unavailable", Some((header::RETRY_AFTER, "2"))),
+    };
+    let body = json!({ "status": "error", "errorType": error_type, "error": denied.to_string() });
+    let mut response =
+        (denied.status(), [(header::CONTENT_TYPE, "application/json")], body.to_string())
+            .into_response();
+    response
+        .headers_mut()
+        .extend(advice.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}

@@ -1,0 +1,21 @@
+//! Who a node is: its key, its certificates, and how it gets and renews them.
+//!
+//! ```text
+//! core --init ───────────── makes the authority, and an operator key
+//! core or edge --join ───── token, public key ──▶ admin port of a core ──▶ name, certificates, addresses of the cores
+//! ```
+//!
+//! A core has the authority's key, and issues its own certificates. An edge asks a core for new ones, with its key as proof.
+
+mod enrol;
+mod node_identity;
+mod record;
+mod renewal;
+mod token;
+
+pub use enrol::Joining;
+pub(crate) use enrol::{Role, read_secret};
+pub(crate) use node_identity::{NodeIdentity, issue_credentials};
+pub(crate) use record::{AUTHORITY_FILE, IdentityRecord, OPERATOR_KEY_FILE};
+pub(crate) use renewal::{follow_cores, renew_as_core, renew_as_edge};
+pub(crate) use token::JoinToken;

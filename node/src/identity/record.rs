@@ -1,0 +1,52 @@
+//! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued for that key.
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use tributary_journal::disk::Files;
+use tributary_link::pki::NodeKey;
+use tributary_proto::admin::NodeCredentials;
+
+const FILE: &str = "IDENTITY";
+/// The certificate of the cluster's authority, for clients and for `tributary ctl`.
+pub(crate) const AUTHORITY_FILE: &str = "authority.pem";
+/// The operator key for `tributary ctl` on the machine of a core.
+pub(crate) const OPERATOR_KEY_FILE: &str = "operator.key";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct IdentityRecord {
+    /// The private key as PEM. It is saved before the node enrols, so that a crash does not waste the token.
+    pub(super) key: String,
+    pub(super) credentials: Option<NodeCredentials>,
+    /// Whether the node has made the authority, and still has to found its cluster and make the first operator key.
+    pub(super) is_founding: bool,
+}
+
+impl IdentityRecord {
+    pub(super) fn new() -> Self {
+        IdentityRecord { key: NodeKey::generate().pem(), credentials: None, is_founding: false }
+    }
+
+    pub(super) async fn load(files: &dyn Files) -> Result<Option<Self>> {
+        files.read(FILE).await?.map(|stored| Self::parse(&stored)).transpose()
+    }
+
+    /// Reads the key of the node that may be running in a data folder.
+    pub(crate) fn read_key(folder: &std::path::Path) -> Result<NodeKey> {
+        let path = folder.join(FILE);
+        let stored = std::fs::read(&path).with_context(|| {
+            format!("cannot read {}: --data names the data folder of a core", path.display())
+        })?;
+        Ok(NodeKey::from_pem(&Self::parse(&stored)?.key)?)
+    }
+
+    pub(super) async fn save(&self, files: &dyn Files) -> Result<()> {
+        Ok(files.replace(FILE, serde_json::to_vec_pretty(self)?.into()).await?)
+    }
+
+    fn parse(stored: &[u8]) -> Result<Self> {
+        // The error of the parser could quote the key.
+        serde_json::from_slice(stored).ok().with_context(|| {
+            format!("the file {FILE} in the data folder is damaged: delete it, and start the node with a token for its name")
+        })
+    }
+}

@@ -1,0 +1,124 @@
+//! The tasks that keep the credentials of a running node up to date.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
+use tracing::{debug, warn};
+use tributary_link::quinn::Endpoint;
+use tributary_proto::admin::enrolment_client::EnrolmentClient;
+use tributary_proto::admin::{CoreAddress, NodeCredentials, RenewRequest};
+use tributary_raft::RaftNode;
+
+use super::enrol::{CallError, call_any};
+use super::node_identity::{NodeIdentity, issue_credentials};
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// An edge whose link is down asks the admin ports this often, since all cores may have moved.
+const ASK_EVERY: Duration = Duration::from_secs(30);
+const LOG_EVERY: Duration = Duration::from_secs(300);
+
+/// Issues new certificates for this core when half of their lifetime is over, or the cluster's setting has changed.
+pub(crate) async fn renew_as_core(
+    identity: Arc<NodeIdentity>,
+    node: Arc<RaftNode>,
+    link: Option<Endpoint>,
+) -> Result<()> {
+    loop {
+        let wanted = node.roster().settings.certificate_lifetime();
+        let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
+        // More remains than the lifetime if the clock was set back.
+        if lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
+            || !(lifetime_s / 2..=lifetime_s).contains(&remaining_s)
+        {
+            let own = NodeCredentials { hosts: identity.hosts.clone(), ..identity.credentials() };
+            identity.use_certificates(&issue_credentials(
+                &identity.issuer(),
+                own,
+                &identity.key.public(),
+                wanted,
+            )?)?;
+            if let Some(link) = &link {
+                link.set_server_config(Some(identity.link.server_config()));
+            }
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Asks the cores for new certificates when half of their lifetime is over. Returns when the edge was removed.
+///
+/// `joined` are the addresses on the command line. `problem` says whether the link is down, in which case `found` gets the
+/// addresses in the answer.
+pub(crate) async fn renew_as_edge(
+    identity: &NodeIdentity,
+    joined: &[String],
+    problem: watch::Receiver<Option<String>>,
+    found: impl Fn(&[CoreAddress]),
+) -> Result<()> {
+    let request = RenewRequest { proof: Some(identity.key.prove("Renew", "")?) };
+    let (mut ask_next, mut log_next) = (Instant::now() + ASK_EVERY, Instant::now());
+    loop {
+        let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
+        let is_down = problem.borrow().is_some();
+        if 2 * remaining_s <= lifetime_s || (is_down && Instant::now() >= ask_next) {
+            ask_next = Instant::now() + ASK_EVERY;
+            let known = identity.credentials().cores.into_iter().map(|core| core.admin);
+            let addresses: Vec<_> = joined
+                .iter()
+                .cloned()
+                .chain(known.filter(|admin| !joined.contains(admin)))
+                .collect();
+            let renew = |mut core: EnrolmentClient<Channel>| {
+                let request = request.clone();
+                async move { core.renew(request).await }
+            };
+            match call_any(&addresses, identity.authority, renew).await {
+                Ok(mut renewed) => {
+                    identity.use_certificates(&renewed)?;
+                    if is_down {
+                        found(&renewed.cores);
+                    } else {
+                        renewed.cores = identity.credentials().cores;
+                    }
+                    debug!("the edge has new certificates");
+                    report(identity.update(|credentials| *credentials = renewed).await);
+                }
+                Err(CallError::Refused(reason)) => anyhow::bail!(reason),
+                Err(CallError::Unavailable(problems)) if Instant::now() >= log_next => {
+                    log_next = Instant::now() + LOG_EVERY;
+                    warn!(
+                        remaining_s,
+                        "the edge cannot renew its certificate, and goes on trying: {problems}"
+                    );
+                }
+                Err(CallError::Unavailable(_)) => {}
+            }
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Passes each new list of cores to `found`, and saves it for the next start.
+pub(crate) async fn follow_cores(
+    identity: &NodeIdentity,
+    mut cores: watch::Receiver<Vec<CoreAddress>>,
+    found: impl Fn(&[CoreAddress]),
+) {
+    while cores.changed().await.is_ok() {
+        let cores = cores.borrow_and_update().clone();
+        if cores != identity.credentials().cores {
+            found(&cores);
+            report(identity.update(|credentials| credentials.cores = cores).await);
+        }
+    }
+}
+
+fn report(saved: Result<()>) {
+    if let Err(error) = saved {
+        warn!(%error, "the edge's certificates and the addresses of its cores cannot be saved; it uses them nevertheless");
+    }
+}

@@ -1,0 +1,141 @@
+//! Which ports demand TLS and keys. That depends on where the node listens, and never on where a request comes from: a proxy
+//! on the same machine would otherwise open everything.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::time::sleep;
+use tracing::{info, warn};
+use tributary_access::KeyPolicy;
+use tributary_link::tcp::{ServerCertificates, TlsPolicy};
+
+use crate::config::{Listen, Tls};
+
+const READ_FILES_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Protection {
+    pub(crate) keys: KeyPolicy,
+    pub(crate) tls: TlsPolicy,
+}
+
+impl Protection {
+    /// Whether a node needs a certificate or an operator key.
+    pub(crate) fn is_needed(listen: &Listen, is_exposed: bool) -> bool {
+        is_exposed || listen.keys_on_loopback || !listen.tls.certificate.is_empty()
+    }
+
+    /// The protection of the ports for clients.
+    pub(crate) fn of_clients(
+        listen: &Listen,
+        is_exposed: bool,
+        certificates: Arc<ServerCertificates>,
+    ) -> Self {
+        let has_tls = (is_exposed && !listen.without_tls) || !listen.tls.certificate.is_empty();
+        Protection {
+            keys: if listen.without_keys { KeyPolicy::Ignored } else { keys(listen, is_exposed) },
+            tls: if has_tls { TlsPolicy::Required(certificates) } else { TlsPolicy::Off },
+        }
+    }
+
+    /// No proxy stands in front of the admin port, since new nodes have to reach it. They always speak TLS.
+    pub(crate) fn of_admin_port(
+        listen: &Listen,
+        is_exposed: bool,
+        certificates: Arc<ServerCertificates>,
+    ) -> Self {
+        let tls = if is_exposed {
+            TlsPolicy::Required(certificates)
+        } else {
+            TlsPolicy::Optional(certificates)
+        };
+        Protection { keys: keys(listen, is_exposed), tls }
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        matches!(self.tls, TlsPolicy::Required(_))
+    }
+}
+
+fn keys(listen: &Listen, is_exposed: bool) -> KeyPolicy {
+    if is_exposed || listen.keys_on_loopback { KeyPolicy::Required } else { KeyPolicy::Optional }
+}
+
+pub(super) fn remind_of_open_ports(listen: &Listen) {
+    if listen.without_tls {
+        warn!(
+            "listen.without_tls is set: keys and data cross the network in plain text, unless a proxy ends TLS on this machine"
+        );
+    }
+    if listen.without_keys {
+        warn!(
+            "listen.without_keys is set: every client that reaches a port can read, write and delete the data of all tenants"
+        );
+    }
+}
+
+/// Reads the operator's certificate, and returns the task that reads it again when it changes.
+pub(super) fn follow_files(
+    files: Tls,
+    certificates: Arc<ServerCertificates>,
+) -> Result<impl Future<Output = ()>> {
+    let read = move || -> Result<[String; 2]> {
+        let text = |path| {
+            std::fs::read_to_string(path)
+                .with_context(|| format!("cannot read {path}, which listen.tls names"))
+        };
+        Ok([text(&files.certificate)?, text(&files.key)?])
+    };
+    let set = move |[chain, key]: &[String; 2]| {
+        certificates.set_of_files(chain, key).context("the files of listen.tls are not valid")
+    };
+    let mut in_use = read()?;
+    set(&in_use)?;
+    Ok(async move {
+        let mut logged = String::new();
+        loop {
+            sleep(READ_FILES_EVERY).await;
+            match read().and_then(|new| set(&new).map(|()| new)) {
+                Ok(new) if new != in_use => {
+                    in_use = new;
+                    logged.clear();
+                    info!("the node uses the new certificate of listen.tls");
+                }
+                Err(error) if format!("{error:#}") != logged => {
+                    logged = format!("{error:#}");
+                    warn!("the node keeps its earlier certificate: {logged}");
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::process::ports::Ports;
+
+    #[test]
+    fn one_port_beyond_loopback_protects_all_and_each_field_switches_off_only_its_own() {
+        use KeyPolicy::{Ignored, Optional, Required};
+        for (section, of_clients, of_admin) in [
+            ("{}", (Optional, false), (Optional, false)),
+            ("{ health: '0.0.0.0:13133' }", (Optional, false), (Optional, false)),
+            ("{ keys_on_loopback: true }", (Required, false), (Required, false)),
+            ("{ self_metrics: '10.0.0.1:8888' }", (Required, true), (Required, true)),
+            ("{ address: '::', without_tls: true }", (Required, false), (Required, true)),
+            ("{ address: 0.0.0.0, without_keys: true }", (Ignored, true), (Required, true)),
+        ] {
+            let listen =
+                Config::parse("test".as_ref(), &format!("listen: {section}")).unwrap().listen;
+            let is_exposed = Ports::new(&listen, 0).unwrap().is_exposed();
+            let found = [Protection::of_clients, Protection::of_admin_port]
+                .map(|of| of(&listen, is_exposed, Arc::default()))
+                .map(|protection| (protection.keys, protection.has_tls()));
+            assert_eq!(found, [of_clients, of_admin], "{section}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The rules of a tenant, on each way by which a walker reads a span.
+
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use prost::Message;
+
+use super::oracle_test::{NOW, TestWalker};
+use super::walker_test::{attribute, request, span};
+use super::{Config, Encoding, Tenant};
+use crate::delta::SPAN_WEIGHT;
+use crate::rules::{Rename, SpanFilter, SpanRules};
+
+fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
+    let text = |(key, value): &(&str, &str)| attribute(key, Value::StringValue((*value).into()));
+    Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
+}
+
+/// Checks the name and the number of spans of each group: in both encodings, and with an empty and a filled cache.
+fn assert_groups(rules: SpanRules, spans: Vec<Span>, expected: &[(&str, u64)]) {
+    let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
+    let (sent, request) = (spans.len() as u64, request(spans));
+    let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
+    let json = (serde_json::to_vec(&request).unwrap(), Encoding::Json);
+    for (bytes, encoding) in [&protobuf, &protobuf, &json] {
+        let folded = walker.fold(bytes, *encoding, &Tenant::default()).unwrap();
+        let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
+        let mut found = Vec::new();
+        for content in layouts.flat_map(|layout| layout.groups.values()) {
+            assert!(content.group.dimensions.is_empty(), "what only rules read is no dimension");
+            let weight: u64 = content.windows.values().map(|delta| delta.count).sum();
+            found.push((content.group.span_name.as_str(), weight / SPAN_WEIGHT));
+        }
+        found.sort_unstable();
+        assert_eq!(found, expected, "{encoding:?}");
+        let walked = walker.walker.walk(bytes, *encoding, &Tenant::default(), NOW).unwrap();
+        let counted: u64 = expected.iter().map(|(_, spans)| spans).sum();
+        assert_eq!((walked.accepted, walked.left_out), (sent, sent - counted));
+    }
+}
+
+#[test]
+fn calls_are_named_by_the_conventions() {
+    let http = [("http.request.method", "GET"), ("http.route", "/user/{id}")];
+    let spans = vec![
+        with("GET /user/1", &http),
+        with("GET /user/2", &http),
+        Span { kind: 1, ..with("middleware", &http) },
+        with("/unknown/7", &[("http.method", "POST")]),
+        with("x", &[("http.request.method", "_OTHER")]),
+        with("x", &[("rpc.service", "Cart"), ("rpc.method", "Add"), http[0]]),
+        with(
+            "SELECT * FROM users WHERE id = 7",
+            &[("db.operation.name", "SELECT"), ("db.collection.name", "users")],
+        ),
+        with("plain", &[]),
+    ];
+    let names =
+        ["Cart/Add", "GET /user/{id}", "HTTP", "POST", "SELECT users", "middleware", "plain"];
+    let expected = names.map(|name| (name, 1 + u64::from(name.starts_with("GET"))));
+    assert_groups(
+        SpanRules { name_by_conventions: true, ..SpanRules::default() },
+        spans,
+        &expected,
+    );
+}
+
+#[test]
+fn the_first_expression_that_matches_the_whole_name_renames_a_span() {
+    let rule = |from: &str, to: &str| Rename { from: from.into(), to: to.into() };
+    let rename = vec![rule(r"(\w+) /order/\d+", "${1} /order/{id}"), rule("GET .*", "GET other")];
+    let names = ["GET /order/1", "GET /order/22", "GET /order/1/items", "a GET /x"];
+    let spans = names.map(|name| with(name, &[])).into();
+    let expected = [("GET /order/{id}", 2), ("GET other", 1), ("a GET /x", 1)];
+    assert_groups(SpanRules { rename, ..SpanRules::default() }, spans, &expected);
+    assert!(SpanRules::compile("a)|(b").is_err());
+}
+
+#[test]
+fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
+    let leave_out = vec![
+        SpanFilter { span_name: Some("GET /health.*".into()), ..SpanFilter::default() },
+        SpanFilter {
+            service: Some("shop".into()),
+            attributes: [("user_agent.original".into(), "kube-probe/.*".into())].into(),
+            ..SpanFilter::default()
+        },
+        SpanFilter {
+            service: Some("other".into()),
+            span_name: Some(".*".into()),
+            ..SpanFilter::default()
+        },
+    ];
+    let spans = vec![
+        with("GET /healthz", &[]),
+        with("GET /healthz", &[]),
+        with("GET /", &[("user_agent.original", "kube-probe/1.33")]),
+        with("GET /", &[("user_agent.original", "curl")]),
+        with("GET /", &[]),
+    ];
+    assert_groups(SpanRules { leave_out, ..SpanRules::default() }, spans, &[("GET /", 2)]);
+}

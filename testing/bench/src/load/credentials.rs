@@ -1,0 +1,53 @@
+//! What a receiver beyond loopback demands: TLS and a key.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::Context;
+use http::HeaderValue;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::TlsConnector;
+
+use super::options::Options;
+
+pub(super) struct Credentials {
+    pub(super) tls: Option<TlsConnector>,
+    authorizations: Vec<HeaderValue>,
+    requests: AtomicUsize,
+}
+
+impl Credentials {
+    pub(super) fn read(options: &Options) -> anyhow::Result<Self> {
+        let keys = options
+            .keys
+            .as_ref()
+            .map(std::fs::read_to_string)
+            .transpose()
+            .context("cannot read --keys")?;
+        let authorizations =
+            keys.iter().flat_map(|keys| keys.lines()).map(|key| format!("Bearer {key}").parse());
+        let mut tls = None;
+        if let Some(file) = &options.authority {
+            let mut roots = RootCertStore::empty();
+            roots.add(CertificateDer::from_pem_file(file).context("cannot read --authority")?)?;
+            let mut config =
+                ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+            config.alpn_protocols = vec![b"h2".to_vec()];
+            tls = Some(Arc::new(config).into());
+        }
+        Ok(Credentials {
+            tls,
+            authorizations: authorizations.collect::<Result<_, _>>()?,
+            requests: AtomicUsize::new(0),
+        })
+    }
+
+    /// The header of the next request. The keys take turns.
+    pub(super) fn next_authorization(&self) -> Option<HeaderValue> {
+        let turn =
+            self.requests.fetch_add(1, Ordering::Relaxed).checked_rem(self.authorizations.len())?;
+        Some(self.authorizations[turn].clone())
+    }
+}
