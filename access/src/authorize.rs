@@ -18,7 +18,7 @@ pub enum KeyPolicy {
     /// requests belong to `default`.
     #[default]
     Optional,
-    /// Every request is allowed, and its header names any tenant. A proxy in front of the node checks the clients.
+    /// A proxy in front of the node checks the clients. The header names any tenant, and a request without it is an operator's.
     Ignored,
     Required,
 }
@@ -109,8 +109,12 @@ impl Judge<'_> {
         if sent == Some(self.probe_key) && wanted != Permission::Operate {
             return Ok(Caller { tenant: Tenant::system(), is_operator: true });
         }
+        let is_operator = policy != KeyPolicy::Ignored || named.is_none();
         let tenant = match (policy, wanted) {
             (KeyPolicy::Required, _) => return with_key(self.valid_key(sent)?, named, wanted),
+            (_, Permission::Observe | Permission::Operate) if !is_operator => {
+                return Err(Denied::NoOperator);
+            }
             (_, Permission::AnyKey | Permission::Observe | Permission::Operate) => {
                 Tenant::default()
             }
@@ -125,7 +129,7 @@ impl Judge<'_> {
         if tenant.is_system() && wanted != Permission::Data(Scope::Read) {
             return Err(Denied::SystemTenant);
         }
-        Ok(Caller { tenant, is_operator: true })
+        Ok(Caller { tenant, is_operator })
     }
 
     fn valid_key(&self, sent: Option<Fingerprint>) -> Result<&Key, Denied> {

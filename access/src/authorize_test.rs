@@ -117,6 +117,7 @@ fn behind_a_proxy_the_header_names_any_tenant() {
             ("X-API-Key: of-a", Data(Write), Ok("default")),
             ("X-Scope-OrgID: other", Data(Write), Ok("other")),
             ("X-Scope-OrgID: system", Data(Write), Err(Denied::SystemTenant)),
+            ("X-Scope-OrgID: other", Observe, Err(Denied::NoOperator)),
             // The client has sent one header, and the proxy has added the other.
             ("X-Scope-OrgID: a\nX-Tenant-ID: b", Data(Read), Err(Denied::InvalidTenant)),
         ],

@@ -123,7 +123,7 @@ impl RemoteShards {
                 match directory_file::save(&*self.files, &directory).await {
                     Ok(()) => saved_version = directory.version,
                     Err(error) => {
-                        warn!(%error, "the cluster's tenants and keys cannot be saved; will retry")
+                        warn!(%error, "the cluster's tenants and keys cannot be saved; will retry");
                     }
                 }
             }

@@ -58,7 +58,7 @@ async fn connect(
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => reason = explain(&error),
             Err(_) => {
-                reason = "no answer: it does not run, or a firewall blocks UDP to this port".into()
+                reason = "no answer: it does not run, or a firewall blocks UDP to this port".into();
             }
         }
     }

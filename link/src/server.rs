@@ -37,6 +37,11 @@ pub trait LinkService: Send + Sync + 'static {
     /// The id of the core. The server refuses requests that are meant for another id.
     fn core_id(&self) -> u64;
 
+    /// Whether a node was removed from the cluster. The server then reads none of its bulk data.
+    fn is_removed(&self, _peer: &PeerIdentity) -> bool {
+        false
+    }
+
     /// `bulk` is what followed the request.
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind;
 }
@@ -60,6 +65,8 @@ struct Shared {
 const BULK_BYTES: usize = 256 << 20;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long bulk data may take to arrive while it holds its permits. No sender waits as long for its answer.
+const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
@@ -146,10 +153,15 @@ impl Shared {
     ) -> io::Result<()> {
         let read = frame::read_message::<LinkRequest>(&mut receive, frame::MAX_REQUEST_BYTES);
         let (request, bulk) = read.await?;
+        if bulk > 0 && self.service.is_removed(peer) {
+            return Err(io::Error::other("the node was removed"));
+        }
         let is_core = peer.name.is_core();
         let permits = self.bulk_permits[usize::from(is_core)].acquire_many(bulk as u32).await;
         let _permits = permits.map_err(io::Error::other)?;
-        let bulk = frame::read_bulk(&mut receive, bulk).await?;
+        let bulk = timeout(BULK_TIMEOUT, frame::read_bulk(&mut receive, bulk))
+            .await
+            .map_err(io::Error::other)??;
         let kind = match request.kind {
             _ if request.to.is_some_and(|to| to != self.service.core_id()) => {
                 AnswerKind::Elsewhere(

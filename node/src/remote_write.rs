@@ -14,18 +14,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tributary_access::{Access, Caller, TenantSlots, Volume};
 use tributary_edge::{EdgeHandle, IngestError, Sample, SampleDelivery};
 use tributary_proto::{Counter, Metric};
 use tributary_spanmetrics::{Labels, Tenant};
-
-#[derive(Clone, PartialEq, Message)]
-struct WriteRequest {
-    #[prost(message, repeated, tag = "1")]
-    series: Vec<WrittenSeries>,
-}
 
 #[derive(Clone, PartialEq, Message)]
 struct WrittenSeries {
@@ -56,6 +51,14 @@ struct WrittenSample {
 
 /// The maximum size of a request, both compressed and decompressed. Prometheus sends some hundred kilobytes.
 const MAX_BYTES: usize = 32 << 20;
+/// The maximum size of one series in a request, and of all samples in memory, where each has its own labels. Both keep a small
+/// request from using much memory.
+const MAX_SERIES_BYTES: usize = 2 << 20;
+const MAX_DECODED_BYTES: usize = 128 << 20;
+/// The field of a request that has its series.
+const SERIES_TAG: u32 = 1;
+/// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
+const MAX_WAITING: usize = 128;
 /// Requests that are handled at the same time. Further ones wait, and their bodies are not read yet.
 const MAX_REQUESTS: usize = 8;
 /// How long a body may take to arrive.
@@ -68,6 +71,7 @@ pub(crate) struct RemoteWrite {
     permits: Arc<Semaphore>,
     /// A tenant among others gets half of the permits at most.
     tenant_permits: Arc<TenantSlots>,
+    waiting: Arc<TenantSlots>,
     metrics: Arc<RemoteWriteMetrics>,
 }
 
@@ -100,6 +104,7 @@ impl RemoteWrite {
             access,
             permits,
             tenant_permits: Arc::default(),
+            waiting: Arc::default(),
             metrics: Arc::default(),
         }
     }
@@ -155,6 +160,13 @@ impl RemoteWrite {
     /// A sender drops what is answered with a status of 400 to 499, and repeats the rest.
     async fn store(&self, tenant: &Tenant, body: Body) -> Result<StatusCode, Refusal> {
         let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
+        let waiting = self.waiting.of(tenant, MAX_WAITING).try_acquire_owned();
+        let _waiting = waiting.map_err(|_| {
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("{MAX_WAITING} requests of this tenant wait already: try again"),
+            )
+        })?;
         let own = self.tenant_permits.of(
             tenant,
             if self.access.is_shared(tenant) { MAX_REQUESTS / 2 } else { MAX_REQUESTS },
@@ -195,9 +207,19 @@ fn decode(body: &[u8]) -> Result<(Vec<Sample>, usize), String> {
     let decompressed = snap::raw::Decoder::new().decompress_vec(body);
     let decompressed =
         decompressed.map_err(|error| format!("the body is no snappy block: {error}"))?;
-    let request = WriteRequest::decode(&decompressed[..]).map_err(|error| error.to_string())?;
-    let (mut samples, mut histograms) = (Vec::new(), 0);
-    for WrittenSeries { labels, samples: written, histograms: dropped } in request.series {
+    let (mut samples, mut histograms, mut bytes, mut rest) = (Vec::new(), 0, 0, &decompressed[..]);
+    while let Some(WrittenSeries { labels, samples: written, histograms: dropped }) =
+        next_series(&mut rest)?
+    {
+        let label_bytes = labels
+            .iter()
+            .map(|label| size_of::<WrittenLabel>() + label.name.len() + label.value.len());
+        bytes += written.len() * (size_of::<Sample>() + label_bytes.sum::<usize>());
+        if bytes > MAX_DECODED_BYTES {
+            return Err(
+                "the request has too many samples and labels: lower max_samples_per_send".into()
+            );
+        }
         histograms += dropped.len();
         let pairs = labels.into_iter().map(|label| (label.name, label.value));
         let labels = Labels::from_pairs(pairs);
@@ -213,9 +235,43 @@ fn decode(body: &[u8]) -> Result<(Vec<Sample>, usize), String> {
     Ok((samples, histograms))
 }
 
+fn next_series(rest: &mut &[u8]) -> Result<Option<WrittenSeries>, String> {
+    let invalid = |error: prost::DecodeError| error.to_string();
+    while !rest.is_empty() {
+        let (tag, wire_type) = decode_key(rest).map_err(invalid)?;
+        if (tag, wire_type) != (SERIES_TAG, WireType::LengthDelimited) {
+            skip_field(wire_type, tag, rest, DecodeContext::default()).map_err(invalid)?;
+        } else if prost::decode_length_delimiter(*rest).map_err(invalid)? > MAX_SERIES_BYTES {
+            return Err(format!(
+                "a series has more than {MAX_SERIES_BYTES} bytes: lower max_samples_per_send"
+            ));
+        } else {
+            return WrittenSeries::decode_length_delimited(rest).map(Some).map_err(invalid);
+        }
+    }
+    Ok(None)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn body_with(series: &WrittenSeries) -> Vec<u8> {
+        let mut request = Vec::new();
+        prost::encoding::message::encode(SERIES_TAG, series, &mut request);
+        snap::raw::Encoder::new().compress_vec(&request).expect("compresses")
+    }
+
+    #[test]
+    fn a_small_request_that_would_fill_the_memory_is_refused() {
+        let labels = vec![WrittenLabel { name: "long".into(), value: "x".repeat(1 << 20) }];
+        let series = WrittenSeries {
+            labels,
+            samples: vec![WrittenSample::default(); 1000],
+            histograms: vec![],
+        };
+        assert!(decode(&body_with(&series)).is_err_and(|reason| reason.contains("too many")));
+    }
 
     #[test]
     fn other_versions_are_recognised_by_their_message() {
@@ -236,9 +292,7 @@ mod tests {
             samples: vec![WrittenSample { value: 1.5, time_ms: -7 }],
             histograms: vec![vec![], vec![]],
         };
-        let request = WriteRequest { series: vec![series] }.encode_to_vec();
-        let body = snap::raw::Encoder::new().compress_vec(&request).expect("compresses");
-        let (samples, histograms) = decode(&body).expect("valid");
+        let (samples, histograms) = decode(&body_with(&series)).expect("valid");
         assert_eq!(histograms, 2);
         assert_eq!((samples[0].value, samples[0].time_ms, samples.len()), (1.5, -7, 1));
         assert_eq!(samples[0].labels.get("__name__"), Some("up"));

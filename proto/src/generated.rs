@@ -6,6 +6,8 @@ pub(crate) mod admin {
     }
 }
 
+// An answer lives only until it is encoded or read, so a box would gain nothing.
+#[allow(clippy::large_enum_variant)]
 pub(crate) mod link {
     pub(crate) mod v1 {
         include!(concat!(env!("OUT_DIR"), "/tributary.link.v1.rs"));

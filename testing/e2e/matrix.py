@@ -29,7 +29,8 @@ SIGNED = {"Enrol", "Renew", "RecoverKey"}
 def api_routes():
     """(method, path) as the routers list them."""
     found = set()
-    for file in glob.glob(os.path.join(ROOT, "node", "src", "**", "*.rs"), recursive=True):
+    sources = glob.glob(os.path.join(ROOT, "node", "src", "**", "*.rs"), recursive=True)
+    for file in (file for file in sources if not file.endswith("_test.rs")):
         with open(file) as text:
             for path, handlers in re.findall(r'\.route\(\s*"(.*?)",\s*(.*)', text.read().split("#[cfg(test)]\nmod tests")[0]):
                 found |= {(method.upper(), path.replace("{name}", "job")) for method in re.findall(r"\b(get|post|put)\(", handlers)}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 use tributary_access::Fingerprint;
@@ -30,7 +30,8 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct EnrolmentService {
     cluster: Cluster,
     identity: Arc<NodeIdentity>,
-    catching_up: Mutex<()>,
+    /// When the latest catch-up began that has succeeded.
+    caught_up: Mutex<Option<Instant>>,
 }
 
 #[async_trait]
@@ -95,7 +96,7 @@ impl Enrolment for EnrolmentService {
 
 impl EnrolmentService {
     pub(crate) fn new(cluster: Cluster, identity: Arc<NodeIdentity>) -> Self {
-        EnrolmentService { cluster, identity, catching_up: Mutex::default() }
+        EnrolmentService { cluster, identity, caught_up: Mutex::default() }
     }
 
     /// Enters an applicant into the cluster's state, unless it is there.
@@ -122,13 +123,18 @@ impl EnrolmentService {
         })
     }
 
-    /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so the
-    /// requests take turns: at most one entry for them is under way.
+    /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so all
+    /// requests that wait share one entry.
     async fn catch_up(&self) -> Result<(), Status> {
-        let _turn = self.catching_up.lock().await;
-        let caught_up = change(&self.cluster, MetaCommand::Barrier).await;
-        sleep(CATCH_UP_PAUSE).await;
-        caught_up
+        let asked = Instant::now();
+        let mut caught_up = self.caught_up.lock().await;
+        if caught_up.is_none_or(|began| began < asked) {
+            sleep(CATCH_UP_PAUSE).await;
+            let began = Instant::now();
+            change(&self.cluster, MetaCommand::Barrier).await?;
+            *caught_up = Some(began);
+        }
+        Ok(())
     }
 
     /// Issues certificates for a key that is enrolled. Only a call of `Enrol` by a core gets the authority's key.

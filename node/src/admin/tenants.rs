@@ -9,7 +9,7 @@ use tributary_proto::admin::{ApplyTenantRequest, DirectoryChanged, TenantStatus,
 use tributary_proto::{Clock, DAY_MS};
 use tributary_raft::{Cluster, MetaCommand};
 use tributary_spanmetrics::{Naming, Tenant};
-use tributary_store::{DeleteId, DeleteRequest, TimeRange};
+use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use super::changes::{change, change_directory};
 use crate::clock::SystemClock;
@@ -77,7 +77,15 @@ impl TenantAdmin {
     /// The data goes first, so that a repeated call finishes an interrupted one.
     pub(super) async fn delete(&self, name: &str) -> Result<DirectoryChanged, Status> {
         change(&self.0, MetaCommand::Barrier).await?;
-        let name = self.find(name)?;
+        // Counts that were on their way may have arrived after an earlier call.
+        let with_data = self
+            .0
+            .store
+            .views()
+            .iter()
+            .flat_map(View::tenants)
+            .find(|tenant| tenant.as_str() == name);
+        let name = with_data.map_or_else(|| self.find(name), Ok)?;
         if name.is_built_in() {
             return Err(Status::failed_precondition(format!(
                 "every cluster has the tenant {name}"

@@ -174,7 +174,7 @@ impl Metrics {
             }
             let bounds = if bounds.is_empty() { Histogram::default().bounds } else { bounds };
             checks.section("histogram", |checks| {
-                Histogram { bounds, buckets_per_doubling }.check(checks)
+                Histogram { bounds, buckets_per_doubling }.check(checks);
             });
         }
         checks.count("rename", self.rename.len(), 0..=MAX_RULES);

@@ -22,6 +22,8 @@ use crate::identity::{IdentityRecord, OPERATOR_KEY_FILE, read_secret};
 
 /// Every edge has the hashes of the keys, from which a short key could be guessed.
 const MIN_KEY_BYTES: usize = 16;
+/// The receivers keep only short headers.
+const MAX_KEY_BYTES: usize = 256;
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
@@ -107,7 +109,7 @@ async fn create(args: CreateArgs) -> Result<()> {
     let shown = Some(secret).filter(|_| from_file.is_none());
     match (admin.output, shown) {
         (Output::Json, key) => {
-            print_json(&json!({ "name": name, "key": key, "behind": changed.behind }))
+            print_json(&json!({ "name": name, "key": key, "behind": changed.behind }));
         }
         (Output::Table, Some(key)) => println!("{key}"),
         (Output::Table, None) => println!("created {name}"),
@@ -118,10 +120,11 @@ async fn create(args: CreateArgs) -> Result<()> {
 
 fn read_existing(file: &Path) -> Result<String> {
     let key = read_secret(Some(file), "")?.unwrap_or_default();
-    let is_valid = key.len() >= MIN_KEY_BYTES && key.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_valid = (MIN_KEY_BYTES..=MAX_KEY_BYTES).contains(&key.len())
+        && key.bytes().all(|byte| byte.is_ascii_graphic());
     ensure!(
         is_valid,
-        "{} must hold one key of at least {MIN_KEY_BYTES} visible ASCII characters",
+        "{} must hold one key of {MIN_KEY_BYTES} to {MAX_KEY_BYTES} visible ASCII characters",
         file.display()
     );
     Ok(key)

@@ -84,7 +84,7 @@ async fn status_once_reachable(admin: &AdminArgs) -> Result<StatusAnswer> {
     loop {
         match admin.status().await {
             Err(error) if began.elapsed() < UNREACHABLE_TIMEOUT && !error.is::<Denied>() => {
-                sleep(ASK_EVERY).await
+                sleep(ASK_EVERY).await;
             }
             status => return status,
         }

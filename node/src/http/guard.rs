@@ -26,7 +26,7 @@ pub struct Guard {
 
 impl Guard {
     /// Guards all routes that the router has now. Their handlers find a [`Caller`](tributary_access::Caller) among the
-    /// extensions of the request.
+    /// extensions of the request, and the server among those of the response.
     pub fn protect(&self, router: Router, demands: Demands) -> Router {
         router.layer(from_fn_with_state((self.clone(), demands), check))
     }
@@ -46,8 +46,10 @@ async fn check(
     };
     match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {
         Ok(caller) => {
-            request.extensions_mut().insert(caller);
-            next.run(request).await
+            request.extensions_mut().insert(caller.clone());
+            let mut response = next.run(request).await;
+            response.extensions_mut().insert(caller);
+            response
         }
         Err(denied) => {
             guard.denied.add(1);

@@ -3,21 +3,29 @@
 //! On shutdown the server accepts no more connections and closes idle ones at once. Running requests may finish
 //! within a grace period; then their connections are closed too, so that no client can keep the process alive. When
 //! `serve` returns, all connections are closed.
+//!
+//! When all connections are taken, the oldest one that has not shown a valid key makes room. So strangers cannot block a port.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use axum::response::Response;
+use futures::TryFutureExt;
 use futures::future::select_all;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_access::Caller;
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
 
@@ -62,6 +70,13 @@ impl Default for Options {
     }
 }
 
+/// What answers one connection.
+struct Client {
+    router: Router,
+    /// Whether the guard has let one of its requests in.
+    is_known: Arc<AtomicBool>,
+}
+
 /// Serves until shutdown, and then for at most the grace period.
 pub async fn serve(
     listeners: Vec<TcpListener>,
@@ -75,16 +90,24 @@ pub async fn serve(
         if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Http2 },
     );
     let mut connections = JoinSet::new();
+    let mut strangers = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
     loop {
         tokio::select! {
             () = shutdown.requested() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             (stream, permit) = accept(&listeners, &permits) => {
-                let connection = handle_connection(stream, tls.clone(), router.clone(), options.clone(), shutdown.clone());
-                connections.spawn(async move {
+                strangers.retain(|(task, is_known)| !task.is_finished() && !is_known.load(Ordering::Relaxed));
+                if permits.available_permits() == 0 && let Some((oldest, _)) = strangers.pop_front() {
+                    oldest.abort();
+                }
+                let client = Client { router: router.clone(), is_known: Arc::default() };
+                let is_known = client.is_known.clone();
+                let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
+                let task = connections.spawn(async move {
                     connection.await;
                     drop(permit);
                 });
+                strangers.push_back((task, is_known));
             }
         }
     }
@@ -128,7 +151,7 @@ async fn accept(
 async fn handle_connection(
     stream: TcpStream,
     tls: TlsAcceptor,
-    router: Router,
+    client: Client,
     options: Options,
     shutdown: Shutdown,
 ) {
@@ -148,11 +171,11 @@ async fn handle_connection(
         Protocol::Http1 => {
             let mut builder = builder.http1_only();
             builder.http1().timer(TokioTimer::new()).header_read_timeout(options.header_timeout);
-            converse(builder, EscapeRequest::new(stream), router, shutdown).await;
+            converse(builder, EscapeRequest::new(stream), client, shutdown).await;
         }
         Protocol::Http2 => {
             let _ =
-                timeout(MAX_HTTP2_AGE, converse(builder.http2_only(), stream, router, shutdown))
+                timeout(MAX_HTTP2_AGE, converse(builder.http2_only(), stream, client, shutdown))
                     .await;
         }
     }
@@ -161,10 +184,16 @@ async fn handle_connection(
 async fn converse(
     builder: Builder<TokioExecutor>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    router: Router,
+    Client { router, is_known }: Client,
     shutdown: Shutdown,
 ) {
-    let service = TowerToHyperService::new(router);
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |request| {
+        let is_known = is_known.clone();
+        router.call(request).inspect_ok(move |response: &Response| {
+            is_known.fetch_or(response.extensions().get::<Caller>().is_some(), Ordering::Relaxed);
+        })
+    });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -229,6 +258,27 @@ mod tests {
         assert_eq!(&answer, b"HTTP/1.1 200");
         stop.send(true).unwrap();
         timeout(LONG, served).await.expect("does not wait for the grace period").unwrap();
+    }
+
+    #[tokio::test]
+    async fn strangers_make_room_and_a_known_client_keeps_its_connection() {
+        let router = Router::new().route("/", get(|| async { axum::Extension(Caller::default()) }));
+        let (mut known, _stop, _served) =
+            started(router, Options { max_connections: 3, ..Options::default() }).await;
+        let address = known.peer_addr().unwrap();
+        let ask = async |client: &mut TcpStream| {
+            send_get(client, "/").await;
+            let mut answer = [0; 1000];
+            let length = timeout(LONG, client.read(&mut answer)).await.expect("is served").unwrap();
+            assert!(answer[..length].starts_with(b"HTTP/1.1 200"));
+        };
+        ask(&mut known).await;
+        let mut silent = Vec::new();
+        for _ in 0..10 {
+            silent.push(TcpStream::connect(address).await.unwrap());
+        }
+        ask(&mut TcpStream::connect(address).await.unwrap()).await;
+        ask(&mut known).await;
     }
 
     #[tokio::test]

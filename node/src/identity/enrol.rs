@@ -195,7 +195,7 @@ pub(crate) fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<
         Some(file) if file == "-" => drop(std::io::stdin().read_to_string(&mut text)?),
         Some(file) => {
             text = std::fs::read_to_string(file)
-                .with_context(|| format!("cannot read {}", file.display()))?
+                .with_context(|| format!("cannot read {}", file.display()))?;
         }
         None => text = std::env::var(variable).unwrap_or_default(),
     }

@@ -60,6 +60,14 @@ impl Process {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
         remind_of_open_ports(listen);
+        let mut hosts = identity.iter().flat_map(|identity| &identity.hosts);
+        if let Some(host) = hosts.find(|host| !is_on_loopback(&with_port(host, 0)))
+            && !(Protection::is_needed(listen, ports.is_exposed()) || listen.without_keys)
+        {
+            anyhow::bail!(
+                "this node serves as {host}, and would now listen on loopback without keys: add --listen 0.0.0.0, or set listen.keys_on_loopback for a proxy"
+            );
+        }
         let certificates =
             identity.as_ref().map(|identity| identity.server.clone()).unwrap_or_default();
         let mut input_stage = Stage::new();

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::stream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use tributary_access::Caller;
+use tributary_access::{Caller, TenantSlots};
 use tributary_spanmetrics::Naming;
 
 use super::accept;
@@ -42,13 +42,21 @@ pub struct Scrape {
     options: Arc<Options>,
     edges: Edges,
     permits: Arc<Semaphore>,
+    /// A tenant with a key gets half of the permits at most.
+    tenant_permits: Arc<TenantSlots>,
     metrics: Arc<ScrapeMetrics>,
 }
 
 impl Scrape {
     pub fn new(options: Options, edges: Edges) -> Self {
         let permits = Arc::new(Semaphore::new(options.max_concurrent));
-        Scrape { options: Arc::new(options), edges, permits, metrics: Arc::default() }
+        Scrape {
+            options: Arc::new(options),
+            edges,
+            permits,
+            tenant_permits: Arc::default(),
+            metrics: Arc::default(),
+        }
     }
 
     pub fn metrics(&self) -> &Arc<ScrapeMetrics> {
@@ -69,9 +77,10 @@ async fn metrics(
     headers: HeaderMap,
 ) -> Response {
     scrape.metrics.requests.add(1);
-    let Ok(permit) = scrape.permits.clone().try_acquire_owned() else {
+    let max = scrape.options.max_concurrent.div_ceil(if caller.is_operator { 1 } else { 2 });
+    let permits = [scrape.tenant_permits.of(&caller.tenant, max), scrape.permits.clone()];
+    let [Ok(own), Ok(shared)] = permits.map(Semaphore::try_acquire_owned) else {
         scrape.metrics.rejected.add(1);
-        let max = scrape.options.max_concurrent;
         let reason = format!("{max} scrapes are already running: try again later\n");
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], reason)
             .into_response();
@@ -84,7 +93,7 @@ async fn metrics(
         gzip: use_gzip.then(GzipStream::new),
         began: Instant::now(),
         metrics: scrape.metrics,
-        _permit: permit,
+        _permits: [own, shared],
     };
     let mut response =
         Body::from_stream(stream::try_unfold(Some(body), ResponseBody::next)).into_response();
@@ -103,7 +112,7 @@ struct ResponseBody {
     gzip: Option<GzipStream>,
     began: Instant,
     metrics: Arc<ScrapeMetrics>,
-    _permit: OwnedSemaphorePermit,
+    _permits: [OwnedSemaphorePermit; 2],
 }
 
 impl ResponseBody {

@@ -32,6 +32,11 @@ impl CoreService {
         CoreService { exports: ReplicaExports::new(cluster.store.clone()), cluster, reader }
     }
 
+    pub(super) fn has_removed_edge(&self, peer: &PeerIdentity) -> bool {
+        !peer.name.is_core()
+            && EdgeService { cluster: &self.cluster, peer }.check_enrolled().is_err()
+    }
+
     pub(super) async fn answer(
         &self,
         peer: &PeerIdentity,

@@ -198,7 +198,7 @@ impl EdgeService<'_> {
         }
     }
 
-    fn check_enrolled(&self) -> Result<(), String> {
+    pub(super) fn check_enrolled(&self) -> Result<(), String> {
         let (node, key) = (&self.cluster.node, self.peer.key.to_string());
         if node.state().enrolments.ended.contains_key(&key) || node.roster().has_revoked(&key) {
             return Err(REMOVED.into());

@@ -245,6 +245,10 @@ impl LinkService for LinkedCore {
         self.id
     }
 
+    fn is_removed(&self, peer: &PeerIdentity) -> bool {
+        self.service.get().is_some_and(|service| service.has_removed_edge(peer))
+    }
+
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
         match (&peer.name, request, self.service.get()) {
             (PeerName::Core(_), RequestKind::Identify(_), _) => {

@@ -75,7 +75,7 @@ impl Cluster {
         for peer in self.node.peers() {
             let id = peer.id;
             if peer.silence() >= after
-                && roster.may_replace(id).is_ok()
+                && self.node.state().may_replace(id, |other| self.node.is_up(other)).is_ok()
                 && self.check_removable(id).await.is_ok()
                 && self.groups.change_state(&MetaCommand::ReplaceCore { id }).await.is_ok()
             {

@@ -53,7 +53,7 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
 }
 
 fn about_absence(node: &RaftNode, roster: &Roster, id: u64, name: &str) -> String {
-    if let Err(reason) = roster.may_replace(id) {
+    if let Err(reason) = node.state().may_replace(id, |other| node.is_up(other)) {
         return format!(
             "{name} is away, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
         );

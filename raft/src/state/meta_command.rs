@@ -12,6 +12,11 @@ use crate::state::meta_state::{EdgeMember, MetaState, Placement};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::roster::{Departure, newest_level};
 use crate::state::settings::Settings;
+use crate::state::topology::Topology;
+
+/// These limits keep one edge from filling the cluster's state.
+const MAX_REGION_BYTES: usize = 1024;
+const MAX_FOLDERS_OF_EDGE: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MetaCommand {
@@ -98,6 +103,9 @@ impl MetaState {
             }
             MetaCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetaCommand::PutCore { id, member } => self.put_core(id, member)?,
+            MetaCommand::DrainCore { id, .. } if self.roster.is_lost(id) => {
+                return Err("the core is being replaced already: wait until it has joined again under a new id".into());
+            }
             MetaCommand::DrainCore { id, .. } if self.roster.departures.contains_key(&id) => {}
             MetaCommand::DrainCore { id, force } => {
                 if !force && self.roster.staying().count() <= REPLICAS {
@@ -117,7 +125,7 @@ impl MetaState {
                 }
             }
             MetaCommand::ReplaceCore { id } => {
-                self.roster.may_replace(id)?;
+                self.may_replace(id, |_| true)?;
                 self.depart(id, Departure::Lost)?;
             }
             MetaCommand::Placed { raft_group, placement } => {
@@ -134,7 +142,7 @@ impl MetaState {
             }
             MetaCommand::FinishUpgrade => self.finish_upgrade()?,
             MetaCommand::ChangeDirectory(change) => {
-                Arc::make_mut(&mut self.directory).apply(change)?
+                Arc::make_mut(&mut self.directory).apply(change)?;
             }
             MetaCommand::CreateToken { fingerprint, token, now_ms } => {
                 Arc::make_mut(&mut self.enrolments).add_token(fingerprint, token, now_ms);
@@ -187,12 +195,21 @@ impl MetaState {
     pub(crate) fn check_edge(
         &self,
         id: &str,
-        EdgeMember { name, levels, .. }: &EdgeMember,
+        EdgeMember { name, region, levels }: &EdgeMember,
     ) -> MetaAnswer {
+        if region.len() > MAX_REGION_BYTES {
+            return Err(format!("the region of {name} is longer than {MAX_REGION_BYTES} bytes"));
+        }
         match self.edges.get(id) {
+            None if self.edges.values().filter(|edge| edge.name == *name).count()
+                >= MAX_FOLDERS_OF_EDGE =>
+            {
+                Err(format!(
+                    "{name} has had {MAX_FOLDERS_OF_EDGE} data folders: remove the earlier ones with 'tributary ctl edge remove ID'"
+                ))
+            }
             Some(EdgeMember { name: owner, .. }) if owner != name => Err(format!(
-                "the data folder of {name} is a copy of that of {owner}: start {name} with an empty folder, or stop \
-                 {owner} and give its certificate to the process with the copy"
+                "the data folder of {name} is a copy of that of {owner}: start {name} with an empty folder and a new token"
             )),
             Some(_) | None => levels.check(name, self.roster.level),
         }
@@ -225,6 +242,27 @@ impl MetaState {
         self.note_founder(&member);
         self.roster.cores.insert(id, member);
         Ok(())
+    }
+
+    /// Checks whether the cluster may replace a dead core without an operator. The error says why it may not.
+    pub(crate) fn may_replace(
+        &self,
+        dead: u64,
+        is_up: impl Fn(u64) -> bool,
+    ) -> Result<(), &'static str> {
+        let roster = &self.roster;
+        roster.may_replace(dead, is_up)?;
+        if !roster.cores.keys().any(|id| roster.is_lost(*id)) {
+            return Ok(());
+        }
+        // Cores are replaced one at a time, unless the earlier replacement waits for this dead core to take a replica.
+        let wanted = Topology::new(Arc::new(roster.clone())).voters;
+        let waits_for_dead = self.placements.iter().any(|(id, Placement { voters, .. })| {
+            voters.iter().any(|voter| roster.is_lost(*voter))
+                && wanted[id].contains(&dead)
+                && !voters.contains(&dead)
+        });
+        waits_for_dead.then_some(()).ok_or("another core is being replaced")
     }
 
     fn depart(&mut self, id: u64, departure: Departure) -> MetaAnswer {

@@ -81,6 +81,20 @@ fn a_dead_core_is_replaced_only_where_that_is_safe() {
 }
 
 #[test]
+fn two_dead_cores_of_one_zone_are_replaced_only_if_it_has_a_third() {
+    let is_up = |id| id > 2;
+    assert_eq!(cluster("aabbcc").may_replace(1, is_up), Err("its shards would be in fewer zones"));
+    let mut state = cluster("aaabbbccc");
+    state.apply(ReplaceCore { id: 1 }).unwrap();
+    assert_eq!(
+        state.may_replace(2, is_up),
+        Ok(()),
+        "it is the successor of the first in some shards"
+    );
+    state.apply(DrainCore { id: 1, force: true }).unwrap_err();
+}
+
+#[test]
 fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
     let mut state = cluster("aa");
     let put = |id, newest| PutCore { id, member: core(id, 'a', newest) };

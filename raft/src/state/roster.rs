@@ -111,17 +111,19 @@ impl Roster {
         releases.len() > 1 || self.staying().any(|(_, core)| newest_level(core) > self.level)
     }
 
-    /// Checks whether the cluster may replace a dead core without an operator. The error says why it may not.
-    pub(crate) fn may_replace(&self, dead: u64) -> Result<(), &'static str> {
-        let others = || self.staying().filter(|(id, _)| *id != dead);
+    /// Checks whether enough cores would remain without a dead one. The error says why it may not be replaced.
+    pub(crate) fn may_replace(
+        &self,
+        dead: u64,
+        is_up: impl Fn(u64) -> bool,
+    ) -> Result<(), &'static str> {
+        let others = || self.staying().filter(|(id, _)| *id != dead && is_up(*id));
         let zones: BTreeSet<_> = self.cores.values().map(|core| &core.zone).collect();
         let zones_left: BTreeSet<_> = others().map(|(_, core)| &core.zone).collect();
         if self.settings.replace_after().is_none() {
             Err("cluster.replace_after is off")
         } else if others().count() < REPLICAS {
             Err("fewer than three cores would remain")
-        } else if self.cores.keys().any(|id| self.is_lost(*id)) {
-            Err("another core is being replaced")
         } else if zones_left.len() < zones.len().min(REPLICAS) {
             Err("its shards would be in fewer zones")
         } else if self.is_upgrading() {

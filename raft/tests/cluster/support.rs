@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -37,6 +37,7 @@ pub(crate) struct TestCluster {
     authority: Authority,
     /// The key of each core, by its number. Number 0 is that of an edge.
     keys: [NodeKey; 8],
+    is_founded: AtomicBool,
     /// The address of each core, by its number.
     pub(crate) addresses: [SocketAddr; 8],
     pub(crate) options: CoreOptions,
@@ -116,6 +117,7 @@ impl TestCluster {
         TestCluster {
             authority: Authority::create(now_ms()).expect("makes keys"),
             keys: [(); 8].map(|()| NodeKey::generate()),
+            is_founded: AtomicBool::new(false),
             addresses,
             options: CoreOptions {
                 shards: SHARDS,
@@ -179,7 +181,7 @@ impl TestCluster {
             name: number.to_string(),
             address: address.to_string(),
             key: links.identity.key().to_string(),
-            founds: number == 1,
+            founds: number == 1 && !self.is_founded.swap(true, Ordering::Relaxed),
             ..self.options.clone()
         };
         let core = LinkedCore::open(Arc::new(disk.clone()), options, Some(links)).await?;

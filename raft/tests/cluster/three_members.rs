@@ -10,10 +10,15 @@ use tributary_raft::ShardReads;
 
 use crate::support::{LONG, Node, SHARDS, TestCluster, raft_group_of, reach, send, settle, until};
 
+/// A leader keeps its log for a while after a copy, and a new cluster has just made some. A restart forgets them.
+async fn start_without_recent_copies(cluster: &TestCluster) -> [Node; 3] {
+    cluster.start_on(cluster.start_all().await.map(Node::crash)).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lacks_purged_entries_gets_a_copy() {
     let cluster = TestCluster::new(0);
-    let [first, second, third] = cluster.start_all().await;
+    let [first, second, third] = start_without_recent_copies(&cluster).await;
     send(&[&first, &second, &third], 1..=2).await;
     reach(&second, 2).await;
     let disk = second.crash();
@@ -62,7 +67,7 @@ async fn three_members_agree_and_two_go_on_without_the_third() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_shard_is_copied_without_beginning_again() {
     let cluster = TestCluster::new(0);
-    let [first, second, third] = cluster.start_all().await;
+    let [first, second, third] = start_without_recent_copies(&cluster).await;
     send(&[&first], 1..=2).await;
     reach(&second, 2).await;
     let disk = second.crash();

@@ -3,15 +3,26 @@
 //! A head may be large, and its values are slices of the connection's read buffer, which is larger still. Neither is
 //! counted against a limit. So a call keeps copies of the few fields that it reads, and the rest is freed at once.
 
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderName, ORIGIN};
+use http::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderName, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 
-/// The headers that are kept. Authentication will add the credentials.
-const KEPT_HEADERS: [HeaderName; 5] =
-    [CONTENT_TYPE, CONTENT_ENCODING, HeaderName::from_static("grpc-encoding"), EXPECT, ORIGIN];
+const KEPT_HEADERS: [HeaderName; 9] = [
+    CONTENT_TYPE,
+    CONTENT_ENCODING,
+    HeaderName::from_static("grpc-encoding"),
+    EXPECT,
+    ORIGIN,
+    AUTHORIZATION,
+    HeaderName::from_static("x-api-key"),
+    ORG_ID,
+    TENANT_ID,
+];
+const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
+const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");
 /// The longest path that is kept, in bytes. All paths that the edge serves are shorter.
 const MAX_PATH_BYTES: usize = 128;
-const MAX_VALUE_BYTES: usize = 256;
+/// Enough for the longest key with Basic authentication.
+const MAX_VALUE_BYTES: usize = 512;
 /// Replaces values that are too long to be valid.
 const UNKNOWN: HeaderValue = HeaderValue::from_static("?");
 
@@ -37,12 +48,15 @@ fn path(uri: &Uri) -> Uri {
     if path.len() > MAX_PATH_BYTES { Uri::default() } else { path.parse().unwrap_or_default() }
 }
 
-/// Copies the headers that are kept. Only the first value of a repeated header is used.
+/// Copies the headers that are kept. Only the first value of a repeated header is used, but two tenants name none.
 fn kept_headers(headers: &HeaderMap) -> HeaderMap {
     let first = |name: HeaderName| {
         let value = headers.get(&name)?.as_bytes();
-        let is_short = value.len() <= MAX_VALUE_BYTES;
-        let copied = is_short.then(|| HeaderValue::from_bytes(value).ok()).flatten();
+        let is_ambiguous = (name == ORG_ID || name == TENANT_ID)
+            && headers.get_all(&name).iter().any(|other| other != value);
+        let copied = (value.len() <= MAX_VALUE_BYTES && !is_ambiguous)
+            .then(|| HeaderValue::from_bytes(value).ok())
+            .flatten();
         Some((name, copied.unwrap_or(UNKNOWN)))
     };
     KEPT_HEADERS.into_iter().filter_map(first).collect()
@@ -61,6 +75,9 @@ mod tests {
             .header("grpc-encoding", "zstd")
             .header("origin", "https://shop.example.com")
             .header("expect", "100-continue")
+            .header("x-api-key", "key")
+            .header("x-scope-orgid", "of-client")
+            .header("x-scope-orgid", "of-proxy")
             .header("x-other", "y".repeat(10_000))
             .body(7)
             .unwrap();
@@ -70,7 +87,8 @@ mod tests {
             (&Method::POST, "/v1/traces", &7)
         );
         assert_eq!(trimmed.uri().query(), None);
-        assert_eq!(trimmed.headers().len(), 5);
+        assert_eq!(trimmed.headers().len(), 7);
+        assert_eq!(trimmed.headers()[ORG_ID], "?");
         assert_eq!(trimmed.headers()[CONTENT_ENCODING], "gzip");
         assert_eq!(trimmed.headers()[ORIGIN], "https://shop.example.com");
     }
