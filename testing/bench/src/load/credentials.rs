@@ -32,12 +32,12 @@ impl Credentials {
         if let Some(file) = &options.authority {
             let mut roots = RootCertStore::empty();
             roots.add(CertificateDer::from_pem_file(file).context("cannot read --authority")?)?;
-            let mut config = ClientConfig::builder_with_provider(
-                rustls::crypto::ring::default_provider().into(),
-            )
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            #[expect(deprecated, reason = "the nodes use the same provider")]
+            let provider = rustls::crypto::ring::default_provider();
+            let mut config = ClientConfig::builder_with_provider(provider.into())
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
             config.alpn_protocols = vec![b"h2".to_vec()];
             tls = Some(Arc::new(config).into());
         }
