@@ -46,12 +46,12 @@ async fn a_core_that_missed_purged_entries_of_the_state_follows_again() {
     let [first, second, _third] = settled(&cluster).await;
     let mut disk = second.crash();
     for id in 0..100 {
-        first.groups.change_state_eventually(&join_edge(id, "edge/a")).await.unwrap();
+        first.groups.change_state_eventually(&join_edge(id, &format!("edge/{id}"))).await.unwrap();
     }
     for edges in 100..102 {
         let second = cluster.start(2, disk).await;
         until("the state", || second.groups.node.state().edges.len() == edges).await;
-        second.groups.change_state_eventually(&join_edge(edges, "edge/a")).await.unwrap();
+        second.groups.change_state_eventually(&join_edge(edges, "edge/new")).await.unwrap();
         disk = second.crash();
     }
 }

@@ -111,11 +111,11 @@ async fn the_clusters_state_survives_and_an_edge_id_belongs_to_one_name() {
         assert_eq!(node.groups.node.state().edges.len(), 600 * life);
         // More than stay in the log.
         for id in 600 * life..600 * (life + 1) {
-            node.groups.change_state(&join_edge(id, "edge/a")).await.expect("answers");
+            node.groups.change_state(&join_edge(id, &format!("edge/{id}"))).await.expect("answers");
         }
         let refusal =
             node.groups.change_state(&join_edge(7, "edge/b")).await.expect_err("the id is taken");
-        assert!(refusal.to_string().contains("a copy of that of edge/a"), "{refusal}");
+        assert!(refusal.to_string().contains("a copy of that of edge/7"), "{refusal}");
         disk = node.crash(life as u64);
     }
     let node = Node::start(disk).await;
