@@ -17,7 +17,8 @@ exporters:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/exporter/prometheusexporter v0.159.0
 extensions:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension v0.159.0
-  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/basicauthextension v0.159.0
+  # The module proxy lacks a dependency of its version 0.159.0.
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/extension/basicauthextension v0.155.0
 providers:
   - gomod: go.opentelemetry.io/collector/confmap/provider/fileprovider v1.65.0
   - gomod: go.opentelemetry.io/collector/confmap/provider/envprovider v1.65.0

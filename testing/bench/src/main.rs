@@ -23,7 +23,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Sends spans and prints what was acknowledged
-    Load(Options),
+    Load(Box<Options>),
     /// Writes what a store of span metrics gets as Prometheus remote-write requests
     Series(SeriesOptions),
     /// Writes the spans of the recordings as OTLP/JSON: one request of 512 spans, and ten of 50
@@ -41,7 +41,7 @@ struct SeriesOptions {
 
 fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
-        Command::Load(options) => load(options),
+        Command::Load(options) => load(*options),
         Command::Series(options) => series(&options),
         Command::Spans => spans(),
     }
