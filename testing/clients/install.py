@@ -52,5 +52,5 @@ def collector():
 
 def environment():
     """What configures an SDK from outside is left out: defaults are what is run."""
-    clean = {name: value for name, value in os.environ.items() if not re.match(r"OTEL_|NODE_OPTIONS", name)}
+    clean = {name: value for name, value in os.environ.items() if not re.match(r"OTEL_|NODE_OPTIONS|(REQUESTS|CURL)_CA_BUNDLE", name)}
     return {**clean, "NODE_PATH": javascript()[1]}
