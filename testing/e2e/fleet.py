@@ -97,7 +97,7 @@ class Fleet:
         for node in nodes:
             node.spawn()
         for node in nodes:
-            assert node.heard.wait(self.patience) and node.banner, f"{node.name} does not start: {node.log}"
+            assert node.heard.wait(self.patience) and node.banner, f"{node.name} does not start: {open(node.log).read()[-500:]}"
 
     def authority(self):
         """The file with the certificate that clients trust."""
