@@ -15,7 +15,7 @@ pub fn fits_share(held: u64, free: u64) -> bool {
 /// The part that one tenant has of a queue that loses its oldest items first, such as a journal.
 ///
 /// Positions count all that was ever added to the queue, by any tenant. Neighbouring additions are merged, so the part is
-/// overestimated by at most one of [`Self::RUNS`] parts of the capacity.
+/// overestimated by at most one of `RUNS` parts of the capacity.
 #[derive(Debug, Default)]
 pub struct QueueShare {
     runs: VecDeque<Run>,

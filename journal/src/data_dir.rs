@@ -45,7 +45,10 @@ impl DataDir {
     pub async fn take_files(disk: &dyn Files) -> Result<DataDir, DataDirError> {
         // Leave a directory that is not a data directory untouched: do not even create the lock file.
         if disk.read(FORMAT_FILE).await?.is_none() {
-            let own = |name: &String| name.starts_with(LOCK_FILE) || name.starts_with(FORMAT_FILE);
+            // The root of a new ext4 file system has `lost+found`.
+            let own = |name: &String| {
+                name.starts_with(LOCK_FILE) || name.starts_with(FORMAT_FILE) || name == "lost+found"
+            };
             if let Some(found) = disk.list("").await?.into_iter().find(|name| !own(name)) {
                 return Err(DataDirError::NotADataDir { found });
             }

@@ -33,7 +33,7 @@ use crate::config::Config;
 use crate::health::ComponentHealth;
 use crate::identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
 use crate::process::ports::{Ports, listen};
-use crate::process::{DataFolder, Options, Process, StopSignals};
+use crate::process::{DataFolder, Options, Process, StopSignals, announce_readiness};
 use crate::{LEVELS, config, memory, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
@@ -77,7 +77,7 @@ pub async fn run(mut options: Options) -> Result<()> {
     }
     serve(&mut process, listeners, state, edge.clone());
 
-    println!("{}", banner(&name, &process, &addresses));
+    announce_readiness(&banner(&name, &process, &addresses));
     let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
     let joined = process.options.joining.join.clone();
     let ended = tokio::select! {

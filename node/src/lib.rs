@@ -3,6 +3,7 @@
 //! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
 //! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
 //! - [`ctl`]: the operator's commands. [`identity`]: how a node enrols, and renews its certificates.
+//! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
 //! - [`api`]: the Prometheus HTTP API. [`web`]: the web page at `/`.
 //! - [`config`]: the configuration file. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
@@ -23,6 +24,7 @@ mod escape;
 pub mod health;
 pub mod http;
 pub mod identity;
+pub mod local;
 pub mod logs;
 pub mod memory;
 pub mod probe;

@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tributary_node::config::{Config, Format};
+use tributary_node::config::{Config, Format, Machine};
 use tributary_node::identity::Joining;
 use tributary_node::memory::CountingAllocator;
-use tributary_node::{core, ctl, edge, logs, process, restore};
+use tributary_node::{core, ctl, edge, local, logs, process, restore};
 use tributary_raft::MembershipError;
 
 #[global_allocator]
@@ -50,6 +50,11 @@ enum Command {
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
+    /// Checks whether the node on this machine is healthy
+    Health(local::health::HealthArgs),
+    /// The steps for which install.sh needs the cluster
+    #[command(hide = true)]
+    Installer(local::installer::InstallerArgs),
     /// Checks a configuration file and prints all errors
     Check {
         #[arg(value_name = "FILE")]
@@ -74,6 +79,9 @@ struct NodeArgs {
     /// Configuration file. docs/configuration.md describes its fields
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Derives the memory limits that the configuration file leaves out from the memory of the machine or container
+    #[arg(long)]
+    fit_memory: bool,
     /// Prints the complete configuration, including defaults, and exits
     #[arg(long)]
     print_config: bool,
@@ -138,16 +146,26 @@ struct EdgeArgs {
 
 fn main() {
     let ended = match Cli::parse().command {
-        Command::Dev(args) => {
-            run(args.node, Joining::default(), args.demo.then_some(args.demo_seed), core::run_dev)
-        }
+        Command::Dev(args) => run(
+            args.node,
+            Machine::core,
+            Joining::default(),
+            args.demo.then_some(args.demo_seed),
+            core::run_dev,
+        ),
         Command::Core(CoreArgs { node, init, join, zone }) => {
-            run(node, Joining { zone, ..join.joining(init) }, None, core::run)
+            run(node, Machine::core, Joining { zone, ..join.joining(init) }, None, core::run)
         }
-        Command::Edge(EdgeArgs { node: args, join }) => {
-            run(args.node, join.joining(false), args.demo.then_some(args.demo_seed), edge::run)
-        }
-        Command::Ctl { command } => control(command).map(|()| ExitCode::SUCCESS),
+        Command::Edge(EdgeArgs { node: args, join }) => run(
+            args.node,
+            Machine::edge,
+            join.joining(false),
+            args.demo.then_some(args.demo_seed),
+            edge::run,
+        ),
+        Command::Ctl { command } => run_command(ctl::run(command)),
+        Command::Health(args) => run_command(local::health::run(args)),
+        Command::Installer(args) => run_command(local::installer::run(args)),
         Command::Restore { export, data } => restore(&export, &data),
         Command::Check { file } => check_config(&file),
     };
@@ -166,10 +184,10 @@ fn exit(code: ExitCode) -> ! {
     unsafe { libc::_exit((code != ExitCode::SUCCESS).into()) }
 }
 
-fn control(command: ctl::Command) -> Result<()> {
+fn run_command(command: impl Future<Output = Result<()>>) -> Result<ExitCode> {
     end_with_reader();
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    runtime.block_on(Box::pin(ctl::run(command)))
+    runtime.block_on(Box::pin(command)).map(|()| ExitCode::SUCCESS)
 }
 
 /// Ends the process quietly when the reader of its output has ended, such as `head`.
@@ -212,11 +230,13 @@ fn enable_test_bug() -> Result<()> {
 /// Runs a node until it is stopped.
 fn run<F: Future<Output = Result<()>>>(
     args: NodeArgs,
+    machine: fn(u64) -> Machine,
     joining: Joining,
     demo: Option<u64>,
     start: impl FnOnce(process::Options) -> F,
 ) -> Result<ExitCode> {
-    let mut config = args.config.as_deref().map_or_else(|| Ok(Config::default()), Config::load)?;
+    let machine = args.fit_memory.then(|| machine(process::memory_limit_bytes()));
+    let mut config = Config::load_for(args.config.as_deref(), machine)?;
     config.log.format = args.log_format.unwrap_or(config.log.format);
     config.listen.address = args.listen.unwrap_or(config.listen.address);
     config.listen.names.extend(args.hosts);

@@ -44,5 +44,6 @@ pub use replication::replicated_store::ReplicatedStore;
 pub use state::enrolments::{Applicant, Enrolment, Enrolments, Token};
 pub use state::meta_command::MetaCommand;
 pub use state::meta_state::{EdgeMember, MetaState};
+pub use state::rollout::{Installation, Rollout, RolloutChange, TurnRefusal, archive_of};
 pub use state::roster::{Departure, Roster};
 pub use state::settings::Settings;

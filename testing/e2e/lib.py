@@ -126,13 +126,13 @@ class Server:
         self.binary = binary or default_binary()
         self.data, self.log = os.path.join(directory, "data"), os.path.join(directory, "server.log")
         self.process, self.printed = None, []
-        self.tls, self.headers = None, {}  # of the requests to it
+        self.host, self.tls, self.headers = "127.0.0.1", None, {}  # of the requests to it
 
     def port(self, standard):
         return standard + self.offset
 
     def request(self, port, method, path, body=None, headers=None):
-        return http_request(self.port(port), method, path, body, self.headers | (headers or {}), tls=self.tls)
+        return http_request(self.port(port), method, path, body, self.headers | (headers or {}), self.host, tls=self.tls)
 
     def with_key(self, key, tls):
         """The same server, for a client with this key."""

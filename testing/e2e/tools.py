@@ -71,17 +71,22 @@ def of_prometheus(name):
 
 def sdk_python():
     """A Python that has the OpenTelemetry SDK."""
+    return os.path.join(venv("the OpenTelemetry Python SDK", PACKAGES), "python")
+
+
+def venv(what, packages):
+    """The folder with the programs of a virtual environment that has these packages."""
     interpreter = os.path.realpath(sys.executable)
-    key = hashlib.sha256("\n".join([*PACKAGES, interpreter, sys.version]).encode()).hexdigest()[:12]
-    venv = os.path.join(folder(), f"venv-{key}")
-    python = os.path.join(venv, "bin", "python")
-    if not os.path.exists(os.path.join(venv, "ready")):
-        print("installing the OpenTelemetry Python SDK, once: half a minute", flush=True)
-        shutil.rmtree(venv, ignore_errors=True)
-        run([interpreter, "-m", "venv", venv])
-        run([python, "-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check", *PACKAGES])
-        open(os.path.join(venv, "ready"), "w").close()
-    return python
+    key = hashlib.sha256("\n".join([*packages, interpreter, sys.version]).encode()).hexdigest()[:12]
+    root = os.path.join(folder(), f"venv-{key}")
+    programs = os.path.join(root, "bin")
+    if not os.path.exists(os.path.join(root, "ready")):
+        print(f"installing {what}, once", flush=True)
+        shutil.rmtree(root, ignore_errors=True)
+        run([interpreter, "-m", "venv", root])
+        run([os.path.join(programs, "python"), "-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check", *packages])
+        open(os.path.join(root, "ready"), "w").close()
+    return programs
 
 
 def shell_environment():

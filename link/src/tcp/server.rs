@@ -158,6 +158,13 @@ pub enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
+impl Stream {
+    /// Whether the client has made a TLS handshake without asking for HTTP/2.
+    pub fn is_tls_with_http1(&self) -> bool {
+        matches!(self, Stream::Tls(tls) if tls.get_ref().1.alpn_protocol() != Some(b"h2"))
+    }
+}
+
 /// Calls a method of the stream inside.
 macro_rules! forward {
     ($stream:ident.$method:ident($($argument:expr),*)) => {

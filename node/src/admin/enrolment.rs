@@ -1,4 +1,4 @@
-//! The service by which nodes enrol and renew their certificates. Anyone may call it, so it trusts only tokens and signatures.
+//! The service by which nodes enrol, renew their certificates and take turns to upgrade. Anyone may call it, so it trusts only tokens and signatures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,16 @@ use tributary_link::pki::{PeerName, PublicKey};
 use tributary_proto::Clock;
 use tributary_proto::admin::enrolment_server::Enrolment;
 use tributary_proto::admin::{
-    DirectoryChanged, EnrolRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RenewRequest,
+    DirectoryChanged, EnrolRequest, FindArchiveRequest, KeyProof, NodeCredentials,
+    RecoverKeyRequest, RenewRequest, ReportReleaseRequest, RolloutAnswer, ServedArchive,
+    TakeTurnRequest,
 };
 use tributary_raft::{Applicant, ChangeError, Cluster, MetaCommand};
 
+use super::archive::{Archive, NO_ARCHIVE};
 use super::changes::{change, refusal};
 use super::keys::put_operator_key;
+use super::rollout;
 use crate::clock::SystemClock;
 use crate::identity::{NodeIdentity, issue_credentials};
 
@@ -26,10 +30,12 @@ use crate::identity::{NodeIdentity, issue_credentials};
 const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two entries that callers without a known token or key cause.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const WAS_REMOVED: &str = "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
 pub(crate) struct EnrolmentService {
     cluster: Cluster,
     identity: Arc<NodeIdentity>,
+    archive: Arc<Archive>,
     /// When the latest catch-up began that has succeeded.
     caught_up: Mutex<Option<Instant>>,
 }
@@ -65,9 +71,7 @@ impl Enrolment for EnrolmentService {
         request: Request<RenewRequest>,
     ) -> Result<Response<NodeCredentials>, Status> {
         let key = proven(request.into_inner().proof, "Renew", "")?;
-        if self.cluster.node.state().enrolments.of_key(&key.fingerprint().to_string()).is_none() {
-            self.catch_up().await?;
-        }
+        self.name_of(&key).await?;
         self.credentials(&key, false).map(Response::new)
     }
 
@@ -92,11 +96,57 @@ impl Enrolment for EnrolmentService {
         let fingerprint = Fingerprint::try_from(sha256).map_err(Status::invalid_argument)?;
         put_operator_key(&self.cluster, fingerprint).await.map(Response::new)
     }
+
+    async fn take_turn(
+        &self,
+        request: Request<TakeTurnRequest>,
+    ) -> Result<Response<RolloutAnswer>, Status> {
+        let TakeTurnRequest { proof, release } = request.into_inner();
+        let node = self.name_of(&proven(proof, "TakeTurn", &release)?).await?;
+        rollout::take_turn(&self.cluster, node, release).await.map(Response::new)
+    }
+
+    async fn report_release(
+        &self,
+        request: Request<ReportReleaseRequest>,
+    ) -> Result<Response<RolloutAnswer>, Status> {
+        let mut request = request.into_inner();
+        let node =
+            self.name_of(&proven(request.proof.take(), "ReportRelease", &request.release)?).await?;
+        rollout::report(&self.cluster, node, request).await.map(Response::new)
+    }
+
+    async fn find_archive(
+        &self,
+        request: Request<FindArchiveRequest>,
+    ) -> Result<Response<ServedArchive>, Status> {
+        self.name_of(&proven(request.into_inner().proof, "FindArchive", "")?).await?;
+        self.archive
+            .describe(&self.cluster)
+            .await
+            .map(Response::new)
+            .ok_or_else(|| Status::not_found(NO_ARCHIVE))
+    }
 }
 
 impl EnrolmentService {
-    pub(crate) fn new(cluster: Cluster, identity: Arc<NodeIdentity>) -> Self {
-        EnrolmentService { cluster, identity, caught_up: Mutex::default() }
+    pub(crate) fn new(
+        cluster: Cluster,
+        identity: Arc<NodeIdentity>,
+        archive: Arc<Archive>,
+    ) -> Self {
+        EnrolmentService { cluster, identity, archive, caught_up: Mutex::default() }
+    }
+
+    /// The name of the enrolled node that has this key.
+    async fn name_of(&self, key: &PublicKey) -> Result<String, Status> {
+        let key = key.fingerprint().to_string();
+        let find =
+            || self.cluster.node.state().enrolments.of_key(&key).map(|(name, _)| name.clone());
+        if find().is_none() {
+            self.catch_up().await?;
+        }
+        find().ok_or_else(|| Status::permission_denied(WAS_REMOVED))
     }
 
     /// Enters an applicant into the cluster's state, unless it is there.
@@ -144,9 +194,7 @@ impl EnrolmentService {
         let Some((name, enrolment)) =
             enrolled.filter(|(name, _)| name.starts_with("core/") == is_core)
         else {
-            return Err(Status::permission_denied(
-                "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token",
-            ));
+            return Err(Status::permission_denied(WAS_REMOVED));
         };
         let authority = self.identity.issuer();
         let node = NodeCredentials {

@@ -1,11 +1,14 @@
-//! The admin port, 7444: gRPC for `tributary ctl`, and for nodes that enrol or renew their certificates.
+//! The admin port, 7444: gRPC for `tributary ctl`, and for nodes that enrol or renew their certificates. It also serves
+//! the core's release to new nodes.
 
+pub(crate) mod archive;
 mod changes;
 mod client;
 pub(crate) mod cluster_json;
 pub(crate) mod edges;
 mod enrolment;
 mod keys;
+mod rollout;
 mod server;
 mod tenants;
 mod tokens;

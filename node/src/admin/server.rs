@@ -11,13 +11,14 @@ use tributary_proto::Clock;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::enrolment_server::EnrolmentServer;
 use tributary_proto::admin::*;
-use tributary_raft::{Cluster, EdgeReports, MetaCommand};
+use tributary_raft::{Cluster, EdgeReports, MetaCommand, RolloutChange};
 
+use super::archive::{ARCHIVE_PATH, Archive, SCRIPT_PATH};
 use super::changes::{change, refusal};
 use super::edges::EdgeDirectory;
 use super::enrolment::EnrolmentService;
 use super::tenants::TenantAdmin;
-use super::{keys, tokens};
+use super::{keys, rollout, tokens};
 use crate::clock::SystemClock;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
@@ -30,6 +31,7 @@ pub(crate) struct AdminService {
     pub(crate) edges: Arc<EdgeDirectory>,
     pub(crate) tenants: TenantAdmin,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
+    pub(crate) archive: Arc<Archive>,
     /// Whether the process is `tributary dev`, which takes its settings from its file at each start.
     pub(crate) is_dev: bool,
 }
@@ -98,6 +100,21 @@ impl Admin for AdminService {
     ) -> Result<Response<FinishUpgradeAnswer>, Status> {
         self.cluster.groups.change_state(&MetaCommand::FinishUpgrade).await.map_err(refusal)?;
         Ok(Response::new(FinishUpgradeAnswer { level: self.cluster.node.roster().level }))
+    }
+
+    async fn get_rollout(
+        &self,
+        _: Request<GetRolloutRequest>,
+    ) -> Result<Response<RolloutStatus>, Status> {
+        Ok(Response::new(rollout::status(&self.cluster)))
+    }
+
+    async fn forget_failures(
+        &self,
+        _: Request<ForgetFailuresRequest>,
+    ) -> Result<Response<RolloutStatus>, Status> {
+        change(&self.cluster, MetaCommand::ChangeRollout(RolloutChange::ForgetFailures)).await?;
+        Ok(Response::new(rollout::status(&self.cluster)))
     }
 
     async fn list_tenants(
@@ -169,6 +186,7 @@ impl Admin for AdminService {
         Ok(Response::new(CreateTokenAnswer {
             authority_sha256: identity.authority.to_string(),
             cores,
+            archive: self.archive.describe(&self.cluster).await,
         }))
     }
 
@@ -193,10 +211,10 @@ impl Admin for AdminService {
 
 impl AdminService {
     pub(crate) fn router(self) -> Router {
-        let enrolment = self
-            .identity
-            .clone()
-            .map(|identity| EnrolmentService::new(self.cluster.clone(), identity));
+        let enrolment = self.identity.clone().map(|identity| {
+            EnrolmentService::new(self.cluster.clone(), identity, self.archive.clone())
+        });
+        let files = self.archive.router();
         let routes = Routes::new(AdminServer::new(self));
         match enrolment {
             Some(service) => routes.add_service(
@@ -205,6 +223,7 @@ impl AdminService {
             None => routes,
         }
         .into_axum_router()
+        .merge(files)
     }
 
     /// Removes edges for good. They are forgotten last, so that a repeated call finishes an interrupted one.
@@ -255,12 +274,15 @@ impl AdminService {
 
 /// What each method demands. Those of the enrolment check tokens and signatures themselves.
 pub(crate) fn demands(path: &str) -> Option<Permission> {
+    if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
+        return None;
+    }
     match path.strip_prefix("/tributary.admin.v1.").and_then(|name| name.split_once('/')) {
         Some(("Enrolment", _)) => None,
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
-            | "GetAuthority",
+            | "GetAuthority" | "GetRollout",
         )) => Some(Permission::Observe),
         Some(_) | None => Some(Permission::Operate),
     }

@@ -22,6 +22,7 @@ mod lines;
 mod link;
 mod listen;
 mod log;
+mod machine;
 mod query;
 mod read;
 mod receivers;
@@ -43,6 +44,7 @@ pub use error::Error;
 pub use link::{CongestionControl, Link};
 pub use listen::{Listen, ListenAddress, Tls};
 pub use log::{Format, InvalidFormat, Level, Log};
+pub use machine::Machine;
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
 pub use retention::{Retention, TenantRetention};
@@ -88,14 +90,31 @@ section! {
 
 impl Config {
     pub fn load(file: &Path) -> Result<Config, Error> {
-        let text = std::fs::read_to_string(file);
-        let text = text.map_err(|source| Error::Unreadable { file: file.to_owned(), source })?;
-        Config::parse(file, &text)
+        Config::load_for(Some(file), None)
+    }
+
+    /// Reads the file, if there is one. With a `machine`, memory limits that the file leaves out follow its memory.
+    pub fn load_for(file: Option<&Path>, machine: Option<Machine>) -> Result<Config, Error> {
+        let read = |file: &Path| {
+            std::fs::read_to_string(file)
+                .map_err(|source| Error::Unreadable { file: file.to_owned(), source })
+        };
+        let text = file.map(read).transpose()?.unwrap_or_default();
+        Config::parse_for(file.unwrap_or("the default configuration".as_ref()), &text, machine)
     }
 
     /// Parses a configuration. `file` is the file's name in errors.
     pub fn parse(file: &Path, text: &str) -> Result<Config, Error> {
-        parse_checked(file, text, Config::invalid_values)
+        Config::parse_for(file, text, None)
+    }
+
+    fn parse_for(file: &Path, text: &str, machine: Option<Machine>) -> Result<Config, Error> {
+        parse_checked(file, text, |config: &mut Config| {
+            if let Some(machine) = machine {
+                machine.fit(config, &read::read(text).unwrap_or_default());
+            }
+            config.invalid_values()
+        })
     }
 
     /// The complete configuration as YAML, with defaults and comments.
@@ -119,11 +138,11 @@ impl Config {
 fn parse_checked<T: DeserializeOwned>(
     file: &Path,
     text: &str,
-    invalid_values: impl FnOnce(&T) -> Vec<InvalidValue>,
+    invalid_values: impl FnOnce(&mut T) -> Vec<InvalidValue>,
 ) -> Result<T, Error> {
-    let parsed =
+    let mut parsed =
         read::read(text).map_err(|error| Error::Malformed { file: file.to_owned(), error })?;
-    let invalid = invalid_values(&parsed);
+    let invalid = invalid_values(&mut parsed);
     if !invalid.is_empty() {
         return Err(Error::Invalid {
             file: file.to_owned(),

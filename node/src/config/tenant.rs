@@ -77,7 +77,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl TenantFile {
     /// `file` is the file's name in errors, and `usual` the retention of the cluster.
     pub(crate) fn parse(file: &Path, text: &str, usual: &Retention) -> Result<Self, Error> {
-        parse_checked(file, text, |tenant: &TenantFile| tenant.invalid_values(usual))
+        parse_checked(file, text, |tenant: &mut TenantFile| tenant.invalid_values(usual))
     }
 
     pub(crate) fn new(name: &Tenant, spec: TenantSpec) -> Self {

@@ -12,7 +12,7 @@ use super::running::Core;
 use super::servers::ServerListeners;
 use crate::identity::{Joining, Role};
 use crate::process::ports::Ports;
-use crate::process::{DataFolder, Options, Protection, StopSignals};
+use crate::process::{DataFolder, Options, Protection, StopSignals, announce_readiness};
 
 /// How long a drained core still answers, so that a `tributary ctl node drain` that talks to it sees the end.
 const LINGER: Duration = Duration::from_secs(3);
@@ -67,7 +67,7 @@ pub async fn run_dev(options: Options) -> Result<()> {
 }
 
 async fn run_until_stopped(command: &str, mut core: Core, mut signals: StopSignals) -> Result<()> {
-    println!("{}", banner(command, &core.process));
+    announce_readiness(&banner(command, &core.process));
     let ended = tokio::select! {
         () = signals.received() => Ok(()),
         ended = Box::pin(take_part(&mut core)) => ended,

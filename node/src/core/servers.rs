@@ -10,6 +10,7 @@ use tributary_query::{self as query, Engine};
 use tributary_raft::ShardReads;
 
 use super::running::Core;
+use crate::admin::archive::Archive;
 use crate::admin::{self, AdminService, EdgeDirectory, TenantAdmin, cluster_router, edges_router};
 use crate::api::{self, Api};
 use crate::config::Config;
@@ -77,10 +78,12 @@ impl Core {
                 )
             });
         let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
-        let service = AdminService { cluster, edges, tenants, identity, is_dev: self.is_dev };
+        let archive = Arc::new(Archive::of_this_program());
+        let service =
+            AdminService { cluster, edges, tenants, identity, archive, is_dev: self.is_dev };
         let router =
             Guard { keys, ..process.guard.clone() }.protect(service.router(), admin::demands);
-        let grpc = http::Options { protocol: Protocol::Http2, tls, ..http::Options::default() };
+        let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
         process
             .input_stage
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));

@@ -1,6 +1,9 @@
 //! Calls the admin API of a core.
 
-use std::path::PathBuf;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -39,7 +42,7 @@ pub struct AdminArgs {
     )]
     address: String,
     /// Data folder of a core on this machine, which has the authority's certificate and an operator key
-    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value = "./data")]
+    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
     pub(super) data: PathBuf,
     /// File with the authority's certificate, instead of that in the data folder
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
@@ -53,6 +56,12 @@ pub struct AdminArgs {
     /// Standard input can be read only once.
     #[arg(skip)]
     key: OnceLock<Option<String>>,
+}
+
+/// The folder of a core that was started in this one, or else that of a core which `install.sh` has installed.
+fn default_data() -> PathBuf {
+    let [here, installed] = ["./data", "/var/lib/tributary"].map(PathBuf::from);
+    if !here.exists() && installed.exists() { installed } else { here }
 }
 
 /// Adds the operator key to each call.
@@ -168,4 +177,12 @@ pub(super) fn warn_of_nodes_behind(changed: &DirectoryChanged, consequence: &str
             changed.behind.join(", ")
         );
     }
+}
+
+/// Writes a file that only its owner can read.
+pub(super) fn write_secret(file: &Path, secret: &str) -> Result<()> {
+    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file);
+    opened
+        .and_then(|mut file| writeln!(file, "{secret}"))
+        .with_context(|| format!("cannot write {}", file.display()))
 }

@@ -1,11 +1,8 @@
 //! `tributary ctl key`. A key is made here, and only its hash is sent to the cluster.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::Fingerprint;
@@ -14,7 +11,7 @@ use tributary_proto::admin::{
     CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
 };
 
-use super::client::{AdminArgs, Output, print_json, warn_of_nodes_behind};
+use super::client::{AdminArgs, Output, print_json, warn_of_nodes_behind, write_secret};
 use super::table::{after, age, expiry, table};
 use crate::admin::new_key;
 use crate::config::Duration;
@@ -166,14 +163,10 @@ async fn list(admin: AdminArgs) -> Result<()> {
 async fn recover(admin: AdminArgs) -> Result<()> {
     let (key, file) = (new_key(), admin.data.join(OPERATOR_KEY_FILE));
     let sha256 = Fingerprint::of(&key).to_string();
-    let proof = Some(IdentityRecord::read_key(&admin.data)?.prove("RecoverKey", &sha256)?);
+    let proof = Some(IdentityRecord::read(&admin.data)?.0.prove("RecoverKey", &sha256)?);
     let mut core = EnrolmentClient::new(admin.connect().await?);
     let changed = admin.answer(core.recover_key(RecoverKeyRequest { proof, sha256 })).await?;
-    let written =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&file);
-    written
-        .and_then(|mut file| writeln!(file, "{key}"))
-        .with_context(|| format!("cannot write {}", file.display()))?;
+    write_secret(&file, &key)?;
     match admin.output {
         Output::Json => print_json(&json!({ "file": file, "behind": changed.behind })),
         Output::Table => println!(

@@ -11,6 +11,7 @@ mod status;
 mod table;
 mod tenants;
 mod tokens;
+mod upgrade;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -43,9 +44,9 @@ pub enum Command {
     /// Shows and changes the settings that all cores share, such as retention
     #[command(subcommand)]
     Settings(settings::SettingsCommand),
-    /// Ends a rolling upgrade
+    /// Follows and ends a rolling upgrade
     #[command(subcommand)]
-    Upgrade(settings::UpgradeCommand),
+    Upgrade(upgrade::UpgradeCommand),
 }
 
 pub async fn run(command: Command) -> Result<()> {
@@ -59,6 +60,6 @@ pub async fn run(command: Command) -> Result<()> {
         Command::Shard(command) => shards::run(command).await,
         Command::Edge(command) => edges::run(command).await,
         Command::Settings(command) => settings::run(command).await,
-        Command::Upgrade(command) => settings::upgrade(command).await,
+        Command::Upgrade(command) => upgrade::run(command).await,
     }
 }

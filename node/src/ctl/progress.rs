@@ -15,7 +15,7 @@ const PRINT_EVERY: Duration = Duration::from_secs(2);
 /// After this time without progress, the warnings of the status are printed, since they usually name the reason.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How long the core may be out of reach, as it is while it starts.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The work that a cluster has left.
 #[derive(Clone, Copy, Default)]
@@ -47,7 +47,7 @@ pub(super) async fn wait_until(
     let (mut most, mut most_at) = (Backlog::default(), Instant::now());
     let (mut printed, mut print_next) = (String::new(), Instant::now());
     loop {
-        let status = status_once_reachable(admin).await?;
+        let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;
         if is_done(&status) {
             return Ok(status);
         }
@@ -79,14 +79,18 @@ pub(super) async fn wait_until(
     }
 }
 
-async fn status_once_reachable(admin: &AdminArgs) -> Result<StatusAnswer> {
+/// Repeats a call while the core is out of reach, as it is while it restarts.
+pub(super) async fn once_reachable<A, F: Future<Output = Result<A>>>(
+    timeout: Duration,
+    call: impl Fn() -> F,
+) -> Result<A> {
     let began = Instant::now();
     loop {
-        match admin.status().await {
-            Err(error) if began.elapsed() < UNREACHABLE_TIMEOUT && !error.is::<Denied>() => {
+        match call().await {
+            Err(error) if began.elapsed() < timeout && !error.is::<Denied>() => {
                 sleep(ASK_EVERY).await;
             }
-            status => return status,
+            answer => return answer,
         }
     }
 }

@@ -1,9 +1,8 @@
-//! `tributary ctl settings` and `tributary ctl upgrade`: what holds for all cores.
+//! `tributary ctl settings`: what holds for all cores.
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde_json::json;
-use tributary_proto::admin::{ChangeSettingRequest, FinishUpgradeRequest};
+use tributary_proto::admin::ChangeSettingRequest;
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::table;
@@ -27,12 +26,6 @@ pub enum SettingsCommand {
     },
 }
 
-#[derive(Subcommand)]
-pub enum UpgradeCommand {
-    /// Lets the cluster use the newest format level of its cores. No node can go back to an older release afterwards
-    Finish(AdminArgs),
-}
-
 pub(super) async fn run(command: SettingsCommand) -> Result<()> {
     let admin = match command {
         SettingsCommand::Show(admin) => admin,
@@ -47,18 +40,6 @@ pub(super) async fn run(command: SettingsCommand) -> Result<()> {
     match admin.output {
         Output::Json => print_json(&settings.collect()),
         Output::Table => print!("{}", table(settings.map(|(name, value)| [name, value]).collect())),
-    }
-    Ok(())
-}
-
-pub(super) async fn upgrade(UpgradeCommand::Finish(admin): UpgradeCommand) -> Result<()> {
-    let level =
-        admin.call(async |core| core.finish_upgrade(FinishUpgradeRequest {}).await).await?.level;
-    match admin.output {
-        Output::Json => print_json(&json!({ "level": level })),
-        Output::Table => {
-            println!("The upgrade is finished: the cluster uses format level {level}.");
-        }
     }
     Ok(())
 }

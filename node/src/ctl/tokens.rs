@@ -1,17 +1,20 @@
 //! The commands that let new nodes and clients in: `edge token`, `core token`, `token` and `ca`.
 
 use std::net::Ipv6Addr;
+use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_proto::admin::{
-    CreateTokenRequest, GetAuthorityRequest, ListTokensRequest, RevokeTokenRequest, TokenInfo,
+    CreateTokenRequest, GetAuthorityRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
+    TokenInfo,
 };
 
-use super::client::{AdminArgs, Output, print_json};
+use super::client::{AdminArgs, Output, print_json, write_secret};
 use super::table::{after, expiry, table};
+use crate::admin::archive::SCRIPT_PATH;
 use crate::config::Duration;
 use crate::identity::{JoinToken, Role};
 
@@ -29,6 +32,9 @@ pub struct TokenArgs {
     /// How many nodes can enrol by the token
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
+    /// Writes only the token to this file, for the node's --token-file
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -54,7 +60,7 @@ pub enum CaCommand {
 impl TokenArgs {
     /// `location` is the region of an edge, or the zone of a core.
     pub(super) async fn create(self, role: Role, location: String) -> Result<()> {
-        let TokenArgs { hosts, name, ttl, uses, admin } = self;
+        let TokenArgs { hosts, name, ttl, uses, out, admin } = self;
         let listen = match &hosts[..] {
             [] => "",
             hosts if hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) => " --listen ::",
@@ -78,22 +84,44 @@ impl TokenArgs {
             authority: answer.authority_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
             secret,
         };
+        if let Some(file) = out {
+            return write_secret(&file, &token.to_string());
+        }
         let role = if is_for_cores { "core" } else { "edge" };
-        let command = format!(
-            "TRIBUTARY_TOKEN={token} tributary {role} --join {}{listen}",
-            answer.cores.join(",")
-        );
+        let arguments = format!("{role} --join {}{listen}", answer.cores.join(","));
+        let command = format!("TRIBUTARY_TOKEN={token} tributary {arguments}");
+        let install = answer.archive.map(|archive| install_line(&archive, &token, &arguments));
         match admin.output {
             Output::Json => print_json(
-                &json!({ "token": token.to_string(), "join": answer.cores, "command": command }),
+                &json!({ "token": token.to_string(), "join": answer.cores, "command": command, "install": install }),
             ),
             Output::Table => {
-                eprintln!("Run this on the new machine within {ttl}. Later starts need no token.");
-                println!("{command}");
+                let effect = if install.is_some() {
+                    "It installs the release of the cores as a service."
+                } else {
+                    "Later starts need no token."
+                };
+                eprintln!("Run this on the new machine within {ttl}. {effect}");
+                println!("{}", install.unwrap_or(command));
             }
         }
         Ok(())
     }
+}
+
+/// A line for a shell that fetches `install.sh` from a core, and runs it if its hash is right. The hashes take the place of the
+/// core's certificate, which the new machine cannot verify yet. `echo` is part of the shell, so no process has the token as an
+/// argument.
+fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
+    let ServedArchive { address, script_sha256, archive_sha256 } = archive;
+    let fetch =
+        r#"{ curl -gfsSk -m 20 "$u" || wget -qO- -T 20 -t 1 --no-check-certificate "$u"; } >"$f""#;
+    let check = format!(r#"echo "{script_sha256}  $f" | sha256sum -c --quiet"#);
+    let run =
+        format!(r#"echo {token} | sh "$f" {arguments} --sha256 {archive_sha256} --token-file -"#);
+    format!(
+        r#"(u='https://{address}{SCRIPT_PATH}' f=$(mktemp); trap 'rm "$f"' EXIT; {fetch} && {check} && {run})"#
+    )
 }
 
 pub(super) async fn run(command: TokenCommand) -> Result<()> {

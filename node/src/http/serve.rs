@@ -53,8 +53,8 @@ pub struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     Http1,
-    /// HTTP/2, for gRPC.
-    Http2,
+    /// HTTP/2. A client with TLS may speak HTTP/1 instead, as `wget` does.
+    Grpc,
 }
 
 impl Default for Options {
@@ -87,7 +87,7 @@ pub async fn serve(
     let permits = Arc::new(Semaphore::new(options.max_connections));
     let tls = TlsAcceptor::new(
         &options.tls,
-        if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Http2 },
+        if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
     );
     let mut connections = JoinSet::new();
     let mut strangers = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
@@ -165,15 +165,16 @@ async fn handle_connection(
         Ok(stream) => stream,
         Err(error) => return debug!(%error, "a TLS handshake has failed"),
     };
+    let protocol = if stream.is_tls_with_http1() { Protocol::Http1 } else { options.protocol };
     let stream = WriteTimeout::new(stream, options.write_timeout);
     let builder = Builder::new(TokioExecutor::new());
-    match options.protocol {
+    match protocol {
         Protocol::Http1 => {
             let mut builder = builder.http1_only();
             builder.http1().timer(TokioTimer::new()).header_read_timeout(options.header_timeout);
             converse(builder, EscapeRequest::new(stream), client, shutdown).await;
         }
-        Protocol::Http2 => {
+        Protocol::Grpc => {
             let _ =
                 timeout(MAX_HTTP2_AGE, converse(builder.http2_only(), stream, client, shutdown))
                     .await;

@@ -50,7 +50,7 @@ pub(crate) enum Role {
 }
 
 /// Why a call of the enrolment service has failed.
-pub(super) enum CallError {
+pub(crate) enum CallError {
     /// No core has answered.
     Unavailable(String),
     Refused(String),
@@ -160,11 +160,11 @@ impl Joining {
 }
 
 /// Calls the enrolment service of one core after the other, until one of them answers.
-pub(super) async fn call_any<F: Future<Output = Result<Response<NodeCredentials>, Status>>>(
+pub(crate) async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
     addresses: &[String],
     authority: Fingerprint,
     call: impl Fn(EnrolmentClient<Channel>) -> F,
-) -> Result<NodeCredentials, CallError> {
+) -> Result<A, CallError> {
     let mut problems = Vec::new();
     for address in addresses {
         let channel = match Box::pin(connect(address, Some(authority))).await {

@@ -14,7 +14,7 @@ mod renewal;
 mod token;
 
 pub use enrol::Joining;
-pub(crate) use enrol::{Role, read_secret};
+pub(crate) use enrol::{CallError, Role, call_any, read_secret};
 pub(crate) use node_identity::{NodeIdentity, issue_credentials};
 pub(crate) use record::{AUTHORITY_FILE, IdentityRecord, OPERATOR_KEY_FILE};
 pub(crate) use renewal::{follow_cores, renew_as_core, renew_as_edge};

@@ -30,13 +30,17 @@ impl IdentityRecord {
         files.read(FILE).await?.map(|stored| Self::parse(&stored)).transpose()
     }
 
-    /// Reads the key of the node that may be running in a data folder.
-    pub(crate) fn read_key(folder: &std::path::Path) -> Result<NodeKey> {
+    /// Reads the key and the credentials of the enrolled node that may be running in a data folder.
+    pub(crate) fn read(folder: &std::path::Path) -> Result<(NodeKey, NodeCredentials)> {
         let path = folder.join(FILE);
         let stored = std::fs::read(&path).with_context(|| {
-            format!("cannot read {}: --data names the data folder of a core", path.display())
+            format!("cannot read {}: --data names the data folder of a node", path.display())
         })?;
-        Ok(NodeKey::from_pem(&Self::parse(&stored)?.key)?)
+        let record = Self::parse(&stored)?;
+        Ok((
+            NodeKey::from_pem(&record.key)?,
+            record.credentials.context("this node is not enrolled yet")?,
+        ))
     }
 
     pub(super) async fn save(&self, files: &dyn Files) -> Result<()> {

@@ -9,6 +9,7 @@ mod protection;
 mod running;
 mod signals;
 mod stage;
+mod system;
 
 pub(crate) use data_folder::DataFolder;
 pub use options::Options;
@@ -16,3 +17,5 @@ pub(crate) use protection::Protection;
 pub(crate) use running::Process;
 pub(crate) use signals::StopSignals;
 pub(crate) use stage::Stage;
+pub(crate) use system::announce_readiness;
+pub use system::memory_limit_bytes;

@@ -131,7 +131,7 @@ impl Process {
             && cores.into_iter().all(|core| is_on_loopback(&core.link))
     }
 
-    /// A target on a port of this process. Beyond one machine, the node's name tells its series from those of other nodes.
+    /// A target on a port of this process. Beyond one machine, the node's name and role tell its series from those of other nodes.
     pub(crate) fn own_target(
         &self,
         port: ListenAddress,
@@ -145,6 +145,7 @@ impl Process {
         target
             .with_credentials(self.guard.access.probe_key(), authority)
             .with_label("instance", &with_port(identity.link.name().short(), port.port))
+            .with_label("role", if identity.link.name().is_core() { "core" } else { "edge" })
     }
 
     /// The address of a port for clients, for the banner.

@@ -10,6 +10,7 @@ use tributary_ring::REPLICAS;
 use crate::state::enrolments::{Applicant, Token};
 use crate::state::meta_state::{EdgeMember, MetaState, Placement};
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::rollout::RolloutChange;
 use crate::state::roster::{Departure, newest_level};
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
@@ -79,6 +80,7 @@ pub enum MetaCommand {
         key: String,
         now_ms: i64,
     },
+    ChangeRollout(RolloutChange),
 }
 
 /// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
@@ -89,6 +91,7 @@ impl MetaState {
         let before = self.roster.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
+        self.forget_releases_of_removed_nodes();
         self.roster.version += u64::from(self.roster != before);
         Ok(())
     }
@@ -152,6 +155,11 @@ impl MetaState {
             }
             MetaCommand::Enrol(applicant) => self.enrol(&applicant)?,
             MetaCommand::EndEnrolment { key, now_ms } => self.end_enrolment(&key, now_ms),
+            MetaCommand::ChangeRollout(change) => {
+                Arc::make_mut(&mut self.rollout)
+                    .apply(change)
+                    .map_err(|refusal| refusal.to_string())?;
+            }
         }
         Ok(())
     }
@@ -293,6 +301,13 @@ impl MetaState {
             if !self.roster.is_lost(id) {
                 self.revoke_core(core.key);
             }
+        }
+    }
+
+    fn forget_releases_of_removed_nodes(&mut self) {
+        let is_enrolled = |name: &String| self.enrolments.nodes.contains_key(name);
+        if !self.rollout.nodes.keys().all(is_enrolled) {
+            Arc::make_mut(&mut self.rollout).nodes.retain(|name, _| is_enrolled(name));
         }
     }
 

@@ -10,15 +10,18 @@ use tributary_proto::link::{CoreMember, Levels};
 
 use crate::state::enrolments::{Enrolment, Enrolments};
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::rollout::Rollout;
 use crate::state::roster::Roster;
 use crate::state::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaState {
     pub(crate) roster: Roster,
-    /// The two large parts are shared, since the state is copied after each entry.
+    /// The large parts are shared, since the state is copied after each entry.
     pub directory: Arc<Directory>,
     pub enrolments: Arc<Enrolments>,
+    #[serde(default)]
+    pub rollout: Arc<Rollout>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
     pub(crate) placements: BTreeMap<RaftGroupId, Placement>,

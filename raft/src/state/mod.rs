@@ -7,6 +7,7 @@ pub(crate) mod meta_command;
 mod meta_command_test;
 pub(crate) mod meta_state;
 pub(crate) mod raft_group_id;
+pub(crate) mod rollout;
 pub(crate) mod roster;
 pub(crate) mod settings;
 pub(crate) mod topology;

@@ -1,0 +1,147 @@
+//! `tributary installer`: what `install.sh` asks the cluster. The node's private key is the proof, so no operator key is needed.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::{Args, Subcommand};
+use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+use tributary_access::Fingerprint;
+use tributary_link::pki::fingerprint_of;
+use tributary_proto::admin::enrolment_client::EnrolmentClient;
+use tributary_proto::admin::{
+    FindArchiveRequest, ReportReleaseRequest, RolloutAnswer, TakeTurnRequest,
+};
+
+use super::PortArgs;
+use crate::admin::archive::ARCHIVE_PATH;
+use crate::config;
+use crate::identity::{CallError, IdentityRecord, call_any};
+
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub struct InstallerArgs {
+    /// The node's data folder
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// The node's --join
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    join: Vec<String>,
+    #[command(flatten)]
+    node: PortArgs,
+    /// How long to go on asking
+    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    wait: config::Duration,
+    #[command(subcommand)]
+    step: Step,
+}
+
+#[derive(Subcommand)]
+enum Step {
+    /// Prints the node's name. Fails if it is not enrolled
+    Name,
+    /// Prints the SHA-256 and the URL of the archive that a core serves
+    FindArchive,
+    /// Succeeds once the node may restart for a release
+    TakeTurn { release: String },
+    /// Says that the node runs a release, and ends its turn
+    Report {
+        release: String,
+        /// Says instead that the release has failed, and why
+        #[arg(long, value_name = "REASON")]
+        failure: Option<String>,
+        /// A timer installs the releases of this node
+        #[arg(long)]
+        automatic: bool,
+    },
+}
+
+/// The admin ports that the node knows.
+struct Cores {
+    addresses: Vec<String>,
+    authority: Fingerprint,
+}
+
+pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) -> Result<()> {
+    let (key, credentials) = IdentityRecord::read(&data)?;
+    let own =
+        credentials.name.starts_with("core/").then_some(node.ports()?.admin.local().to_string());
+    let known = credentials
+        .cores
+        .iter()
+        .map(|core| core.admin.clone())
+        .filter(|admin| !join.contains(admin));
+    let cores = Cores {
+        addresses: own.into_iter().chain(join.iter().cloned()).chain(known).collect(),
+        authority: fingerprint_of(&credentials.authority)
+            .context("the authority's certificate is damaged")?,
+    };
+    match step {
+        Step::Name => println!("{}", credentials.name),
+        Step::FindArchive => {
+            let request = &FindArchiveRequest { proof: Some(key.prove("FindArchive", "")?) };
+            let find = |mut core: EnrolmentClient<Channel>| async move {
+                core.find_archive(request.clone()).await
+            };
+            match call_any(&cores.addresses, cores.authority, find).await {
+                Ok(served) => {
+                    println!("{} https://{}{ARCHIVE_PATH}", served.archive_sha256, served.address)
+                }
+                Err(CallError::Refused(reason) | CallError::Unavailable(reason)) => bail!(reason),
+            }
+        }
+        Step::TakeTurn { release } => {
+            let request =
+                &TakeTurnRequest { proof: Some(key.prove("TakeTurn", &release)?), release };
+            cores
+                .ask_until_granted(wait.get(), |mut core| async move {
+                    core.take_turn(request.clone()).await
+                })
+                .await?;
+        }
+        Step::Report { release, failure, automatic } => {
+            let proof = Some(key.prove("ReportRelease", &release)?);
+            let request = &ReportReleaseRequest {
+                proof,
+                release,
+                failure: failure.unwrap_or_default(),
+                is_automatic: automatic,
+            };
+            cores
+                .ask_until_granted(wait.get(), |mut core| async move {
+                    core.report_release(request.clone()).await
+                })
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+impl Cores {
+    async fn ask_until_granted<F: Future<Output = Result<Response<RolloutAnswer>, Status>>>(
+        &self,
+        timeout: Duration,
+        call: impl Fn(EnrolmentClient<Channel>) -> F,
+    ) -> Result<()> {
+        let (began, mut printed) = (Instant::now(), String::new());
+        loop {
+            let reason = match call_any(&self.addresses, self.authority, &call).await {
+                Ok(answer) if answer.waiting_for.is_empty() => return Ok(()),
+                Ok(answer) => answer.waiting_for,
+                Err(CallError::Unavailable(problems)) => problems,
+                Err(CallError::Refused(reason)) => bail!(reason),
+            };
+            if began.elapsed() >= timeout {
+                bail!(reason);
+            }
+            if reason != printed {
+                println!("Waiting, since {reason}.");
+                printed = reason;
+            }
+            sleep(ASK_EVERY).await;
+        }
+    }
+}

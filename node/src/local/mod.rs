@@ -1,0 +1,35 @@
+//! Commands that concern the node on this machine: `tributary health`, and the steps that `install.sh` asks the cluster for.
+
+pub mod health;
+pub mod installer;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::config::Config;
+use crate::process::ports::Ports;
+
+/// The arguments of the node that decide on its ports.
+#[derive(Args)]
+pub struct PortArgs {
+    /// The node's configuration file
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The node's --listen
+    #[arg(long, value_name = "IP")]
+    listen: Option<String>,
+    /// The node's --port-offset
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    port_offset: u16,
+}
+
+impl PortArgs {
+    fn ports(&self) -> Result<Ports> {
+        let mut listen =
+            self.config.as_deref().map_or_else(|| Ok(Config::default()), Config::load)?.listen;
+        listen.address = self.listen.clone().unwrap_or(listen.address);
+        Ports::new(&listen, self.port_offset)
+    }
+}

@@ -1,0 +1,221 @@
+//! Which release each node runs, and whose turn it is to restart for another one.
+//!
+//! ```text
+//! install.sh ── take a turn ──▶ restart ──▶ healthy? ── report ──▶ the next node may take its turn
+//!                                              └─ no: go back ── report the failure ──▶ no node tries this release again
+//! ```
+//!
+//! One core and one edge can have a turn at a time, and edges follow the cores. Nothing that an edge says holds up a core.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// How long a turn lasts if its node never reports.
+const TURN_MS: i64 = 15 * 60_000;
+/// The number of failed releases that are remembered for each node.
+const MAX_FAILURES: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// The release for which a core has last taken its turn.
+    pub latest: String,
+    /// The nodes by their names, such as `edge/eu-1`.
+    pub nodes: BTreeMap<String, Installation>,
+}
+
+/// What `install.sh` has reported from one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Installation {
+    pub release: String,
+    /// Whether a timer on the node installs what Terraform publishes.
+    pub is_automatic: bool,
+    pub turn: Option<Turn>,
+    /// The releases that have failed here, each with the reason. The latest one is last.
+    pub failures: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    pub release: String,
+    until_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutChange {
+    TakeTurn { node: String, release: String, now_ms: i64 },
+    Installed { node: String, release: String, is_automatic: bool },
+    Failed { node: String, release: String, reason: String },
+    ForgetFailures,
+}
+
+/// Why a node cannot take its turn.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TurnRefusal {
+    #[error(
+        "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
+    )]
+    HasFailed { release: String, node: String, reason: String },
+    #[error("it is the turn of {0}")]
+    OthersTurn(String),
+    #[error("{0} does not run this archive yet")]
+    CoreIsBehind(String),
+}
+
+impl Installation {
+    /// The node's turn, unless it has expired.
+    pub fn turn_at(&self, now_ms: i64) -> Option<&Turn> {
+        self.turn.as_ref().filter(|turn| turn.until_ms > now_ms)
+    }
+}
+
+impl Rollout {
+    /// Checks all conditions for a turn but the health of the shards, which the cluster's state does not know.
+    pub fn check_turn(&self, node: &str, release: &str, now_ms: i64) -> Result<(), TurnRefusal> {
+        let relevant = || self.nodes.iter().filter(|(other, _)| is_core(other) || !is_core(node));
+        for (other, installation) in relevant() {
+            if let Some((_, reason)) =
+                installation.failures.iter().find(|(failed, _)| failed == release)
+            {
+                return Err(TurnRefusal::HasFailed {
+                    release: release.into(),
+                    node: other.clone(),
+                    reason: reason.clone(),
+                });
+            }
+        }
+        for (other, installation) in relevant().filter(|(other, _)| *other != node) {
+            if installation.turn_at(now_ms).is_some() {
+                return Err(TurnRefusal::OthersTurn(other.clone()));
+            }
+            if is_core(other)
+                && !is_core(node)
+                && archive_of(&installation.release) != archive_of(release)
+            {
+                return Err(TurnRefusal::CoreIsBehind(other.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), TurnRefusal> {
+        match change {
+            RolloutChange::TakeTurn { node, release, now_ms } => {
+                self.check_turn(&node, &release, now_ms)?;
+                if is_core(&node) {
+                    self.latest.clone_from(&release);
+                }
+                self.nodes.entry(node).or_default().turn =
+                    Some(Turn { release, until_ms: now_ms + TURN_MS });
+            }
+            RolloutChange::Installed { node, release, is_automatic } => {
+                let known = self.nodes.entry(node).or_default();
+                known.failures.retain(|(failed, _)| *failed != release);
+                (known.release, known.is_automatic, known.turn) = (release, is_automatic, None);
+            }
+            RolloutChange::Failed { node, release, reason } => {
+                let known = self.nodes.entry(node).or_default();
+                known.turn = None;
+                known.failures.retain(|(failed, _)| *failed != release);
+                known.failures.push((release, reason));
+                known.failures.drain(..known.failures.len().saturating_sub(MAX_FAILURES));
+            }
+            RolloutChange::ForgetFailures => {
+                self.nodes.values_mut().for_each(|known| known.failures.clear())
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_core(node: &str) -> bool {
+    node.starts_with("core/")
+}
+
+/// The part of a release's name that stands for its archive. The rest stands for the node's configuration.
+pub fn archive_of(release: &str) -> &str {
+    release.split_once('+').map_or(release, |(archive, _)| archive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TurnRefusal::*;
+    use super::*;
+
+    impl Rollout {
+        fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), TurnRefusal> {
+            self.apply(RolloutChange::TakeTurn {
+                node: node.into(),
+                release: release.into(),
+                now_ms,
+            })
+        }
+
+        fn install(&mut self, node: &str, release: &str) {
+            self.apply(RolloutChange::Installed {
+                node: node.into(),
+                release: release.into(),
+                is_automatic: true,
+            })
+            .unwrap();
+        }
+
+        fn fail(&mut self, node: &str, release: &str) {
+            self.apply(RolloutChange::Failed {
+                node: node.into(),
+                release: release.into(),
+                reason: "it ends".into(),
+            })
+            .unwrap();
+        }
+    }
+
+    fn running(release: &str) -> Rollout {
+        let mut rollout = Rollout::default();
+        ["core/1", "core/2", "edge/a", "edge/b"]
+            .iter()
+            .for_each(|node| rollout.install(node, release));
+        rollout
+    }
+
+    #[test]
+    fn cores_take_turns_and_edges_follow_one_at_a_time() {
+        let mut rollout = running("old");
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/1".into())));
+        rollout.take("core/1", "new", 0).unwrap();
+        rollout.take("core/1", "new", 0).expect("a node may repeat its request");
+        assert_eq!(rollout.take("core/2", "new", 0), Err(OthersTurn("core/1".into())));
+        rollout.install("core/1", "new");
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/2".into())));
+        rollout.take("core/2", "new", 0).unwrap();
+        rollout.install("core/2", "new");
+        rollout.take("edge/a", "new+edge", 0).unwrap();
+        assert_eq!(
+            rollout.take("edge/b", "new+edge", TURN_MS - 1),
+            Err(OthersTurn("edge/a".into()))
+        );
+        rollout.take("edge/b", "new+edge", TURN_MS).expect("the turn of a silent node expires");
+    }
+
+    #[test]
+    fn failed_release_is_not_tried_again_until_an_operator_allows_it() {
+        let mut rollout = running("old");
+        rollout.take("core/1", "bad", 0).unwrap();
+        rollout.fail("core/1", "bad");
+        for node in ["core/1", "core/2", "edge/a"] {
+            assert!(matches!(rollout.take(node, "bad", 0), Err(HasFailed { .. })), "{node}");
+        }
+        rollout.check_turn("core/2", "other", 0).unwrap();
+        rollout.apply(RolloutChange::ForgetFailures).unwrap();
+        rollout.take("core/2", "bad", 0).unwrap();
+    }
+
+    #[test]
+    fn edge_cannot_hold_up_a_core_or_fill_the_state() {
+        let mut rollout = running("old");
+        (0..100).for_each(|release| rollout.fail("edge/a", &release.to_string()));
+        assert_eq!(rollout.nodes["edge/a"].failures.len(), MAX_FAILURES);
+        rollout.take("edge/a", "old", 0).unwrap();
+        rollout.take("core/1", "99", 0).unwrap();
+    }
+}
