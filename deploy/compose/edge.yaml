@@ -1,0 +1,20 @@
+# A single edge that forwards to cores elsewhere. Its OTLP ports demand TLS and a key. README.md says how to start it.
+name: tributary-edge
+
+services:
+  edge:
+    image: ${TRIBUTARY_IMAGE:-tributary:0.1.0}
+    command: edge --listen 0.0.0.0 --fit-memory --join ${TRIBUTARY_JOIN:?give the admin ports of the cores, such as core-1.example.com:7444}
+    environment:
+      # Only the first start needs it.
+      TRIBUTARY_TOKEN: ${TRIBUTARY_TOKEN:-}
+    restart: unless-stopped
+    mem_limit: 2g
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: [no-new-privileges]
+    volumes: ["edge:/var/lib/tributary"]
+    ports: ["4317:4317", "4318:4318"]
+
+volumes:
+  edge:

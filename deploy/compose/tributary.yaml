@@ -1,0 +1,7 @@
+# The configuration of all nodes in compose.yaml. docs/configuration.md describes the fields.
+listen:
+  address: 0.0.0.0
+  without_tls: true
+  without_keys: true
+store:
+  shards: 16

@@ -1,0 +1,439 @@
+#!/bin/sh
+# Installs, upgrades and uninstalls a core or an edge of Tributary as a service of systemd.
+#
+#   /opt/tributary/releases/HASH     a release, with its archive
+#   /opt/tributary/current           the release that the service runs
+#   /opt/tributary/good              the last release that was healthy. It differs from `current` only during an upgrade
+#   /etc/tributary                   config.yaml and service.env; in last-good/, the two files as they were last healthy
+#   /var/lib/tributary               the node's data folder
+set -eu
+umask 022
+PATH=$PATH:/usr/sbin:/sbin
+
+usage() {
+    cat <<'END'
+Usage: install.sh core --init --host HOST [--zone ZONE]      found a cluster
+       install.sh core|edge --join HOST:PORT,... --token-file FILE|-
+                                                             join one: 'tributary ctl core token' and 'edge token' print this
+       install.sh                                            upgrade, or apply a changed /etc/tributary/config.yaml
+       install.sh uninstall [--with-data]
+
+  --archive FILE   the release. The default is the archive from which this script was unpacked. Run from /opt/tributary,
+                   the script gives an edge the release of its cores, and leaves a core its own
+  --sha256 HASH    the SHA-256 that the archive must have. Without --archive, it is fetched from the cores in --join
+  --config FILE    the configuration, instead of the present one
+  --host HOST      a name or address under which others reach this core. It can be repeated
+  --listen IP      the address of all ports. The default is loopback, or 0.0.0.0 with --host
+  --name NAME      the name of a new node, instead of that of the machine
+  --now            restart a core without waiting for its turn
+END
+}
+
+opt=/opt/tributary etc=/etc/tributary data=/var/lib/tributary units=/etc/systemd/system first_start=/run/tributary-first-start
+default_config="# The fields that differ from their defaults: 'tributary dev --print-config' lists all. Run $opt/current/install.sh to apply them."
+# In seconds: how long a node may take to become healthy, and how long it must stay so after an upgrade.
+start_timeout=300 steady_time=10
+max_clock_offset=30
+
+say() { printf '%s\n' "$*"; }
+die() { printf 'install.sh: %s\n' "$*" >&2; exit 1; }
+have() { command -v "$1" >/dev/null 2>&1; }
+hash_of() { sha256sum <"$1" | cut -c1-64; }
+
+main() {
+    read_arguments "$@"
+    if [ "$(id -u)" != 0 ]; then
+        have sudo || die "only root can install a service: run this as root"
+        exec sudo sh "$0" "$@"
+    fi
+    check_machine
+    exec 9>/run/tributary-install.lock
+    flock -n 9 || { say "Waiting for another run of install.sh." && flock 9; }
+    work=$(mktemp -d)
+    trap 'rm -rf "$work" "$first_start"' EXIT
+    trap 'exit 1' INT TERM HUP
+    case $action in
+        uninstall) uninstall ;;
+        follow) follow ;;
+        *)
+            prepare
+            if [ -e $etc/last-good/service.env ]; then upgrade; else install_first; fi
+            ;;
+    esac
+}
+
+read_arguments() {
+    action='' archive='' sha256='' config='' hosts='' listen='' join='' token_file='' new_node='' machine=''
+    is_founder='' is_urgent='' is_automatic='' with_data=''
+    while [ $# -gt 0 ]; do
+        case $1 in
+            core | edge | uninstall) action=$1 ;;
+            --init) is_founder=1 ;;
+            --now) is_urgent=1 ;;
+            --with-data) with_data=1 ;;
+            --automatic) is_automatic=1 ;; # The timer of a machine of Terraform runs this script.
+            -h | --help) usage && exit 0 ;;
+            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone)
+                [ $# -gt 1 ] || die "$1 needs a value"
+                read_value "$1" "$2"
+                shift
+                ;;
+            *) usage >&2 && die "unknown argument '$1'" ;;
+        esac
+        shift
+    done
+}
+
+read_value() {
+    case $1 in
+        follow) action=follow machine=$2 ;;
+        --archive) archive=$2 ;;
+        --sha256) sha256=$2 ;;
+        --config) config=$2 ;;
+        --token-file) token_file=$2 ;;
+        *) # These values go into the service's command line.
+            case $2 in '' | *[!]A-Za-z0-9.,:_[-]*) die "$1 takes letters, digits and . , : _ - [ ], and not '$2'" ;; esac
+            case $1 in
+                --host) hosts="$hosts --host $2" ;;
+                --listen) listen=$2 ;;
+                --join) join=$2 ;;
+                *) new_node="$new_node $1 $2" ;;
+            esac
+            ;;
+    esac
+}
+
+check_machine() {
+    [ "$(uname -sm)" = "Linux x86_64" ] || die "the release is for Linux on x86-64, and this machine is $(uname -sm)"
+    glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || die "the release needs glibc, which this system does not have: use the container image"
+    printf '2.28\n%s\n' "${glibc#glibc }" | sort -V -C ||
+        die "the release needs glibc 2.28 or newer, and this system has ${glibc#glibc }: upgrade it, or use the container image"
+    [ -d /run/systemd/system ] || die "this machine does not run systemd: start bin/tributary from the archive yourself, or use the container image"
+}
+
+# Puts the wanted service.env and config.yaml into the work folder, and finds the archive.
+prepare() {
+    TRIBUTARY_ROLE='' TRIBUTARY_LISTEN='' TRIBUTARY_HOSTS='' TRIBUTARY_JOIN=''
+    # shellcheck source=/dev/null
+    [ ! -e $etc/service.env ] || . $etc/service.env
+    role=${action:-$TRIBUTARY_ROLE}
+    [ -n "$role" ] || { usage >&2 && die "no node is installed here: say whether this machine is a core or an edge"; }
+    [ "$role" = "${TRIBUTARY_ROLE:-$role}" ] || die "the node of this machine has the role $TRIBUTARY_ROLE: run 'install.sh uninstall --with-data' first"
+    [ -z "$hosts" ] || TRIBUTARY_HOSTS=${hosts# } TRIBUTARY_LISTEN=${TRIBUTARY_LISTEN:---listen 0.0.0.0}
+    [ -z "$listen" ] || TRIBUTARY_LISTEN="--listen $listen"
+    [ -z "$join" ] || [ "$role" = core ] || TRIBUTARY_JOIN="--join $join"
+    printf '%s\n' "TRIBUTARY_ROLE=$role" "TRIBUTARY_LISTEN=\"$TRIBUTARY_LISTEN\"" "TRIBUTARY_HOSTS=\"$TRIBUTARY_HOSTS\"" \
+        "TRIBUTARY_JOIN=\"$TRIBUTARY_JOIN\"" >"$work/service.env"
+
+    if [ -n "$config" ] || [ -e $etc/config.yaml ]; then
+        cat "${config:-$etc/config.yaml}" >"$work/config.yaml" || die "cannot read the configuration"
+    else
+        say "$default_config" >"$work/config.yaml"
+    fi
+    case $token_file in
+        '') ;;
+        -) cat >"$work/token" ;;
+        *) cat "$token_file" >"$work/token" || die "cannot read the token" ;;
+    esac
+
+    [ -z "$join" ] || [ -e $etc/last-good/service.env ] || check_cores
+    find_archive
+    # The cluster knows a release by this name. Terraform computes the same one.
+    release=$(say "$sha256" | cut -c1-16)
+    if [ -s "$work/config.yaml" ] && [ "$(cat "$work/config.yaml")" != "$default_config" ]; then
+        release=$release+$(hash_of "$work/config.yaml" | cut -c1-8)
+    fi
+}
+
+# Fetches a URL of a core into a file, and the headers into $work/headers. The core's certificate cannot be verified yet, so the
+# caller must check a hash.
+fetch() {
+    if have curl; then
+        curl --http1.1 --globoff --noproxy '*' --insecure --silent --show-error --fail --connect-timeout 10 --speed-time 60 \
+            --dump-header "$work/headers" --output "$2" "$1"
+    else
+        wget --no-proxy --no-check-certificate --quiet --tries 1 --timeout 60 --server-response --output-document "$2" "$1" 2>"$work/headers"
+    fi
+}
+
+# Checks that a core can be reached over TCP, and that its clock agrees with this machine's.
+check_cores() {
+    have curl || have wget || return 0
+    for core in $(say "$join" | tr , ' '); do
+        : >"$work/headers"
+        fetch "https://$core/install.sh" /dev/null 2>/dev/null || true
+        their_time=$(sed -n 's/^ *[Dd]ate: //p' "$work/headers" | tr -d '\r')
+        [ -n "$their_time" ] || continue
+        offset=$(($(date +%s) - $(date -d "$their_time" +%s)))
+        [ "${offset#-}" -le $max_clock_offset ] ||
+            die "the clocks of this machine and of the core $core differ by ${offset#-} s, so spans would count at the wrong time." \
+                "Correct the wrong one, as with 'timedatectl set-ntp true', and run this again"
+        return 0
+    done
+    die "no core answers at $join: allow TCP from this machine to these ports, and run this again"
+}
+
+# Sets `archive` to a file whose hash is `sha256`.
+find_archive() {
+    here=$(cd "$(dirname "$0")" && pwd -P)
+    if [ -n "$archive" ]; then
+        [ -r "$archive" ] || die "cannot read the archive $archive"
+    elif [ -n "$sha256" ]; then
+        [ -n "$join" ] || die "--sha256 needs --archive, or --join with the cores that serve the archive"
+        # shellcheck disable=SC2046 # one URL for each core
+        download $(say "$join" | tr , '\n' | sed 's|.*|https://&/tributary.tar.gz|')
+    elif [ "${here#"$opt"/}" = "$here" ]; then
+        archive=$here.tar.gz
+        [ -r "$archive" ] || die "there is no $archive: name the archive with --archive"
+    elif [ "$role" = edge ] && served=$(ask find-archive); then
+        sha256=${served% *}
+        download "${served#* }"
+    else
+        [ "$role" = core ] || say "No core offers a release, so this edge keeps its own."
+        archive=$opt/good/tributary.tar.gz
+    fi
+    found=$(hash_of "$archive")
+    [ "$found" = "${sha256:-$found}" ] || die "the archive has the SHA-256 $found, and not $sha256: it is damaged or was changed"
+    sha256=$found
+}
+
+download() {
+    archive=$opt/releases/$(say "$sha256" | cut -c1-16)/tributary.tar.gz
+    [ ! -e "$archive" ] || return 0
+    archive=$work/tributary.tar.gz
+    for url; do
+        say "Fetching $url"
+        fetch "$url" "$archive" || continue
+        [ "$(hash_of "$archive")" != "$sha256" ] || return 0
+        say "That archive has another SHA-256 than $sha256, and is refused."
+    done
+    die "no core serves the right archive. If the cores were upgraded meanwhile, make a new token; otherwise the archive was changed on its way"
+}
+
+# Unpacks the archive, and sets `new` to its folder.
+unpack() {
+    new=$opt/releases/$(say "$sha256" | cut -c1-16)
+    [ ! -d "$new" ] || return 0
+    rm -rf "$new.partial" && mkdir -p "$new.partial" &&
+        tar -xzf "$archive" -C "$new.partial" --strip-components=1 --no-same-owner &&
+        install -m 644 "$archive" "$new.partial/tributary.tar.gz" && sync -f "$new.partial" && mv "$new.partial" "$new"
+}
+
+# Fails with the reason in `problem` unless the new program runs here, and accepts the configuration.
+check_release() {
+    problem="the archive cannot be unpacked into $opt"
+    unpack || return
+    # shellcheck disable=SC2086 # lists of arguments
+    problem=$(cd "$work" && "$new/bin/tributary" "$role" --config config.yaml --fit-memory $TRIBUTARY_LISTEN $TRIBUTARY_HOSTS --print-config 2>&1 >/dev/null) &&
+        return
+    case $problem in *libstdc++*) problem="$problem: install the package libstdc++6, or libstdc++" ;; esac
+    problem=${problem#tributary: }
+    problem=${problem:-the program ends with an error}
+    return 1
+}
+
+link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2"; }
+
+# Stops the service, and starts it with the release in the folder $1 and the two files in the folder $2.
+activate() {
+    systemctl stop tributary.service 2>/dev/null || true
+    link "$1" $opt/current
+    install -m 644 "$2/config.yaml" "$2/service.env" $etc/
+    install -m 644 "$1/systemd/tributary.service" $units/
+    systemctl daemon-reload
+    systemctl reset-failed tributary.service 2>/dev/null || true
+    started=$(date +%s)
+    systemctl --quiet enable tributary.service
+    systemctl start --no-block tributary.service
+}
+
+# shellcheck disable=SC2086 # lists of arguments
+health() { $opt/current/bin/tributary health --config $etc/config.yaml $TRIBUTARY_LISTEN "$@" 2>&1; }
+
+# Asks the cluster, through the release that is known to work.
+# shellcheck disable=SC2086 # lists of arguments
+ask() { $opt/good/bin/tributary installer --data $data --config $etc/last-good/config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_JOIN "$@"; }
+
+report() { ask "$@" ${is_automatic:+--automatic}; }
+
+has_ended() { systemctl show -p SubState -p NRestarts tributary.service | grep -Eq '^(SubState=(auto-restart|failed)|NRestarts=[1-9])'; }
+
+# Waits up to $1 seconds until `health`, with the further arguments, has succeeded for $2 seconds. Fails with the reason in `problem`.
+await_health() {
+    deadline=$(($(date +%s) + $1)) steady=$2 healthy_since=''
+    shift 2
+    while ! has_ended; do
+        now=$(date +%s)
+        if systemctl --quiet is-active tributary.service && problem=$(health "$@"); then
+            [ $((now - ${healthy_since:=$now})) -lt "$steady" ] || return 0
+        elif [ "$now" -ge $deadline ]; then
+            problem=$(health "$@" | sed 's/^tributary: //')
+            return 1
+        else
+            healthy_since=''
+        fi
+        sleep 0.5
+    done
+    problem=$(service_log | sed -n 's/^tributary: //p' | tail -n 1)
+    problem="the node ends after its start${problem:+: $problem}"
+    return 1
+}
+
+service_log() { journalctl --sync 2>/dev/null; journalctl --unit tributary.service --since "@$started" --output cat --no-pager; }
+
+# Makes the running release and its files those to which a later upgrade goes back. The release before it is kept too.
+accept() {
+    earlier=$(readlink $opt/good || true)
+    mkdir -p $etc/last-good /usr/local/bin
+    install -m 644 $etc/config.yaml $etc/service.env $etc/last-good/
+    link "$new" $opt/good
+    link $opt/good/bin/tributary /usr/local/bin/tributary
+    [ ! -e $etc/machine.json ] || install_timer
+    sync -f $etc $opt
+    [ "$earlier" != "$new" ] || return 0
+    for folder in "$opt"/releases/*; do
+        [ "$folder" = "$new" ] || [ "$folder" = "$earlier" ] || rm -r "$folder"
+    done
+}
+
+install_first() {
+    check_release || die "$problem"
+    is_enrolled() { "$new/bin/tributary" installer --data $data name >/dev/null 2>&1; }
+    if is_enrolled; then
+        arguments=''
+    elif [ -n "$is_founder" ] && [ "$role" = core ]; then
+        arguments="--init$new_node"
+    elif [ -n "$join" ] && [ -s "$work/token" ]; then
+        arguments="--token-file $first_start/token$new_node"
+        [ "$role" = edge ] || arguments="--join $join $arguments"
+    else
+        die "a new node needs --join and --token-file, as 'tributary ctl $role token' prints them. The first core of a cluster needs --init"
+    fi
+    id tributary >/dev/null 2>&1 || useradd --system --user-group --home-dir $data --no-create-home --shell /usr/sbin/nologin tributary
+    mkdir -p $etc
+    # The folder is gone after this run. So the token is not kept, and a core that loses its disk founds no second cluster.
+    install -d -m 750 -g tributary $first_start
+    say "TRIBUTARY_FIRST_START=\"$arguments\"" >$first_start/service.env
+    [ ! -e "$work/token" ] || install -m 640 -g tributary "$work/token" $first_start/
+
+    say "Starting the $role."
+    activate "$new" "$work"
+    if ! await_health $start_timeout 0 && { has_ended || ! is_enrolled; }; then
+        service_log | tail -n 15 >&2
+        systemctl --quiet disable --now tributary.service
+        die "$problem"
+    fi
+    accept
+    if ! await_health 20 0 --strict; then
+        case $problem in "core: "*) say "The cores answer over TCP, and not over UDP. Allow UDP from this machine to their port 7443: the edge then connects by itself." >&2 ;; esac
+        die "$(ask name) is installed, and not healthy yet: $problem"
+    fi
+    report --wait 10s report "$release" || true
+    say "$(ask name) runs release $release. Its configuration is $etc/config.yaml, and 'journalctl -u tributary' shows its log."
+}
+
+upgrade() {
+    if [ "$(hash_of $opt/good/tributary.tar.gz)" = "$sha256" ] && [ "$(readlink $opt/current)" = "$(readlink $opt/good)" ] &&
+        cmp -s "$work/config.yaml" $etc/last-good/config.yaml && cmp -s "$work/service.env" $etc/last-good/service.env; then
+        install -m 644 "$work/config.yaml" "$work/service.env" $etc/
+        report report "$release" 2>/dev/null || true
+        [ -n "$is_automatic" ] || { systemctl start --no-block tributary.service && say "Nothing has changed: $(ask name) has release $release."; }
+        return 0
+    fi
+    # An edge that its owner upgrades is independent of all other nodes. A node that does not run has nothing to wait for.
+    takes_turns=$is_automatic
+    [ "$role" = edge ] || takes_turns=1
+    if [ -n "$takes_turns" ] && [ -z "$is_urgent" ] && runs_within 60; then
+        ask --wait 10min take-turn "$release" || die "this node has not got its turn, and is unchanged. --now does not wait for one"
+    fi
+    check_release || give_up "the node was not stopped"
+
+    # A node that has a problem already, such as a link that is down, need not be rid of it afterwards.
+    strict=--strict
+    health --strict >/dev/null || strict=''
+    say "Restarting with release $release."
+    activate "$new" "$work"
+    if await_health $start_timeout $steady_time $strict && confirm; then
+        accept
+        say "$(ask name) runs release $release."
+        return 0
+    fi
+    service_log | tail -n 15 >&2
+    reason=$problem
+    activate "$(readlink $opt/good)" $etc/last-good
+    outcome="the earlier release and configuration run again"
+    await_health $start_timeout 0 || outcome="the earlier release and configuration are back, and not healthy either: $problem"
+    problem=$reason
+    give_up "$outcome"
+}
+
+runs_within() {
+    for _ in $(seq "$1"); do
+        ! systemctl --quiet is-active tributary.service || return 0
+        sleep 1
+    done
+    return 1
+}
+
+# Ends the turn. The cluster takes the report of a core once its replicas are current.
+confirm() {
+    if [ -n "$takes_turns" ] && [ -z "$is_urgent" ]; then
+        problem=$(report --wait ${start_timeout}s report "$release" 2>&1 >/dev/null) || { problem=${problem#tributary: } && return 1; }
+    else
+        report report "$release" 2>/dev/null || true
+    fi
+}
+
+give_up() {
+    if ! cmp -s "$work/config.yaml" $etc/last-good/config.yaml; then
+        install -m 644 "$work/config.yaml" $etc/config.yaml.rejected
+        install -m 644 $etc/last-good/config.yaml $etc/
+        say "The new configuration is kept as $etc/config.yaml.rejected." >&2
+    fi
+    [ -z "$takes_turns" ] || report --wait 1min report "$release" --failure "$problem" || true
+    die "release $release has failed, and $1. The reason: $problem"
+}
+
+# Hands a machine of Terraform over to the timer, which also installs its node.
+follow() {
+    have python3 || die "the timer needs python3"
+    role=''
+    find_archive
+    unpack
+    link "$new" $opt/good
+    install -D -m 644 "$machine" $etc/machine.json
+    install_timer
+    systemctl --quiet enable --now tributary-follow.timer
+    systemctl start --no-block tributary-follow.service
+    say "'journalctl -u tributary-follow' shows how the installation goes on."
+}
+
+install_timer() {
+    install -m 644 $opt/good/systemd/tributary-follow.service $opt/good/systemd/tributary-follow.timer $units/
+    systemctl daemon-reload
+}
+
+uninstall() {
+    name=$($opt/good/bin/tributary installer --data $data name 2>/dev/null || true)
+    for unit in tributary-follow.timer tributary-follow.service tributary.service; do
+        systemctl --quiet disable --now $unit 2>/dev/null || true
+        systemctl reset-failed $unit 2>/dev/null || true
+        rm -f $units/$unit
+    done
+    systemctl daemon-reload
+    rm -rf $opt /usr/local/bin/tributary $etc/last-good $etc/machine.json /run/tributary-install.lock
+    if [ -z "$with_data" ]; then
+        say "Tributary is uninstalled. $data and $etc are kept for a later installation, and --with-data removes them."
+        return 0
+    fi
+    if mountpoint -q $data; then find $data -mindepth 1 -delete; else rm -rf $data; fi
+    rm -rf $etc
+    ! id tributary >/dev/null 2>&1 || userdel tributary
+    say "Tributary is uninstalled, with its data."
+    case $name in
+        edge/*) say "Run 'tributary ctl edge remove ${name#*/}' on a core, so that queries stop waiting for this edge." ;;
+        core/*) say "Run 'tributary ctl node remove ${name#*/}' on another core, unless this one was drained." ;;
+    esac
+}
+
+main "$@"
