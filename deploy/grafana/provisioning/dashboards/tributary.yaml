@@ -1,0 +1,7 @@
+apiVersion: 1
+providers:
+  - name: Tributary
+    folder: Tributary
+    type: file
+    options:
+      path: /etc/grafana/dashboards
