@@ -18,6 +18,7 @@ CORES ?= 3
 EDGES ?= 2
 DIR ?= ./cluster
 DEMO ?= 0
+DIST ?= ./dist
 MODES ?= kill power full eio
 KINDS ?=
 TARGETS ?= protobuf json decompressors records
@@ -32,7 +33,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install test conformance e2e crash clients faults changes access dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-storage fmt lint
+.PHONY: help dev cluster build install dist terraform machines panels test conformance e2e crash clients faults changes access dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-samples bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -54,6 +55,18 @@ install: build ## put the binary where shells find it: BIN=/usr/local/bin
 	@$(WITH_ENV); install "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)"; \
 	    if [ -n "$${ROCKSDB_LIB_DIR:-}" ]; then \
 	        install -D -m 644 "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(BIN)/../lib/tributary/librocksdb.so"; fi
+
+dist: ## the archive of a release, its container image and their SHA-256 sums: DIST=./dist
+	@.ci/setup dist; $(WITH_ENV); binary=$$(deploy/dist/compile); deploy/dist/pack "$$binary" "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(DIST)"
+
+terraform: ## format, validity and tests of the Terraform modules and examples
+	@.ci/setup terraform; $(WITH_ENV); testing/terraform/run $(ARGS)
+
+machines: dist ## install the archive on machines with systemd, by hand and as Terraform does; root: ARGS="rack compose aws-gcp gcp"
+	@.ci/setup machines; $(WITH_ENV); testing/machines/run "$(DIST)" $(ARGS)
+
+panels: $(BINARY) ## each panel of the Grafana dashboards has data, and fits Grafana's types
+	@.ci/setup panels; $(WITH_ENV); testing/dashboards/panels $(ARGS)
 
 test: ## unit, property and conformance tests
 	@.ci/setup debug; $(WITH_ENV); cargo test $(CARGO_FLAGS)
@@ -136,10 +149,13 @@ bench-access: $(BINARY) ## what keys, TLS, limits and rules cost, and a noisy te
 	@.ci/setup bench-peers; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-bench; \
 	    for scenario in $(or $(SCENARIOS),hot-path noisy-neighbour); do testing/bench/peers/access "$$scenario" $(ARGS); done
 
-bench-queries: $(BINARY) ## query times beside VictoriaMetrics with the same samples: SCENARIOS="many long" ROUNDS=7, ARGS="--groups N --alone --keep"
+bench-queries: $(BINARY) ## query times beside VictoriaMetrics with the same samples: SCENARIOS="many long days month" ROUNDS=7, ARGS="--groups N --alone --keep"
 	@.ci/setup bench-queries; $(WITH_ENV); \
 	    testing/bench/peers/queries --rounds $(or $(ROUNDS),7) \
 	    $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(ARGS)
+
+bench-samples: $(BINARY) ## remote write beside VictoriaMetrics: ARGS="--sender prometheus --series N --seconds N"
+	@.ci/setup bench-storage; $(WITH_ENV); testing/bench/peers/samples $(ARGS)
 
 bench-storage: ## bytes on disk beside VictoriaMetrics and Prometheus: GROUPS=600 HOURS=48 VARIANT=usual (full, sparse)
 	@.ci/setup bench-storage; $(WITH_ENV); \
@@ -151,6 +167,7 @@ fmt: ## format the code
 
 lint: ## formatting, clippy and links in comments, warnings as errors; benchmarks, chaos, fuzzing and the simulator too
 	@.ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
+	@shellcheck -x deploy/install.sh deploy/dist/compile
 	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) --all-targets -- -D warnings
 	@$(WITH_ENV); cargo doc $(CARGO_FLAGS) --no-deps --document-private-items
 	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) -p tributary-bench -p tributary-chaos -p tributary-fuzz --all-targets -- -D warnings

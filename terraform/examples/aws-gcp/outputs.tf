@@ -1,0 +1,24 @@
+output "otlp_endpoints" {
+  description = "For each region, the URLs for OTLP over gRPC and HTTP, and the balancer to which DNS names must point."
+  value       = merge(module.aws_edges.otlp_endpoints, module.gcp_edges.otlp_endpoints)
+}
+
+output "grafana_data_source" {
+  description = "A provisioning file for Grafana. It contains no secret."
+  value       = module.cores.grafana_data_source
+}
+
+output "fetch_operator_key" {
+  description = "Shell commands that write ./authority.pem and prepare the shell for `tributary ctl`."
+  value       = module.cores.fetch_operator_key
+}
+
+output "add_rack" {
+  description = "The command that prints the line which installs an edge in a rack."
+  value       = module.cores.add_rack
+}
+
+output "upgrade_status" {
+  description = "The command that waits until this archive and configuration are running."
+  value       = "${module.cores.upgrade_status} --edges ${module.aws_edges.release}"
+}

@@ -1,0 +1,8 @@
+terraform {
+  required_version = ">= 1.9"
+
+  required_providers {
+    aws    = { source = "hashicorp/aws", version = ">= 6.10, < 7" }
+    google = { source = "hashicorp/google", version = ">= 7.0, < 8" }
+  }
+}

@@ -1,0 +1,76 @@
+variable "archive" {
+  description = "The path of the archive that `make dist` makes."
+  type        = string
+}
+
+variable "project" {
+  description = "The id of the Google Cloud project."
+  type        = string
+}
+
+variable "allowed_cidrs" {
+  description = "The public addresses of operators and racks. `tributary ctl` works only from these."
+  type        = list(string)
+}
+
+variable "name" {
+  description = "The name of the cluster."
+  type        = string
+  default     = "tributary"
+  nullable    = false
+}
+
+variable "core_region" {
+  description = "The region of the cores."
+  type        = string
+  default     = "europe-west1"
+  nullable    = false
+}
+
+variable "edge_regions" {
+  description = "The regions that have edges."
+  type = map(object({
+    count     = optional(number, 2)
+    size      = optional(string)
+    network   = optional(object({ id = string, subnets = list(string) }))
+    cidr      = optional(string)
+    dns_names = optional(list(string), [])
+  }))
+  default  = { "us-central1" = {} }
+  nullable = false
+}
+
+variable "client_cidrs" {
+  description = "Who may send OTLP. By default each region's own network may."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}
+
+variable "size" {
+  description = "The size of the machines: small, medium or large."
+  type        = string
+  default     = "small"
+  nullable    = false
+}
+
+variable "core_config" {
+  description = "The configuration of the cores as YAML text."
+  type        = string
+  default     = ""
+  nullable    = false
+}
+
+variable "edge_config" {
+  description = "The configuration of the edges as YAML text."
+  type        = string
+  default     = ""
+  nullable    = false
+}
+
+variable "tags" {
+  description = "Tags for the resources."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}

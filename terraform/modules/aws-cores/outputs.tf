@@ -1,0 +1,29 @@
+output "cluster" {
+  description = "What the modules for edges need: the cores' addresses, and where each region's tokens are."
+  value       = { cloud = "aws", join = module.settings.join, tokens = local.tokens_for_edges }
+}
+
+output "query_balancer" {
+  description = "The DNS name or address of the balancer for queries."
+  value       = module.balancer.host
+}
+
+output "grafana_data_source" {
+  description = "A provisioning file for Grafana. It contains no secret."
+  value       = module.settings.grafana_data_source
+}
+
+output "fetch_operator_key" {
+  description = "Shell commands that write ./authority.pem and prepare the shell for `tributary ctl`."
+  value       = module.settings.fetch_operator_key
+}
+
+output "add_rack" {
+  description = "The command that prints the line which installs an edge in a rack."
+  value       = module.settings.add_rack
+}
+
+output "upgrade_status" {
+  description = "The command that waits until this archive and configuration are running."
+  value       = module.settings.upgrade_status
+}

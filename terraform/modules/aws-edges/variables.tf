@@ -1,0 +1,73 @@
+variable "name" {
+  description = "The name of the cluster, with which the names of all resources begin. It cannot change later."
+  type        = string
+  default     = "tributary"
+  nullable    = false
+}
+
+variable "archive" {
+  description = "The path of the archive that `make dist` makes. Another archive upgrades the machines one at a time."
+  type        = string
+}
+
+variable "config" {
+  description = "The configuration of the edges as YAML text (docs/configuration.md). It must contain no secret."
+  type        = string
+  default     = ""
+  nullable    = false
+}
+
+variable "size" {
+  description = "The size of the machines and their disks: small, medium or large."
+  type        = string
+  default     = "small"
+  nullable    = false
+}
+
+variable "regions" {
+  description = "The regions that have edges. Each may have a size of its own, an existing network or the range of a new one, and DNS names."
+  type = map(object({
+    count     = optional(number, 2)
+    size      = optional(string)
+    network   = optional(object({ id = string, subnets = list(string) }))
+    cidr      = optional(string)
+    dns_names = optional(list(string), [])
+  }))
+}
+
+variable "cluster" {
+  description = "The output `cluster` of the module for cores."
+  type        = object({ cloud = string, join = list(string), tokens = map(map(string)) })
+
+  validation {
+    condition     = var.cluster.cloud == "aws"
+    error_message = "Edges on AWS cannot read their tokens from cores on Google Cloud. Run the cores on AWS, or add these edges as racks."
+  }
+}
+
+variable "client_cidrs" {
+  description = "Who may send OTLP to the balancers. By default each region's own network may."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}
+
+variable "ssh_public_key" {
+  description = "A public key for the user admin. It reaches only machines that are created afterwards."
+  type        = string
+  default     = null
+}
+
+variable "ssh_cidrs" {
+  description = "Who may reach SSH. By default nobody may."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}
+
+variable "tags" {
+  description = "Tags for the resources."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
