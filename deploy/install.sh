@@ -4,7 +4,8 @@
 #   /opt/tributary/releases/HASH     a release, with its archive
 #   /opt/tributary/current           the release that the service runs
 #   /opt/tributary/good              the last release that was healthy. It differs from `current` only during an upgrade
-#   /etc/tributary                   config.yaml and service.env; in last-good/, the two files as they were last healthy
+#   /etc/tributary                   config.yaml, which the operator edits, and service.env with the node's arguments
+#   /etc/tributary/running           the checked copies of both that the service reads; last-good has the last healthy ones
 #   /var/lib/tributary               the node's data folder
 set -eu
 umask 022
@@ -35,7 +36,7 @@ default_config="# The fields that differ from their defaults: 'tributary dev --p
 start_timeout=300 steady_time=10
 max_clock_offset=30
 
-say() { printf '%s\n' "$*"; }
+say() { printf '%s\n' "$*" || true; } # An upgrade must go on without its terminal.
 die() { printf 'install.sh: %s\n' "$*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 hash_of() { sha256sum <"$1" | cut -c1-64; }
@@ -228,7 +229,7 @@ check_release() {
         return
     case $problem in *libstdc++*) problem="$problem: install the package libstdc++6, or libstdc++" ;; esac
     problem=${problem#tributary: }
-    problem=${problem:-the program ends with an error}
+    problem=${problem:-the program crashes at its start}
     return 1
 }
 
@@ -238,7 +239,7 @@ link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2"; }
 activate() {
     systemctl stop tributary.service 2>/dev/null || true
     link "$1" $opt/current
-    install -m 644 "$2/config.yaml" "$2/service.env" $etc/
+    install -D -m 644 -t $etc/running "$2/config.yaml" "$2/service.env"
     install -m 644 "$1/systemd/tributary.service" $units/
     systemctl daemon-reload
     systemctl reset-failed tributary.service 2>/dev/null || true
@@ -248,11 +249,11 @@ activate() {
 }
 
 # shellcheck disable=SC2086 # lists of arguments
-health() { $opt/current/bin/tributary health --config $etc/config.yaml $TRIBUTARY_LISTEN "$@" 2>&1; }
+health() { $opt/current/bin/tributary health --config $etc/running/config.yaml $TRIBUTARY_LISTEN "$@" 2>&1; }
 
 # Asks the cluster, through the release that is known to work.
 # shellcheck disable=SC2086 # lists of arguments
-ask() { $opt/good/bin/tributary installer --data $data --config $etc/last-good/config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_JOIN "$@"; }
+ask() { $opt/good/bin/tributary installer --data $data --config $etc/last-good/config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_JOIN ${join:+--join "$join"} "$@"; }
 
 report() { ask "$@" ${is_automatic:+--automatic}; }
 
@@ -285,7 +286,7 @@ service_log() { journalctl --sync 2>/dev/null; journalctl --unit tributary.servi
 accept() {
     earlier=$(readlink $opt/good || true)
     mkdir -p $etc/last-good /usr/local/bin
-    install -m 644 $etc/config.yaml $etc/service.env $etc/last-good/
+    for folder in $etc $etc/last-good; do install -m 644 $etc/running/* "$folder"; done
     link "$new" $opt/good
     link $opt/good/bin/tributary /usr/local/bin/tributary
     [ ! -e $etc/machine.json ] || install_timer
@@ -310,7 +311,6 @@ install_first() {
         die "a new node needs --join and --token-file, as 'tributary ctl $role token' prints them. The first core of a cluster needs --init"
     fi
     id tributary >/dev/null 2>&1 || useradd --system --user-group --home-dir $data --no-create-home --shell /usr/sbin/nologin tributary
-    mkdir -p $etc
     # The folder is gone after this run. So the token is not kept, and a core that loses its disk founds no second cluster.
     install -d -m 750 -g tributary $first_start
     say "TRIBUTARY_FIRST_START=\"$arguments\"" >$first_start/service.env
@@ -334,42 +334,60 @@ install_first() {
 
 upgrade() {
     if [ "$(hash_of $opt/good/tributary.tar.gz)" = "$sha256" ] && [ "$(readlink $opt/current)" = "$(readlink $opt/good)" ] &&
-        cmp -s "$work/config.yaml" $etc/last-good/config.yaml && cmp -s "$work/service.env" $etc/last-good/service.env; then
-        install -m 644 "$work/config.yaml" "$work/service.env" $etc/
+        has_same_files $etc/last-good && has_same_files $etc/running; then
+        install -m 644 "$work/config.yaml" $etc/
         report report "$release" 2>/dev/null || true
         [ -n "$is_automatic" ] || { systemctl start --no-block tributary.service && say "Nothing has changed: $(ask name) has release $release."; }
         return 0
     fi
-    # An edge that its owner upgrades is independent of all other nodes. A node that does not run has nothing to wait for.
-    takes_turns=$is_automatic
-    [ "$role" = edge ] || takes_turns=1
-    if [ -n "$takes_turns" ] && [ -z "$is_urgent" ] && runs_within 60; then
-        ask --wait 10min take-turn "$release" || die "this node has not got its turn, and is unchanged. --now does not wait for one"
-    fi
+    # An edge that its owner upgrades is independent of all other nodes.
+    has_turn=''
+    [ -n "$is_urgent" ] || [ "$role$is_automatic" = edge ] || take_turn
     check_release || give_up "the node was not stopped"
 
     # A node that has a problem already, such as a link that is down, need not be rid of it afterwards.
     strict=--strict
     health --strict >/dev/null || strict=''
     say "Restarting with release $release."
+    trap '' HUP PIPE
+    trap 'go_back; die "the upgrade was interrupted, and the earlier release and configuration are back"' INT TERM
     activate "$new" "$work"
     if await_health $start_timeout $steady_time $strict && confirm; then
         accept
         say "$(ask name) runs release $release."
         return 0
     fi
-    service_log | tail -n 15 >&2
-    reason=$problem
-    activate "$(readlink $opt/good)" $etc/last-good
-    outcome="the earlier release and configuration run again"
+    service_log | tail -n 15 >&2 || true
+    reason=$problem outcome="the earlier release and configuration run again"
+    go_back
     await_health $start_timeout 0 || outcome="the earlier release and configuration are back, and not healthy either: $problem"
     problem=$reason
     give_up "$outcome"
 }
 
-runs_within() {
-    for _ in $(seq "$1"); do
-        ! systemctl --quiet is-active tributary.service || return 0
+has_same_files() { cmp -s "$work/config.yaml" "$1/config.yaml" && cmp -s "$work/service.env" "$1/service.env"; }
+
+go_back() { activate "$(readlink $opt/good)" $etc/last-good; }
+
+# A node that is down or keeps crashing has nothing to wait for. It only leaves a release alone that is known to fail.
+take_turn() {
+    if runs_steadily; then
+        # The timer comes again, and may find another release then.
+        patience=${is_automatic:+2min}
+        ask --wait "${patience:-30min}" take-turn "$release" || die "this node has not got its turn, and runs as before. --now does not wait for one"
+    elif ! refusal=$(ask take-turn "$release" 2>&1); then
+        case $refusal in *"is not tried again"*) die "${refusal#tributary: }" ;; esac
+        return 0
+    fi
+    has_turn=1
+}
+
+# Whether the node runs and has never crashed, or runs for 15 seconds within the next 75.
+runs_steadily() {
+    seconds=0
+    for _ in $(seq 75); do
+        if systemctl --quiet is-active tributary.service; then seconds=$((seconds + 1)); else seconds=0; fi
+        if [ $seconds -ge 15 ] || { [ $seconds -gt 0 ] && ! has_ended; }; then return 0; fi
         sleep 1
     done
     return 1
@@ -377,7 +395,7 @@ runs_within() {
 
 # Ends the turn. The cluster takes the report of a core once its replicas are current.
 confirm() {
-    if [ -n "$takes_turns" ] && [ -z "$is_urgent" ]; then
+    if [ -n "$has_turn" ]; then
         problem=$(report --wait ${start_timeout}s report "$release" 2>&1 >/dev/null) || { problem=${problem#tributary: } && return 1; }
     else
         report report "$release" 2>/dev/null || true
@@ -385,12 +403,7 @@ confirm() {
 }
 
 give_up() {
-    if ! cmp -s "$work/config.yaml" $etc/last-good/config.yaml; then
-        install -m 644 "$work/config.yaml" $etc/config.yaml.rejected
-        install -m 644 $etc/last-good/config.yaml $etc/
-        say "The new configuration is kept as $etc/config.yaml.rejected." >&2
-    fi
-    [ -z "$takes_turns" ] || report --wait 1min report "$release" --failure "$problem" || true
+    [ -z "$has_turn" ] || report --wait 1min report "$release" --failure "$problem" || true
     die "release $release has failed, and $1. The reason: $problem"
 }
 
@@ -421,7 +434,7 @@ uninstall() {
         rm -f $units/$unit
     done
     systemctl daemon-reload
-    rm -rf $opt /usr/local/bin/tributary $etc/last-good $etc/machine.json /run/tributary-install.lock
+    rm -rf $opt /usr/local/bin/tributary $etc/running $etc/last-good $etc/machine.json /run/tributary-install.lock
     if [ -z "$with_data" ]; then
         say "Tributary is uninstalled. $data and $etc are kept for a later installation, and --with-data removes them."
         return 0

@@ -15,7 +15,7 @@ import time
 
 import disk
 import secret_store
-from secret_store import CLOUDS, DATA, PROGRAM
+from secret_store import CLOUDS, DATA
 from web import Failure
 
 RELEASES = "/opt/tributary/releases"
@@ -60,6 +60,15 @@ def is_installed():
     return os.path.exists("/etc/tributary/last-good/service.env")
 
 
+def is_enrolled():
+    """Reads the node's file, since the program of the first archive may not run."""
+    try:
+        with open(f"{DATA}/IDENTITY") as file:
+            return bool(json.load(file)["credentials"])
+    except FileNotFoundError:
+        return False
+
+
 def archive(cloud, machine, sha256):
     """Returns the path of the archive that has this hash."""
     for path in (f"{RELEASES}/{sha256[:16]}/tributary.tar.gz", FETCHED):
@@ -80,8 +89,7 @@ def install(settings, name, archive):
     arguments = [settings["role"], "--automatic", "--archive", archive, "--sha256", settings["sha256"], "--listen", "0.0.0.0"]
     if settings["role"] == "core":
         arguments += [word for host in own["hosts"] for word in ("--host", host)]
-    is_enrolled = is_installed() or subprocess.run([PROGRAM, "installer", "--data", DATA, "name"], capture_output=True).returncode == 0
-    if not is_enrolled:
+    if not is_installed() and not is_enrolled():
         tokens = secret_store.read(own["tokens"])
         # The first core of a cluster that exists must join it like any other.
         if name == settings.get("first") and not tokens and not any(map(answers, settings["join"])):
@@ -90,7 +98,8 @@ def install(settings, name, archive):
             raise Failure(f"the secret store has no token for {name} yet")
     if token:
         arguments += ["--token-file", "-"]
-    if token or settings["role"] == "edge":
+    # A core with its earlier disk must start also while no other core answers.
+    if token or is_installed() or settings["role"] == "edge":
         arguments += ["--join", ",".join(settings["join"])]
     with tempfile.NamedTemporaryFile() as config:
         config.write(settings["config"].encode())

@@ -19,7 +19,6 @@ x-token: &token
   <<: *image
   restart: on-failure
   healthcheck: { disable: true }
-  depends_on: [core-1]
   environment: { TRIBUTARY_ADDRESS: "core-1:7444" }
   volumes: ["core-1:/var/lib/tributary:ro", "tokens:/run/tributary"]
 
@@ -34,28 +33,24 @@ services:
   core-2:
     <<: *node
     command: core --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/core-2
-    depends_on: [token-core-2]
     volumes: ["core-2:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:9091:9090"]
     networks: *cores
   core-3:
     <<: *node
     command: core --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/core-3
-    depends_on: [token-core-3]
     volumes: ["core-3:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:9092:9090"]
     networks: *cores
 
   edge-eu:
     <<: *node
-    command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-eu ${DEMO:+--demo --demo-seed 1}
-    depends_on: [token-edge-eu]
+    command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-eu
     volumes: ["edge-eu:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318"]
   edge-us:
     <<: *node
-    command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-us ${DEMO:+--demo --demo-seed 2}
-    depends_on: [token-edge-us]
+    command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-us
     volumes: ["edge-us:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:4327:4317", "127.0.0.1:4328:4318"]
 

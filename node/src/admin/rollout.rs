@@ -6,7 +6,7 @@ use tributary_proto::Clock;
 use tributary_proto::admin::{
     NodeRelease, ReportReleaseRequest, RolloutAnswer, RolloutStatus, StatusAnswer,
 };
-use tributary_raft::{ChangeError, Cluster, MetaCommand, RolloutChange, TurnRefusal};
+use tributary_raft::{ChangeError, Cluster, MetaCommand, RolloutChange, TurnRefusal, archive_of};
 
 use super::changes::{change, refusal};
 use super::cluster_json::is_well;
@@ -49,10 +49,16 @@ pub(super) async fn take_turn(
         }
         Err(other) => return Ok(wait(other.to_string())),
     }
-    if node.starts_with("core/") && !is_well(&cluster.status().await) {
-        return Ok(wait(
-            "a core is away or a shard lacks a current replica, as 'tributary ctl status' shows",
-        ));
+    if node.starts_with("core/") {
+        let status = cluster.status().await;
+        if !is_well(&status) {
+            return Ok(wait(
+                "a core is away or a shard lacks a current replica, as 'tributary ctl status' shows",
+            ));
+        }
+        if status.cores.len() == 2 {
+            return Ok(wait("the cluster has only two cores, and would stop with this one"));
+        }
     }
     let turn = RolloutChange::TakeTurn {
         node: node.clone(),
@@ -77,13 +83,17 @@ pub(super) async fn report(
 ) -> Result<RolloutAnswer, Status> {
     let ReportReleaseRequest { release, failure, is_automatic, .. } = request;
     check_name(&release)?;
-    let known = cluster.node.state().rollout.nodes.get(&node).cloned().unwrap_or_default();
+    let rollout = cluster.node.state().rollout.clone();
+    let known = rollout.nodes.get(&node).cloned().unwrap_or_default();
+    let is_latest =
+        !node.starts_with("core/") || archive_of(&rollout.latest) == archive_of(&release);
     let reported = if !failure.is_empty() {
         let reason: String =
             failure.chars().filter(|c| !c.is_control()).take(MAX_REASON_CHARS).collect();
         warn!(node, release, reason, "a release has failed on a node");
         RolloutChange::Failed { node, release, reason }
-    } else if known.turn.is_none()
+    } else if is_latest
+        && known.turn.is_none()
         && (&known.release, known.is_automatic) == (&release, is_automatic)
     {
         return Ok(RolloutAnswer::default());

@@ -114,8 +114,7 @@ impl TokenArgs {
 /// argument.
 fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
     let ServedArchive { address, script_sha256, archive_sha256 } = archive;
-    let fetch =
-        r#"{ curl -gfsSk -m 20 "$u" || wget -qO- -T 20 -t 1 --no-check-certificate "$u"; } >"$f""#;
+    let fetch = r#"{ curl -gfsSk -m 20 --noproxy '*' "$u" || wget -qO- -T 20 -t 1 --no-proxy --no-check-certificate "$u"; } >"$f""#;
     let check = format!(r#"echo "{script_sha256}  $f" | sha256sum -c --quiet"#);
     let run =
         format!(r#"echo {token} | sh "$f" {arguments} --sha256 {archive_sha256} --token-file -"#);

@@ -18,7 +18,7 @@ const MAX_FAILURES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The release for which a core has last taken its turn.
+    /// The release for which a core has last taken its turn, or which it has last reported.
     pub latest: String,
     /// The nodes by their names, such as `edge/eu-1`.
     pub nodes: BTreeMap<String, Installation>,
@@ -74,8 +74,15 @@ impl Rollout {
     pub fn check_turn(&self, node: &str, release: &str, now_ms: i64) -> Result<(), TurnRefusal> {
         let relevant = || self.nodes.iter().filter(|(other, _)| is_core(other) || !is_core(node));
         for (other, installation) in relevant() {
+            // Whatever the configuration of an edge is, it cannot get an archive that the cores have not got.
+            let is_by_archive = is_core(other)
+                && !is_core(node)
+                && archive_of(&installation.release) != archive_of(release);
+            let is_same = |failed: &str| {
+                failed == release || (is_by_archive && archive_of(failed) == archive_of(release))
+            };
             if let Some((_, reason)) =
-                installation.failures.iter().find(|(failed, _)| failed == release)
+                installation.failures.iter().find(|(failed, _)| is_same(failed))
             {
                 return Err(TurnRefusal::HasFailed {
                     release: release.into(),
@@ -109,6 +116,9 @@ impl Rollout {
                     Some(Turn { release, until_ms: now_ms + TURN_MS });
             }
             RolloutChange::Installed { node, release, is_automatic } => {
+                if is_core(&node) {
+                    self.latest.clone_from(&release);
+                }
                 let known = self.nodes.entry(node).or_default();
                 known.failures.retain(|(failed, _)| *failed != release);
                 (known.release, known.is_automatic, known.turn) = (release, is_automatic, None);
@@ -117,7 +127,8 @@ impl Rollout {
                 let known = self.nodes.entry(node).or_default();
                 known.turn = None;
                 known.failures.retain(|(failed, _)| *failed != release);
-                known.failures.push((release, reason));
+                // If the node runs this release, its other arguments were at fault.
+                known.failures.extend((release != known.release).then_some((release, reason)));
                 known.failures.drain(..known.failures.len().saturating_sub(MAX_FAILURES));
             }
             RolloutChange::ForgetFailures => {
@@ -205,7 +216,12 @@ mod tests {
         for node in ["core/1", "core/2", "edge/a"] {
             assert!(matches!(rollout.take(node, "bad", 0), Err(HasFailed { .. })), "{node}");
         }
-        rollout.check_turn("core/2", "other", 0).unwrap();
+        assert!(matches!(rollout.take("edge/a", "bad+edge", 0), Err(HasFailed { .. })));
+        rollout.fail("core/2", "old");
+        rollout.check_turn("core/2", "old", 0).expect("the core runs this release");
+        assert_eq!(rollout.latest, "bad");
+        rollout.install("core/1", "old");
+        assert_eq!(rollout.latest, "old");
         rollout.apply(RolloutChange::ForgetFailures).unwrap();
         rollout.take("core/2", "bad", 0).unwrap();
     }
