@@ -34,7 +34,7 @@ use crate::health::ComponentHealth;
 use crate::identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, Options, Process, StopSignals, announce_readiness};
-use crate::{LEVELS, config, memory, self_metrics};
+use crate::{LEVELS, config, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,7 +52,6 @@ pub async fn run(mut options: Options) -> Result<()> {
     };
     let health_listeners = listen(ports.health, "health").await?;
 
-    memory::tune_for_limit(options.config.edge.memory.hard.in_memory());
     let folder = DataFolder::open_for_edge(&options).await?;
     let identity = tokio::select! {
         identity = folder.identity(Role::Edge, &options.joining, &options.config) => identity?,

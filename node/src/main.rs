@@ -10,7 +10,7 @@ use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_node::config::{Config, Format, Machine};
 use tributary_node::identity::Joining;
-use tributary_node::memory::CountingAllocator;
+use tributary_node::memory::{CountingAllocator, tune_for_limit};
 use tributary_node::{core, ctl, edge, local, logs, process, restore};
 use tributary_raft::MembershipError;
 
@@ -248,6 +248,7 @@ fn run<F: Future<Output = Result<()>>>(
     #[cfg(feature = "plants")]
     enable_test_bug()?;
     raise_file_limit();
+    tune_for_limit(config.edge.memory.hard.in_memory());
     let format = config.log.format;
     // Many shards read their logs at the same moment. That would start hundreds of threads, and each keeps about 10 MiB of the
     // allocator's memory. Queries can take only eight threads for each processor, so some are always left for syncs.
