@@ -9,7 +9,8 @@ use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_journal::plants::{self, Plant};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use tributary_spanmetrics::{
-    Config, DeltaSet, Encoding, Exemplar, Labels, RequestDeltas, Tenant, Walked,
+    Config, Encoding, Exemplar, Labels, RequestDeltas, RequestSamples, RequestSamplesBuilder,
+    Tenant, Walked,
 };
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,7 +33,7 @@ pub struct TraceRequest {
     pub body: Bytes,
 }
 
-/// A sample that is stored as it is: one of the node's own metrics, or one that came by remote write.
+/// A sample that is stored as it is, such as one of the node's own metrics.
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub labels: Labels,
@@ -70,7 +71,7 @@ pub(crate) struct Command {
 
 pub(crate) enum CommandPayload {
     Request(Box<PendingRequest>),
-    Samples(DeltaSet, SampleDelivery),
+    Samples(RequestSamples, SampleDelivery),
 }
 
 /// When samples are sent to their shards.
@@ -184,18 +185,27 @@ impl EdgeHandle {
         samples: Vec<Sample>,
         delivery: SampleDelivery,
     ) -> Result<(), IngestError> {
-        if samples.is_empty() {
+        let mut request = RequestSamplesBuilder::new(tenant);
+        for Sample { labels, time_ms, value } in &samples {
+            request.add(&mut labels.iter().collect(), &[(*time_ms, (*value).into())]);
+        }
+        self.ingest_series(request.finish(), delivery).await
+    }
+
+    /// The same for a caller that has no label sets.
+    pub async fn ingest_series(
+        &self,
+        content: RequestSamples,
+        delivery: SampleDelivery,
+    ) -> Result<(), IngestError> {
+        if content.is_empty() {
             return Ok(());
         }
         self.check_limits()?;
-        let mut content = DeltaSet::default();
-        let of_tenant = content.tenant(tenant);
-        for sample in samples {
-            of_tenant.sample(tenant, sample.labels, sample.time_ms, sample.value);
-        }
+        let sender = self.tenants.get(content.tenant());
         let record = Record::Samples { producer: self.producer, content };
         let encoded: Bytes = record.encode().into();
-        self.tenants.add_record(&self.tenants.get(tenant), Volume::Samples, encoded.len());
+        self.tenants.add_record(&sender, Volume::Samples, encoded.len());
         let Record::Samples { content, .. } = record else { unreachable!("made above") };
         wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
     }
@@ -298,7 +308,7 @@ impl EdgeHandle {
         let held = match &payload {
             CommandPayload::Request(pending) => pending.bytes(),
             // The samples are in memory twice: in the payload and in the record.
-            CommandPayload::Samples(..) => record.len(),
+            CommandPayload::Samples(samples, _) => samples.bytes(),
         };
         let bytes = (COMMAND_BYTES + record.len() + held).min(self.queue_bytes) as u32;
         let full = |_| IngestError::Overload {

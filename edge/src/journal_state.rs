@@ -19,8 +19,8 @@ use tributary_journal::log::Index;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{
-    DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, Totals,
-    WindowDeltas, WindowEnd,
+    DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, RequestSamples,
+    Totals, WindowDeltas, WindowEnd,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -238,7 +238,12 @@ impl JournalState {
         state.open.merge(at, layout, deltas);
     }
 
-    pub(crate) fn merge_samples(&mut self, at: Index, producer: ProducerId, samples: DeltaSet) {
+    pub(crate) fn merge_samples(
+        &mut self,
+        at: Index,
+        producer: ProducerId,
+        samples: RequestSamples,
+    ) {
         self.producer(producer).open.merge_samples(at, samples);
     }
 
@@ -315,7 +320,7 @@ impl JournalState {
         state.totals.add(&taken.deltas, WindowEnd(running_ms));
         // A shard's ids are a range, so the parts of that range are as many shards of a larger number.
         let (shards, parts) = (flush.last_seqs.len() as u16, flush.parts);
-        let mut payloads = taken.deltas.batches(taken.samples, shards * parts, &self.groups);
+        let mut payloads = taken.deltas.batches(&taken.samples, shards * parts, &self.groups);
         let mut batches = Vec::with_capacity(flush.shards.len() * usize::from(parts));
         for shard in &flush.shards {
             let last_seq = flush.last_seqs[usize::from(shard.0)];

@@ -18,7 +18,7 @@ use tributary_journal::log::Index;
 use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{
-    ConfigVersion, DeltaSet, Group, GroupNumber, Layout, RequestDeltas, Tenant,
+    ConfigVersion, Group, GroupNumber, Layout, RequestDeltas, RequestSamples, Tenant,
 };
 
 use crate::answer::TraceAnswer;
@@ -35,7 +35,7 @@ pub(crate) enum Record {
     /// Samples of the node's own metrics or of remote write, which are stored as they are.
     Samples {
         producer: ProducerId,
-        content: DeltaSet,
+        content: RequestSamples,
     },
     Flush(FlushRecord),
     Checkpoint(JournalCheckpoint),
@@ -158,7 +158,7 @@ impl Record {
             Record::Samples { producer, content } => {
                 w.u8(SAMPLES);
                 w.fixed(producer.to_bytes());
-                w.bytes(&content.encode());
+                content.encode(&mut w);
             }
             Record::Flush(flush) => {
                 w.u8(FLUSH);
@@ -192,7 +192,7 @@ impl Record {
             }
             SAMPLES => {
                 let producer = producer(&mut r)?;
-                Record::Samples { producer, content: DeltaSet::decode(r.bytes()?)? }
+                Record::Samples { producer, content: RequestSamples::decode(&mut r)? }
             }
             FLUSH => Record::Flush(FlushRecord::decode(&mut r)?),
             CHECKPOINT => Record::Checkpoint(JournalCheckpoint::decode(&mut r)?),
@@ -422,7 +422,9 @@ mod tests {
         let window = deltas.add_window(WindowEnd(10_000));
         deltas.add_cell(GroupIndex(0), GroupNumber(300), window, 2, 12);
         let request = Record::decode(&header.record(&deltas)).expect("its own");
-        let content = DeltaSet::default();
+        let mut content = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        content.add(&mut vec![("a", "b")], &[(1, 2.0.into())]);
+        let content = content.finish();
         [
             Record::Boot { producer },
             Record::Definitions(DefinitionsRecord { producer, layouts, groups }),
@@ -480,7 +482,7 @@ mod tests {
         "0306 producer 0101904e02050401ac020764656661756c740473686f7003706179020201047a6f6e65016200",
         "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb17882701\
          02ac02010000000000000001a09c0101ac02040c",
-        "0307 producer 020200",
+        "0307 producer 0764656661756c7401010161016201020000000000000040",
         "0309 producer 01e0d403010200bc050200ac0203",
         "0309 producer 02010200bc050200ac0203",
         "0309 producer 03010200bc050200ac0203",

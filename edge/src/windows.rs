@@ -6,14 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_journal::log::Index;
 use tributary_proto::ShardId;
-use tributary_spanmetrics::{DeltaSet, GroupTable, Layout, RequestDeltas, WindowDeltas, WindowEnd};
+use tributary_spanmetrics::{
+    GroupTable, Layout, RequestDeltas, RequestSamples, WindowDeltas, WindowEnd,
+};
 
 use crate::record::FlushScope;
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenWindows {
     deltas: WindowDeltas,
-    samples: DeltaSet,
+    /// In the order of the journal.
+    samples: Vec<RequestSamples>,
     /// The first record that added to each window.
     first: BTreeMap<WindowEnd, Index>,
     first_with_samples: Option<Index>,
@@ -23,7 +26,7 @@ pub(crate) struct OpenWindows {
 #[derive(Debug, Default)]
 pub(crate) struct FlushedWindows {
     pub(crate) deltas: WindowDeltas,
-    pub(crate) samples: DeltaSet,
+    pub(crate) samples: Vec<RequestSamples>,
     pub(crate) first_needed: Option<Index>,
 }
 
@@ -49,15 +52,15 @@ impl OpenWindows {
         self.deltas.merge(layout, request);
     }
 
-    pub(crate) fn merge_samples(&mut self, at: Index, samples: DeltaSet) {
+    pub(crate) fn merge_samples(&mut self, at: Index, samples: RequestSamples) {
         self.first_with_samples.get_or_insert(at);
-        self.samples.merge(samples);
+        self.samples.push(samples);
     }
 
     /// Adds windows that come from earlier records.
     pub(crate) fn absorb(&mut self, earlier: OpenWindows) {
         self.deltas.absorb(earlier.deltas);
-        self.samples.merge(earlier.samples);
+        self.samples.splice(..0, earlier.samples);
         self.first.extend(earlier.first);
         self.first_with_samples = earlier.first_with_samples.or(self.first_with_samples);
     }
@@ -83,7 +86,14 @@ impl OpenWindows {
     ) -> BTreeSet<ShardId> {
         let passes = |end| takes(scope, watermark_ms, end);
         let of_spans = self.deltas.shards(passes, shards, groups);
-        of_spans.into_iter().chain(self.samples.shards(shards)).map(ShardId).collect()
+        let mut found: BTreeSet<_> = of_spans.into_iter().map(ShardId).collect();
+        found.extend(
+            self.samples
+                .iter()
+                .flat_map(RequestSamples::series_ids)
+                .map(|id| ShardId(id.shard(shards))),
+        );
+        found
     }
 
     pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> FlushedWindows {
@@ -110,7 +120,7 @@ fn takes(scope: FlushScope, watermark_ms: i64, end: WindowEnd) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_spanmetrics::{GroupIndex, GroupNumber, Labels, Tenant};
+    use tributary_spanmetrics::{GroupIndex, GroupNumber, Tenant};
 
     fn request(ends: &[i64]) -> RequestDeltas {
         let mut request = RequestDeltas::new(Layout::default().id());
@@ -175,11 +185,9 @@ mod tests {
     #[test]
     fn samples_go_with_the_next_flush() {
         let mut open = OpenWindows::default();
-        let mut with_sample = DeltaSet::default();
-        let tenant = Tenant::default();
-        let up = Labels::from_pairs([("__name__", "up")]);
-        with_sample.tenant(&tenant).sample(&tenant, up, 1, 1.0);
-        open.merge_samples(Index(3), with_sample);
+        let mut with_sample = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
+        open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));
         let taken = open.take(ENDED, 0);
         assert!(!taken.samples.is_empty() && open.is_empty());

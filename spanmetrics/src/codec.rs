@@ -94,7 +94,7 @@ impl Writer {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
 /// Reads the integer at the beginning of a word, and its length in bytes. `None` if it is longer than the word.

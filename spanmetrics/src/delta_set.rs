@@ -140,6 +140,10 @@ impl DeltaSet {
                     of_layout.groups.insert(id, GroupContent { group, windows });
                 }
                 Section::Series { id, labels, points } => {
+                    let (labels, points) = (
+                        Labels::decode(&mut Reader::new(labels))?,
+                        points.iter().copied().collect(),
+                    );
                     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
                 }
             }
@@ -210,10 +214,6 @@ impl TenantContent {
                 }
             }
         }
-        self.encode_samples(w);
-    }
-
-    pub(crate) fn encode_samples(&self, w: &mut Writer) {
         w.varint(self.samples.len() as u64);
         for series in self.samples.values() {
             series.labels.encode(w);

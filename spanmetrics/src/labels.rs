@@ -63,8 +63,16 @@ impl Labels {
     }
 
     pub fn encode(&self, w: &mut Writer) {
-        w.varint(self.0.len() as u64);
-        for (name, value) in &self.0 {
+        Labels::encode_pairs(self.iter(), w);
+    }
+
+    /// The pairs must be what a label set has: sorted, with unique names and without empty values.
+    pub(crate) fn encode_pairs<'a>(
+        pairs: impl ExactSizeIterator<Item = (&'a str, &'a str)>,
+        w: &mut Writer,
+    ) {
+        w.varint_u64(pairs.len() as u64);
+        for (name, value) in pairs {
             w.str(name);
             w.str(value);
         }

@@ -25,16 +25,38 @@ const SERIES_V1: u8 = 129;
 impl SeriesId {
     pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
         let mut w = Writer::new();
-        w.u8(SERIES_V1);
-        w.str(tenant.as_str());
         labels.encode(&mut w);
-        SeriesId(xxh3_128(&w.into_bytes()))
+        SeriesIds::of(tenant).id(&w.into_bytes())
     }
 
     pub fn shard(self, shards: u16) -> u16 {
         shard_of(self.0, shards)
     }
 }
+
+/// Computes the ids of a tenant's series from their encoded labels, without allocating for each.
+pub(crate) struct SeriesIds {
+    hashed: Vec<u8>,
+    prefix: usize,
+}
+
+impl SeriesIds {
+    pub(crate) fn of(tenant: &Tenant) -> Self {
+        let mut w = Writer::new();
+        w.u8(SERIES_V1);
+        w.str(tenant.as_str());
+        SeriesIds { prefix: w.len(), hashed: w.into_bytes() }
+    }
+
+    pub(crate) fn id(&mut self, labels: &[u8]) -> SeriesId {
+        self.hashed.truncate(self.prefix);
+        self.hashed.extend_from_slice(labels);
+        SeriesId(xxh3_128(&self.hashed))
+    }
+}
+
+/// One sample of a series: its time in milliseconds, and its value.
+pub type Point = (i64, SampleValue);
 
 impl SampleValue {
     /// Prometheus's stale marker: a NaN that marks the end of a series.

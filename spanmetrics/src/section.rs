@@ -3,14 +3,12 @@
 //! A shard may receive a million groups in each window. It needs only their ids and the bytes of their
 //! deltas, so building maps would be a waste.
 
-use std::collections::BTreeMap;
-
 use crate::codec::{DecodeError, Reader};
 use crate::delta::{Delta, DeltaSink};
 use crate::group::{Group, GroupId, GroupIds};
-use crate::labels::Labels;
 use crate::layout::{Layout, LayoutId};
-use crate::sample::{SampleValue, SeriesId};
+use crate::request_samples::read_series;
+use crate::sample::{Point, SeriesId, SeriesIds};
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
 
@@ -23,8 +21,17 @@ pub(crate) const DELTA_SET_V2: u8 = 2;
 pub enum Section<'a> {
     Tenant(Tenant),
     Layout(LayoutId, Layout),
-    Group { id: GroupId, definition: &'a [u8], deltas: Deltas<'a> },
-    Series { id: SeriesId, labels: Labels, points: BTreeMap<i64, SampleValue> },
+    Group {
+        id: GroupId,
+        definition: &'a [u8],
+        deltas: Deltas<'a>,
+    },
+    /// `labels` are encoded, and the times of the points ascend.
+    Series {
+        id: SeriesId,
+        labels: &'a [u8],
+        points: &'a [Point],
+    },
 }
 
 /// The encoded deltas of one group and layout, each after its window's end.
@@ -80,9 +87,9 @@ impl<'a> Deltas<'a> {
 
 /// Reads all of `bytes` and passes each section to `take`. After an error, the sections that `take` received
 /// must be discarded.
-pub fn sections<'a>(
-    bytes: &'a [u8],
-    mut take: impl FnMut(Section<'a>) -> Result<(), DecodeError>,
+pub fn sections(
+    bytes: &[u8],
+    mut take: impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let mut r = Reader::new(bytes);
     match r.u8()? {
@@ -138,23 +145,19 @@ fn groups<'a>(
     Ok(())
 }
 
-fn series<'a>(
-    r: &mut Reader<'a>,
+fn series(
+    r: &mut Reader<'_>,
     tenant: &Tenant,
-    take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
+    take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
-    let mut series = Ascending::default();
+    let (mut series, mut ids, mut points) =
+        (Ascending::default(), SeriesIds::of(tenant), Vec::new());
     for _ in 0..r.varint()? {
-        let labels = Labels::decode(r)?;
-        let id = SeriesId::of(tenant, &labels);
+        let labels = read_series(r, &mut points)?;
+        let (id, mut times) = (ids.id(labels), Ascending::default());
         series.next(id)?;
-        let (mut points, mut times) = (BTreeMap::new(), Ascending::default());
-        for _ in 0..r.varint()? {
-            let time_ms = r.signed()?;
-            times.next(time_ms)?;
-            points.insert(time_ms, SampleValue(u64::from_le_bytes(r.fixed()?)));
-        }
-        take(Section::Series { id, labels, points })?;
+        points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
+        take(Section::Series { id, labels, points: &points })?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
-    LayoutHistory, LogEntry, Members, Replica, ReplicaState, ShardFailure, View,
+    LayoutHistory, LogEntry, Members, Precision, Replica, ReplicaState, ShardFailure, View,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

@@ -120,7 +120,7 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
 /// By series, what stands behind the time.
 async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
     let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
-    histories.expect("the shard can be read")
+    histories.expect("the shard can be read").into_iter().map(BTreeMap::from_iter).collect()
 }
 
 /// The same from a merge.

@@ -85,7 +85,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let tenant = Tenant::default();
     let ids: Vec<_> = reader.series(&tenant).await.expect("reads").into_keys().collect();
     let read = reader.samples(&tenant, &ids, -1, i64::MAX).await.expect("reads");
-    let points = read.iter().map(std::collections::BTreeMap::len).sum::<usize>();
+    let points = read.iter().map(Vec::len).sum::<usize>();
     assert_eq!(points as u32, SERIES * DAYS * 144, "who began before sees all that was there");
     drop(reader);
     let done = timeout(Duration::from_secs(60), smaller).await;

@@ -45,27 +45,31 @@ def otel_cli():
 
 
 def promtool():
-    return os.environ.get("PROMTOOL") or of_prometheus("promtool")
+    return os.environ.get("PROMTOOL") or of_debian("prometheus", "promtool")
 
 
 def prometheus():
-    return os.environ.get("PROMETHEUS_BIN") or of_prometheus("prometheus")
+    return os.environ.get("PROMETHEUS_BIN") or of_debian("prometheus", "prometheus")
 
 
-def of_prometheus(name):
-    """Debian's, unpacked rather than installed: the package would start a Prometheus."""
+def node_exporter():
+    return of_debian("prometheus-node-exporter", "prometheus-node-exporter")
+
+
+def of_debian(package, name):
+    """A program that is unpacked rather than installed: the package would start a server."""
     unpacked = os.path.join(folder(), name)
     if not os.path.exists(unpacked):
         with tempfile.TemporaryDirectory(dir=folder()) as at:
             try:
-                run(["apt-get", "download", "-q", "prometheus"], cwd=at)
+                run(["apt-get", "download", "-q", package], cwd=at)
             except RuntimeError:  # the package lists may be absent
                 run(["apt-get", "update", "-q"])
-                run(["apt-get", "download", "-q", "prometheus"], cwd=at)
-            [package] = glob.glob(os.path.join(at, "*.deb"))
-            run(["dpkg", "-x", package, os.path.join(at, "root")])
-            for binary in ("promtool", "prometheus"):
-                os.replace(os.path.join(at, "root", "usr", "bin", binary), os.path.join(folder(), binary))
+                run(["apt-get", "download", "-q", package], cwd=at)
+            [file] = glob.glob(os.path.join(at, "*.deb"))
+            run(["dpkg", "-x", file, os.path.join(at, "root")])
+            for program in glob.glob(os.path.join(at, "root", "usr", "bin", "*")):
+                os.replace(program, os.path.join(folder(), os.path.basename(program)))
     return unpacked
 
 

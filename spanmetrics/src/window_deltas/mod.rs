@@ -11,11 +11,11 @@ mod cells;
 
 use crate::codec::Writer;
 use crate::delta::Delta;
-use crate::delta_set::{DeltaSet, TenantContent};
 use crate::group::GroupId;
 use crate::group_table::{Definition, GroupIndex, GroupTable};
 use crate::layout::{Layout, LayoutId};
 use crate::request_deltas::RequestDeltas;
+use crate::request_samples::{RequestSamples, SampleRow, write_rows};
 use crate::section::DELTA_SET_V2;
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
@@ -138,25 +138,31 @@ impl WindowDeltas {
     }
 
     /// Encodes these deltas and `samples` as one `DeltaSet` for each shard. Shards without data are absent.
+    /// The requests must be in the order of their arrival.
     ///
     /// The group table is locked for a short time only and then released again: it may have a million groups,
     /// and requests with new groups wait for it.
     pub fn batches(
         &self,
-        samples: DeltaSet,
+        samples: &[RequestSamples],
         shards: u16,
         groups: &GroupTable,
     ) -> BTreeMap<u16, Vec<u8>> {
         let tenants = groups.read().tenants().to_vec();
         let mut rows = self.rows(shards, groups);
         rows.sort_unstable_by(|a, b| a.key(&tenants).cmp(&b.key(&tenants)));
-        let mut samples = samples.by_shard(shards);
+        let mut sample_rows = BTreeMap::<u16, Vec<SampleRow<'_>>>::new();
+        for row in samples.iter().flat_map(RequestSamples::rows) {
+            sample_rows.entry(row.id.shard(shards)).or_default().push(row);
+        }
         let mut of_shard: BTreeMap<u16, &[BatchRow<'_>]> =
             rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
-        let shards: BTreeSet<u16> = of_shard.keys().chain(samples.keys()).copied().collect();
+        let shards: BTreeSet<u16> = of_shard.keys().chain(sample_rows.keys()).copied().collect();
         let mut batches = BTreeMap::new();
         for shard in shards {
-            let samples = samples.remove(&shard).unwrap_or_default();
+            let mut samples = sample_rows.remove(&shard).unwrap_or_default();
+            samples.sort_by_key(|row| row.id);
+            samples.sort_by_key(|row| row.tenant);
             let rows = of_shard.remove(&shard).unwrap_or_default();
             batches.insert(shard, self.encode_batch(rows, &samples, &tenants, groups));
         }
@@ -182,11 +188,11 @@ impl WindowDeltas {
         rows
     }
 
-    /// Encodes one shard's batch. `rows` must be in the order of the canonical encoding.
+    /// Encodes one shard's batch. `rows` and `samples` must be in the order of the canonical encoding.
     fn encode_batch(
         &self,
         rows: &[BatchRow<'_>],
-        samples: &DeltaSet,
+        samples: &[SampleRow<'_>],
         tenants: &[Tenant],
         groups: &GroupTable,
     ) -> Vec<u8> {
@@ -194,8 +200,11 @@ impl WindowDeltas {
             .chunk_by(|a, b| a.tenant_at == b.tenant_at)
             .map(|rows| (&tenants[rows[0].tenant_at as usize], rows))
             .collect();
-        let tenants: BTreeSet<&Tenant> =
-            by_tenant.keys().copied().chain(samples.tenants.keys()).collect();
+        let samples: BTreeMap<&Tenant, &[SampleRow<'_>]> = samples
+            .chunk_by(|a, b| a.tenant == b.tenant)
+            .map(|rows| (rows[0].tenant, rows))
+            .collect();
+        let tenants: BTreeSet<&Tenant> = by_tenant.keys().chain(samples.keys()).copied().collect();
         let mut w = Writer::new();
         w.u8(DELTA_SET_V2);
         w.varint_u64(tenants.len() as u64);
@@ -207,8 +216,7 @@ impl WindowDeltas {
             for rows in layouts {
                 self.encode_layout(rows, groups, &mut w);
             }
-            let none = TenantContent::default();
-            samples.tenants.get(tenant).unwrap_or(&none).encode_samples(&mut w);
+            write_rows(samples.get(tenant).copied().unwrap_or_default(), &mut w);
         }
         w.into_bytes()
     }
@@ -345,6 +353,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::delta_set::DeltaSet;
     use crate::delta_set::GroupContent;
     use crate::group::{Group, SpanKind, StatusCode};
     use crate::group_table::Interned;
@@ -391,11 +400,11 @@ mod tests {
             }
             window_deltas.absorb(other);
             let tenant = Tenant::default();
-            let mut samples = DeltaSet::default();
+            let mut samples = crate::RequestSamplesBuilder::new(&tenant);
+            samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
-            samples.tenant(&tenant).sample(&tenant, up, 5, 1.0);
-            expected.merge(samples.clone());
-            let batches = window_deltas.batches(samples, shards, &groups);
+            expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
+            let batches = window_deltas.batches(&[samples.finish()], shards, &groups);
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
             prop_assert_eq!(batches, by_shard);

@@ -1,7 +1,7 @@
 //! The manifest of an export: a text file with a line for each shard and file, and a hash of all lines at the end.
 //!
 //! ```text
-//! tributary export 4
+//! tributary export 5
 //! shards 16
 //! shard 3 entries 1203 term 2 node 9 commit 7
 //! file a6b027b67ea9f1eb79b98e5d40656a87 18273 000012.sst
@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::log_position::Leader;
 
-const TITLE: &str = "tributary export 4";
+const TITLE: &str = "tributary export 5";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
@@ -142,13 +142,13 @@ mod tests {
     }
 
     const PINNED: &str = "\
-tributary export 4
+tributary export 5
 shards 16
 shard 3 entries 1203 term 2 node 9 commit 7
 file a6b027b67ea9f1eb79b98e5d40656a87 4 000012.sst
 file 99aa06d3014798d86001c324468d497f 0 000013.log
 shard 4 entries 1203 term 2 node 9 commit 7
-end 5ab0841ae24b304553a2068bc9ee7f1e
+end bd77cda577974b5a1726e6b96bcba87e
 ";
 
     #[test]
@@ -167,7 +167,7 @@ end 5ab0841ae24b304553a2068bc9ee7f1e
             assert!(Manifest::parse(&changed).is_err(), "byte {at}");
             assert!(Manifest::parse(&text[..at]).is_err(), "cut at {at}");
         }
-        let newer = String::from_utf8(text).unwrap().replace("export 4", "export 5");
+        let newer = String::from_utf8(text).unwrap().replace("export 5", "export 6");
         let refused = Manifest::parse(newer.as_bytes()).unwrap_err();
         assert!(refused.contains("this version reads"), "{refused}");
     }

@@ -227,6 +227,27 @@ impl DeltaColumns {
         }
     }
 
+    /// Keeps only the given rows, each with the sum of itself and the rows that are left out before it.
+    pub(crate) fn added_up_to(&self, kept: &[usize]) -> Self {
+        fn sums<T: Copy + Default>(column: &[T], kept: &[usize], add: fn(T, T) -> T) -> Vec<T> {
+            let starts = [0].into_iter().chain(kept.iter().map(|row| row + 1));
+            let sum = |(start, last): (usize, &usize)| {
+                column.iter().take(last + 1).skip(start).copied().fold(T::default(), add)
+            };
+            if column.is_empty() { Vec::new() } else { starts.zip(kept).map(sum).collect() }
+        }
+        DeltaColumns {
+            ends: kept.iter().map(|row| self.ends[*row]).collect(),
+            count: sums(&self.count, kept, u64::wrapping_add),
+            sum_us: sums(&self.sum_us, kept, u128::wrapping_add),
+            buckets: self
+                .buckets
+                .iter()
+                .map(|column| sums(column, kept, u64::wrapping_add))
+                .collect(),
+        }
+    }
+
     /// Removes the given rows.
     pub(crate) fn without(mut self, rows: Range<usize>) -> Self {
         fn cut<T>(column: &mut Vec<T>, rows: &Range<usize>) {

@@ -7,7 +7,7 @@
 //! | index | tenant, kind, day, checkpoint, row | an inverted index of a day's groups or series, by label |
 //! | recent | tenant, partition, kind, id, version | the deltas and samples that checkpoints wrote in partitions that are not over |
 //! | blocks | tenant, tier, month, group, partition, layout, version | the deltas of a time partition |
-//! | totals | as in blocks; or tenant, group, month, layout | the sum of a block; the sum of a month |
+//! | totals | as in blocks; or tenant, group, month, layout | the sum of a partition, and the summaries of each raw block; the sum of a month |
 //! | rollups | as in blocks | the deltas of a time partition in wider windows, after those in blocks have expired |
 //! | samples | tenant, month, series, partition, version | the samples of a time partition |
 //! | exemplars | tenant, day, group, hour, version | the slowest span of each minute |

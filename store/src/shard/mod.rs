@@ -51,6 +51,7 @@ pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
 pub use model::view::View;
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::history::{GroupHistory, LayoutHistory};
+pub use read::precision::Precision;
 pub(crate) use storage::place::Place;
 pub use task::context::ShardFailure;
 pub use task::handle::ShardHandle;

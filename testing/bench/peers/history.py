@@ -7,6 +7,8 @@ import otlp  # of the end-to-end tests: protobuf by hand
 
 WINDOW = 10  # seconds, Tributary's default
 SPANS_PER_REQUEST = 20_000
+# A long history draws its windows from so many, since making each one would take longer than storing it.
+VARIANTS = 512
 # Start and end times, which are fields 7 and 8 of a span, with their tags.
 TIMES = struct.Struct("<BQBQ")
 START_TAG, END_TAG = 7 << 3 | 1, 8 << 3 | 1
@@ -51,15 +53,40 @@ def requests(shape, end, seed=1):
     for number in range(shape.groups):
         operation, service = divmod(number, shape.services)
         services[service].append(Group(operation, rng))
+    end_ns = lambda window_end: int((window_end - WINDOW / 2) * 1e9)  # noqa: E731
+    is_long = shape.seconds > VARIANTS * WINDOW * 10
+    variants = [MovableWindow(services, shape, seed) for seed in range(VARIANTS if is_long else 0)]
     count, parts = 0, []
     for window_end in range(end - shape.seconds + WINDOW, end + 1, WINDOW):
-        end_ns = int((window_end - WINDOW / 2) * 1e9)
-        for service, groups in enumerate(services):
-            spans = []
-            for group in groups:
-                spans += group.spans(end_ns, rng.choices(group.durations, k=rng.choice(shape.spans)))
-            count += len(spans)
-            parts.append(otlp.field(1, otlp.resource(service_name(service)) + otlp.field(2, b"".join(spans))))
+        spans, part = rng.choice(variants).at(end_ns(window_end)) if is_long else window(services, shape, rng, end_ns(window_end))
+        count += spans
+        parts.append(part)
         if count >= SPANS_PER_REQUEST or window_end == end:
             yield count, b"".join(parts)
             count, parts = 0, []
+
+
+def window(services, shape, rng, end_ns):
+    """Returns the number of spans of one window, and their part of a request."""
+    count, parts = 0, []
+    for service, groups in enumerate(services):
+        spans = []
+        for group in groups:
+            spans += group.spans(end_ns, rng.choices(group.durations, k=rng.choice(shape.spans)))
+        count += len(spans)
+        parts.append(otlp.field(1, otlp.resource(service_name(service)) + otlp.field(2, b"".join(spans))))
+    return count, b"".join(parts)
+
+
+class MovableWindow:
+    """The spans of a window at any time. Read as one large integer, their bytes grow by the same amount with each nanosecond."""
+
+    FIRST_NS = 10**18
+
+    def __init__(self, services, shape, seed):
+        (self.count, first), (_, second) = (window(services, shape, random.Random(seed), self.FIRST_NS + ns) for ns in (0, 1))
+        self.length, self.first = len(first), int.from_bytes(first, "little")
+        self.each_ns = int.from_bytes(second, "little") - self.first
+
+    def at(self, end_ns):
+        return self.count, (self.first + self.each_ns * (end_ns - self.FIRST_NS)).to_bytes(self.length, "little")

@@ -175,6 +175,9 @@ class Prometheus(Store):
         pass
 
 
+VMAGENT = Module("vmagent", "1.150.0", "github.com/VictoriaMetrics/VictoriaMetrics", "app/vmagent", "VMAGENT_BIN", "1")
+
+
 class VictoriaMetrics(Store):
     name = "victoria-metrics"
     ready = "/health"

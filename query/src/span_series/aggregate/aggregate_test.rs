@@ -158,6 +158,8 @@ async fn world(history: &History) -> World {
         world.ship(1, content, MIDNIGHT + history.complete_to * WIDTH).await;
         if burst.checkpoint_after {
             world.store.checkpoint().await.expect("the disk is well");
+            // An idle shard compacts its rows. The clock of these tests is paused, so this takes no time.
+            tokio::time::sleep(Duration::from_secs(10)).await;
         }
     }
     if let Some((service, from, windows)) = history.deleted {
@@ -237,7 +239,7 @@ fn difference(fast: &QueryAnswer, general: &QueryAnswer) -> Option<String> {
     (!differences.is_empty()).then_some(differences)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn long_ranges_are_read_in_portions() {
     const DAY: i64 = 86_400_000 / WIDTH;
     let spans = |service, days: &[i64]| Burst {
@@ -262,6 +264,9 @@ async fn long_ranges_are_read_in_portions() {
     assert_eq!(difference(&fast, &slow), None);
 }
 
+#[path = "summaries_test.rs"]
+mod summaries;
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
@@ -270,7 +275,7 @@ proptest! {
         history in histories(),
         questions in prop::collection::vec(questions(), 12),
     ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
         runtime.expect("a runtime").block_on(async {
             let world = world(&history).await;
             let source = source(&world);

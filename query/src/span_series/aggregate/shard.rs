@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tributary_spanmetrics::{GroupId, Naming, SPAN_WEIGHT};
-use tributary_store::GroupHistory;
+use tributary_store::{GroupHistory, Precision};
 
 use super::buckets::KnownBuckets;
 use super::by_series::SeriesAdder;
@@ -76,6 +76,7 @@ impl ShardReader<'_> {
             one_group: Rows::default(),
         };
         let projection = self.requested.projection();
+        let precision = self.precision(request, range.1).filter(|_| reader.is_full_resolution);
         for page in groups.chunks(self.groups_at_once(range, MAX_GROUPS, MAX_WINDOWS)) {
             let ids: Vec<_> = page.iter().map(|(id, _)| *id).collect();
             let mut outcome = Ok(());
@@ -85,7 +86,7 @@ impl ShardReader<'_> {
                 }
             };
             self.view
-                .read_histories(tenant, &ids, range, projection, take)
+                .read_histories(tenant, &ids, range, projection, precision.as_ref(), take)
                 .await
                 .map_err(store_error)?;
             outcome?;
@@ -93,6 +94,22 @@ impl ShardReader<'_> {
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    /// What `DeltaAdder` needs of a history that is read up to `to`. The store uses it only if all windows have one width.
+    fn precision(&self, request: &AggregateRequest, to: TimeMs) -> Option<Precision> {
+        let (_, layout) = self.view.layouts(&request.tenant).next()?;
+        let width_ms = TimeMs::from(layout.window_ms());
+        let ranges = StepRanges::of(request, self.complete_to, width_ms);
+        let ranges = (0..ranges.len()).map(|step| ranges.at(step));
+        let firsts =
+            ranges.clone().map(|range| range.first).filter(|_| !request.function.is_latest());
+        // The newest window up to `to` decides where the samples of a group end.
+        let newest = to.div_euclid(width_ms) * width_ms;
+        let mut cuts_ms: Vec<_> =
+            ranges.map(|range| range.last).chain(firsts).chain([newest]).collect();
+        cuts_ms.sort_unstable();
+        Some(Precision { cuts_ms, pause_ms: self.idle_ms() })
     }
 
     /// Returns the groups that match, in ascending order, each with the index of the output to which it belongs.

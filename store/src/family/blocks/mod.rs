@@ -10,6 +10,7 @@
 //! counts and the other buckets. A reader that needs only counts does not decode the rest.
 
 mod block;
+pub(crate) mod summary;
 mod sums;
 
 use std::ops::Range;
@@ -18,6 +19,7 @@ use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 use tributary_spanmetrics::{GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 pub(crate) use self::block::Block;
+use self::summary::Resolution;
 use self::sums::EstimatedSums;
 use super::partition::TimePartition;
 use super::{Damaged, KeyReader, KeyWriter, MAX_WINDOWS, Tier, column};
@@ -53,6 +55,7 @@ impl BlockKey {
         of_month.u128(self.group.0).time(self.partition_ms).u64(self.layout.0)
     }
 
+    /// The key of a summary is decoded as that of its block.
     pub(crate) fn decode(row: &[u8]) -> Option<(Self, u64)> {
         let (prefix, version) = row.split_last_chunk()?;
         Some((Self::decode_prefix(prefix)?, u64::from_be_bytes(*version)))
@@ -60,7 +63,8 @@ impl BlockKey {
 
     pub(crate) fn decode_prefix(prefix: &[u8]) -> Option<Self> {
         let (tenant, mut r) = KeyReader::tenant(prefix)?;
-        let tier = Tier::of_tag(r.u8()?)?;
+        let tag = r.u8()?;
+        let tier = Tier::of_tag(tag).or(Resolution::is_tag(tag).then_some(Tier::Raw))?;
         r.time()?;
         let group = GroupId(r.u128()?);
         let partition_ms = r.time()?;

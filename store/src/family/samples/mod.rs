@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{SampleValue, SeriesId, Tenant};
 
-use super::{Damaged, KeyReader, KeyWriter, OF_SAMPLES, RetentionCutoffs, TimePartition};
+use super::{Damaged, KeyReader, KeyWriter, OF_SAMPLES, TimePartition};
 
 pub(crate) type Points = BTreeMap<i64, SampleValue>;
 
@@ -93,20 +93,6 @@ pub(crate) fn add_later(into: &mut Points, later: Points) -> u64 {
     let mut differs =
         |(time_ms, value): (i64, SampleValue)| *into.entry(time_ms).or_insert(value) != value;
     later.into_iter().map(|point| u64::from(differs(point))).sum()
-}
-
-/// Drops expired points and returns their number.
-pub(crate) fn remove_expired(points: &mut Points, cutoffs: RetentionCutoffs) -> u64 {
-    let before = points.len();
-    points.retain(|time_ms, _| *time_ms > cutoffs.raw_ms);
-    (before - points.len()) as u64
-}
-
-/// Drops points after `latest_ms` and returns their number.
-pub(crate) fn forget_behind(points: &mut Points, latest_ms: i64) -> u64 {
-    let before = points.len();
-    points.retain(|time_ms, _| *time_ms <= latest_ms);
-    (before - points.len()) as u64
 }
 
 #[cfg(test)]

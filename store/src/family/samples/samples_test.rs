@@ -165,13 +165,3 @@ const PINNED: [&str; 6] = [
     "0303a0e496a3de66904e0000000102020202000224020001020001028015c244",
     "0303a0e496a3de66904e0000000a03aad5aad5aad5aad57fcfe7f3f9bc9ecf97ff01a592c9a492c9a4c27f020001019615524f",
 ];
-
-#[test]
-fn expired_samples_are_dropped_and_counted() {
-    let mut points: Points = [5, 6].map(|time| (time, SampleValue::from(1.0))).into();
-    let expired = remove_expired(&mut points, RetentionCutoffs::default());
-    assert_eq!((points.len(), expired), (2, 0));
-    let expired =
-        remove_expired(&mut points, RetentionCutoffs { raw_ms: 5, ..RetentionCutoffs::default() });
-    assert_eq!((points.into_keys().collect::<Vec<_>>(), expired), (vec![6], 1));
-}

@@ -13,7 +13,6 @@ use crate::command::{SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
 use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
-use crate::family::samples::{self, Points};
 use crate::family::tombstone::Tombstone;
 use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
 use crate::shard::model::active_series::ActiveSeriesCache;
@@ -299,12 +298,15 @@ impl StateChange {
         let mut expired = 0;
         let mut ahead = 0;
         let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
-        let drop_unwanted = |tenant: &Tenant, points: &mut Points| {
-            expired += samples::remove_expired(points, self.cutoffs_of(context, tenant));
-            ahead += samples::forget_behind(points, latest_ms);
-        };
         let head_batch =
-            HeadBatch::read(&batch.payload, is_home, context.active_series, drop_unwanted);
+            HeadBatch::read(&batch.payload, is_home, context.active_series, |tenant, points| {
+                let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
+                let first = until(self.cutoffs_of(context, tenant).raw_ms);
+                let end = until(latest_ms).max(first);
+                expired += first as u64;
+                ahead += (points.len() - end) as u64;
+                &points[first..end]
+            });
         let head_batch = head_batch.map_err(|error| error.to_string())?;
         self.samples_expired += expired;
         self.samples_ahead += ahead;

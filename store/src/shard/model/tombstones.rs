@@ -18,7 +18,7 @@
 //! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters do not include it any
 //! more. None of it is retained, so the tombstone itself is removed once no row contains such data.
 
-use tributary_spanmetrics::{Exemplars, Layout, Tenant, WindowEnd};
+use tributary_spanmetrics::{Exemplars, Layout, Point, Tenant, WindowEnd};
 
 use crate::delete::{DeleteId, TimeRange};
 use crate::family::blocks::Block;
@@ -157,6 +157,20 @@ impl SeriesTombstones<'_> {
             points.retain(|time_ms, _| !tombstone.delete.range.contains(*time_ms));
         }
         points.len() < before
+    }
+
+    /// The samples that are not deleted.
+    pub(crate) fn visible_points(
+        &self,
+        version: WriteVersion,
+        points: &[Point],
+    ) -> impl Iterator<Item = Point> {
+        let hides = move |tombstone: &Tombstone, time_ms| {
+            tombstone.applies_to(version) && tombstone.delete.range.contains(time_ms)
+        };
+        points.iter().copied().filter(move |(time_ms, _)| {
+            !self.tombstones.iter().any(|tombstone| hides(tombstone, *time_ms))
+        })
     }
 
     /// Removes the exemplars of deleted minutes, as there is one for each minute. Returns whether there were any.

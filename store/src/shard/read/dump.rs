@@ -87,7 +87,7 @@ impl View {
         let histories = self.samples(tenant, &ids, i64::MIN, i64::MAX).await?;
         for ((id, labels), points) in series.into_iter().zip(histories) {
             if !points.is_empty() {
-                let of_series = SeriesContent { labels, points };
+                let of_series = SeriesContent { labels, points: points.into_iter().collect() };
                 content.tenant(tenant).samples.insert(id, of_series);
             }
         }

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A delta is in exactly one of blocks, rollups, recent rows and head. The monthly and partition sums contain blocks
-//! and rollups only, so recent rows and the head are read for the whole time up to the end of the range.
+//! and rollups only, so recent rows and the head are read for the whole time up to the end of the range. Summaries take
+//! the place of blocks where they are precise enough.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,15 +19,19 @@ use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{Delta, Deltas, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 use crate::delete::TimeRange;
+use crate::family::blocks::summary::{block_of_summary, is_reference};
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::family::delta_columns::{DeltaColumns, Projection};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::totals::{CounterSum, MonthKey};
-use crate::family::{self, DAY, Damaged, KeyWriter, RetentionCutoffs, Tier, TimePartition, all_of};
+use crate::family::{
+    self, DAY, Damaged, KeyWriter, RetentionCutoffs, Tier, TimePartition, all_of, one,
+};
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
 use crate::shard::read::head_windows::HeadWindows;
+use crate::shard::read::precision::{PartitionRun, Precision};
 
 /// A group's deltas in a range of time.
 #[derive(Clone, Debug, Default)]
@@ -91,25 +96,28 @@ impl View {
     ) -> disk::Result<Vec<GroupHistory>> {
         let mut histories = Vec::with_capacity(groups.len());
         let take = |_, history: &mut GroupHistory| histories.push(std::mem::take(history));
-        self.read_histories(tenant, groups, range, projection, take).await?;
+        self.read_histories(tenant, groups, range, projection, None, take).await?;
         Ok(histories)
     }
 
     /// Passes the history of each group to `take`, with the group's index: the deltas of windows with
     /// `from_ms < end <= to_ms`, and the sum up to `from_ms`. Columns that `projection` leaves out have undefined values.
     /// The memory of a history is reused for the next one, unless `take` takes it.
+    ///
+    /// With a `precision`, groups without deletes may have windows that are the sum of several.
     pub async fn read_histories(
         &self,
         tenant: &Tenant,
         groups: &[GroupId],
         (from_ms, to_ms): (i64, i64),
         projection: Projection,
+        precision: Option<&Precision>,
         mut take: impl FnMut(usize, &mut GroupHistory),
     ) -> disk::Result<()> {
         let range = HistoryRange::of(self.cutoffs(tenant), (from_ms, to_ms), projection);
         let reader = HistoryReader { view: self, tenant, groups, range };
         let mut scans = reader.scan_sums().await?;
-        scans.extend(reader.scan_blocks().await?);
+        scans.extend(reader.scan_blocks(precision).await?);
         scans.extend(reader.scan_recent().await?);
         let mut head: Vec<_> = self
             .head
@@ -145,6 +153,7 @@ impl View {
 
 const CHECKED: &str = "the deltas were checked when the batch was read";
 const BAD_KEY: Damaged = Damaged::Content(DecodeError::Bad("key"));
+const NO_BLOCK: Damaged = Damaged::Content(DecodeError::Bad("a summary without its block"));
 const UNKNOWN_LAYOUT: Damaged = Damaged::Content(DecodeError::Bad("unknown layout"));
 
 /// Reads the rows of some groups.
@@ -209,7 +218,7 @@ impl HistoryReader<'_> {
         Ok(found)
     }
 
-    async fn scan_blocks(&self) -> disk::Result<Vec<ScannedRows>> {
+    async fn scan_blocks(&self, precision: Option<&Precision>) -> disk::Result<Vec<ScannedRows>> {
         let view = self.view;
         let tenant = self.tenant;
         let range = self.range;
@@ -226,16 +235,64 @@ impl HistoryReader<'_> {
         for (_, tier, month_ms) in months {
             let longest = if *tier == Tier::Hours { TimePartition::Month } else { DAY };
             let first = longest.start(totals_to_ms.saturating_add(1));
-            let of_group =
-                |group: GroupId| BlockKey::of_month(tenant, *tier, *month_ms).u128(group.0);
-            let inside = self.ranges(|group| {
-                (of_group(group).time(first).done(), of_group(group).time(last).done())
-            });
-            let rows = view.snapshot.scan(tier.family(), inside).await?;
-            let content = RowContent::Windows(*tier);
-            found.push(ScannedRows { family: tier.family(), content, rows });
+            let all = PartitionRun { from_ms: first, until_ms: last, resolution: None };
+            let runs = match precision.zip(self.only_width()) {
+                Some((precision, layout)) if range.tier == Tier::Raw => {
+                    let from_ms = TimePartition::of(layout).start(totals_to_ms.saturating_add(1));
+                    precision.runs(
+                        layout,
+                        from_ms.max(*month_ms),
+                        last.min(TimePartition::Month.end(*month_ms)),
+                    )
+                }
+                _ => vec![all],
+            };
+            for PartitionRun { from_ms, until_ms, resolution } in runs {
+                let (family, month) = match resolution {
+                    Some(resolution) => (family::TOTALS, resolution.of_month(tenant, *month_ms)),
+                    None => (tier.family(), BlockKey::of_month(tenant, *tier, *month_ms)),
+                };
+                let inside = self.ranges(|group| {
+                    let of_group = month.clone().u128(group.0);
+                    (of_group.clone().time(from_ms).done(), of_group.time(until_ms).done())
+                });
+                let mut rows = view.snapshot.scan(family, inside).await?;
+                if resolution.is_some() {
+                    self.replace_by_blocks(&mut rows).await?;
+                }
+                found.push(ScannedRows { family, content: RowContent::Windows(*tier), rows });
+            }
         }
         Ok(found)
+    }
+
+    /// A layout of the tenant, if all of them have windows of the same width, and so the same partitions and cuts.
+    fn only_width(&self) -> Option<&Layout> {
+        let mut layouts = self.view.layouts(self.tenant).map(|(_, layout)| &**layout);
+        layouts.next().filter(|first| layouts.all(|other| other.window_ms() == first.window_ms()))
+    }
+
+    /// Replaces summaries by their blocks where they only refer to them, and in groups with deletes.
+    async fn replace_by_blocks(&self, summaries: &mut [Vec<KeyValue>]) -> disk::Result<()> {
+        let mut replaced = Vec::new();
+        for (group, rows) in self.groups.iter().zip(summaries) {
+            let has_deletes =
+                !self.view.deletes.of(self.tenant, SeriesRef::Group(*group)).is_empty();
+            replaced
+                .extend(rows.iter_mut().filter(|(_, value)| has_deletes || is_reference(value)));
+        }
+        if replaced.is_empty() {
+            return Ok(());
+        }
+        let keys =
+            replaced.iter().map(|(key, _)| one(block_of_summary(self.tenant, key))).collect();
+        for (row, mut found) in
+            replaced.into_iter().zip(self.view.snapshot.scan(family::BLOCKS, keys).await?)
+        {
+            *row =
+                found.pop().ok_or_else(|| self.view.damaged(family::TOTALS, &row.0, NO_BLOCK))?;
+        }
+        Ok(())
     }
 
     async fn scan_recent(&self) -> disk::Result<Vec<ScannedRows>> {

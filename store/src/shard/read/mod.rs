@@ -8,4 +8,5 @@ mod exemplars;
 pub(crate) mod find;
 mod head_windows;
 pub(crate) mod history;
+pub(crate) mod precision;
 mod samples;

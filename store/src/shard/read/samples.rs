@@ -1,25 +1,26 @@
 //! Reads the samples of stored series.
 
 use tributary_journal::disk::{self, FamilyId, KeyRange};
-use tributary_spanmetrics::{SeriesId, Tenant};
+use tributary_spanmetrics::{Point, SeriesId, Tenant};
 
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
-use crate::family::samples::{self, Points, SampleKey};
+use crate::family::samples::{self, SampleKey};
 use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
+use crate::shard::model::head::keep_first_values;
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
 
 impl View {
-    /// Returns the samples of each series, in the order of `series`, with `from_ms < time <= to_ms`.
+    /// Returns the samples of each series, in the order of `series`, with `from_ms < time <= to_ms`. Their times ascend.
     pub async fn samples(
         &self,
         tenant: &Tenant,
         series: &[SeriesId],
         from_ms: i64,
         to_ms: i64,
-    ) -> disk::Result<Vec<Points>> {
-        let mut histories = vec![Points::new(); series.len()];
+    ) -> disk::Result<Vec<Vec<Point>>> {
+        let mut histories = vec![Vec::new(); series.len()];
         let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
         let tombstones: Vec<_> = tombstones.collect();
         let from_ms = from_ms.max(self.cutoffs(tenant).raw_ms);
@@ -45,14 +46,15 @@ impl View {
             let rows = series.iter().map(|id| all_of(recent.of_series_ref(id.0).done()));
             self.add_samples(family::RECENT, rows.collect(), &tombstones, &mut histories).await?;
         }
-        for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
-            for (entry, head_batch) in self.head.by_entry(tenant) {
-                let Some(mut later) = head_batch.samples.get(id).cloned() else { continue };
-                tombstones.hide_points(WriteVersion::Entry(entry), &mut later);
-                samples::add_later(history, later);
+        for (entry, head_batch) in self.head.by_entry(tenant) {
+            for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
+                let later = head_batch.samples.get(*id).unwrap_or_default();
+                history.extend(tombstones.visible_points(WriteVersion::Entry(entry), later));
             }
-            *history = history.split_off(&from_ms.saturating_add(1));
-            history.split_off(&to_ms.saturating_add(1));
+        }
+        for history in &mut histories {
+            history.retain(|(time_ms, _)| from_ms < *time_ms && *time_ms <= to_ms);
+            keep_first_values(history);
         }
         Ok(histories)
     }
@@ -62,7 +64,7 @@ impl View {
         family: FamilyId,
         ranges: Vec<KeyRange>,
         tombstones: &[SeriesTombstones<'_>],
-        histories: &mut [Points],
+        histories: &mut [Vec<Point>],
     ) -> disk::Result<()> {
         let scanned = self.snapshot.scan(family, ranges).await?;
         for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
@@ -70,7 +72,7 @@ impl View {
                 let mut later =
                     samples::decode(value).map_err(|damage| self.damaged(family, key, damage))?;
                 tombstones.hide_points(WriteVersion::in_row(key), &mut later);
-                samples::add_later(history, later);
+                history.extend(later);
             }
         }
         Ok(())

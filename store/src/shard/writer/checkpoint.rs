@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::task::yield_now;
 use tributary_journal::disk::Batch;
-use tributary_spanmetrics::{Deltas, GroupId, Layout, LayoutId, SeriesId, Tenant};
+use tributary_spanmetrics::{Deltas, GroupId, Layout, LayoutId, Point, SeriesId, Tenant};
 
 use super::Writer;
 use crate::family::blocks::Block;
@@ -22,7 +22,7 @@ use crate::family::tombstone::Tombstone;
 use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
-use crate::shard::model::head::Head;
+use crate::shard::model::head::{Head, keep_first_values};
 use crate::shard::model::index_part::new_index_parts;
 use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
 
@@ -135,15 +135,9 @@ impl CheckpointBatch {
 
     async fn add_tenant(&mut self, tenant: &Tenant, head: &Head) {
         let mut layouts = BTreeMap::new();
-        let mut series = BTreeMap::<SeriesId, Points>::new();
-        for (entry, head_batch) in head.by_entry(tenant) {
+        for head_batch in head.of_tenant(tenant) {
             for of_layout in &head_batch.layouts {
                 layouts.entry(of_layout.id).or_insert_with(|| of_layout.layout.clone());
-            }
-            for (id, points) in &head_batch.samples {
-                let mut points = points.clone();
-                self.hide_points(tenant, *id, entry, &mut points);
-                self.conflicts += samples::add_later(series.entry(*id).or_default(), points);
             }
             self.conflicts += head_batch.conflicts;
             for new in head_batch.pending_index.iter().filter(|entry| entry.is_new) {
@@ -163,8 +157,13 @@ impl CheckpointBatch {
             self.add_deltas(tenant, id, &layout, head).await;
             self.layouts.insert((tenant.clone(), id), layout);
         }
-        for (id, points) in series {
-            self.add_samples(tenant, id, points);
+        let mut points = Vec::new();
+        for parts in head.by_series(tenant).chunk_by(|a, b| a.0 == b.0) {
+            for (series, entry, part) in parts {
+                self.add_visible_points(tenant, *series, *entry, part, &mut points);
+            }
+            self.conflicts += keep_first_values(&mut points);
+            self.add_samples(tenant, parts[0].0, points.drain(..).collect());
         }
     }
 
@@ -189,7 +188,7 @@ impl CheckpointBatch {
                     tombstones.hide(WriteVersion::Entry(entry), &mut more, layout);
                     block.add(more);
                 }
-                // A failed checkpoint may have left rows with deleted data: see `hide_points`.
+                // A failed checkpoint may have left rows with deleted data: see `add_visible_points`.
                 for partition_ms in std::mem::take(&mut partitions) {
                     let recent =
                         RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Deltas(id) };
@@ -234,17 +233,24 @@ impl CheckpointBatch {
         self.series_refs += 1;
     }
 
-    /// Removes deleted samples from `points`. An earlier attempt at this checkpoint may have written them before the
-    /// delete came, and failed then; so the rows under these keys are deleted, unless they are written again.
-    fn hide_points(&mut self, tenant: &Tenant, series: SeriesId, entry: u64, points: &mut Points) {
-        let series_ref = SeriesRef::Series(series);
-        let tombstones = self.deletes.of(tenant, series_ref);
-        if tombstones.is_empty() {
-            return;
-        }
-        let all: BTreeSet<_> = points.keys().map(|time_ms| OF_SAMPLES.start(*time_ms)).collect();
-        if tombstones.hide_points(WriteVersion::Entry(entry), points) {
-            for partition_ms in all {
+    /// Adds the samples of `part` that are not deleted to `points`. An earlier attempt at this checkpoint may have written the
+    /// others before the delete came, and failed then; so the rows under these keys are deleted, unless they are written again.
+    fn add_visible_points(
+        &mut self,
+        tenant: &Tenant,
+        series: SeriesId,
+        entry: u64,
+        part: &[Point],
+        points: &mut Vec<Point>,
+    ) {
+        let (series_ref, before) = (SeriesRef::Series(series), points.len());
+        points.extend(
+            self.deletes.of(tenant, series_ref).visible_points(WriteVersion::Entry(entry), part),
+        );
+        if points.len() - before < part.len() {
+            for partition_ms in
+                BTreeSet::from_iter(part.iter().map(|(time_ms, _)| OF_SAMPLES.start(*time_ms)))
+            {
                 let recent =
                     RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Samples };
                 self.batch.delete(family::RECENT, self.key(&recent, series_ref));

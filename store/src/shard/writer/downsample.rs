@@ -12,6 +12,7 @@ use super::Writer;
 use super::merge::{add_to_partition, read_block};
 use super::merge_recent::by_tier;
 use super::series_rows::next_series;
+use crate::family::blocks::summary::{Resolution, delete_block};
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::ExemplarKey;
@@ -50,9 +51,16 @@ impl Writer {
         batch.delete_range(job.tier.family(), month.clone(), end.clone());
         let deleted_range = |family, range| DeletedRange { family, range, is_for_good: true };
         let mut deleted = vec![deleted_range(job.tier.family(), (month, end))];
+        let mut totals = Vec::new();
+        if job.tier == Tier::Raw {
+            totals.extend(
+                Resolution::ALL.map(|resolution| resolution.of_month(&job.tenant, job.month_ms)),
+            );
+        }
         if TimePartition::Month.end(job.month_ms) <= cutoffs.minutes_ms {
-            let (from, to) =
-                all_of(BlockKey::of_month(&job.tenant, Tier::Raw, job.month_ms).done());
+            totals.push(BlockKey::of_month(&job.tenant, Tier::Raw, job.month_ms));
+        }
+        for (from, to) in totals.into_iter().map(|prefix| all_of(prefix.done())) {
             batch.delete_range(family::TOTALS, from.clone(), to.clone());
             deleted.push(deleted_range(family::TOTALS, (from, to)));
         }
@@ -116,10 +124,12 @@ impl Writer {
                 wide.entry(key).or_insert_with(|| Block::new(layout.buckets())).add(block);
             }
         }
-        rows.iter().for_each(|(key, _)| {
-            let family = BlockKey::decode(key).map_or(family::BLOCKS, |(key, _)| key.tier.family());
-            batch.delete(family, key.to_vec());
-        });
+        for (row, _) in rows {
+            match BlockKey::decode(row) {
+                Some((key, _)) => delete_block(batch, &key, row),
+                None => batch.delete(family::BLOCKS, row.to_vec()),
+            }
+        }
         for (key, block) in wide {
             let layout = self.layouts[&(key.tenant.clone(), key.layout)].clone();
             let existing = vec![all_of(key.prefix().done())];

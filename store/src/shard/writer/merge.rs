@@ -4,6 +4,7 @@ use tributary_journal::disk::{Batch, KeyValue};
 use tributary_spanmetrics::Layout;
 
 use crate::family::Damaged;
+use crate::family::blocks::summary::{delete_block, put_block};
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 
@@ -60,18 +61,18 @@ pub(super) fn add_to_partition(
     mut block: Block,
     existing: &[KeyValue],
 ) -> Result<(), Damaged> {
-    let (family, width_ms) = (key.tier.family(), key.tier.width_ms(layout));
+    let width_ms = key.tier.width_ms(layout);
     let window_counts = existing.iter().map(|(_, value)| blocks::windows_of(value));
     let window_counts: Vec<u64> = window_counts.chain([block.len() as u64]).collect();
     let from = first_to_merge(&window_counts, MergePolicy::Ended).min(existing.len());
     block.add(merge_blocks(&existing[from..], layout, tombstones, width_ms)?);
-    existing[from..].iter().for_each(|(key, _)| batch.delete(family, key.to_vec()));
+    existing[from..].iter().for_each(|(row, _)| delete_block(batch, key, row));
     // The last row may have the same version: several partitions of a finer tier can be moved to this one between two
     // checkpoints.
     let last = existing.last().and_then(|(key, _)| key.last_chunk());
     let row_version =
         last.map_or(row_version, |last| row_version.max(u64::from_be_bytes(*last) + 1));
-    batch.put(family, key.row(row_version), block.encode(layout, width_ms));
+    put_block(batch, key, key.row(row_version), &block, layout);
     Ok(())
 }
 

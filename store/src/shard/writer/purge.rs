@@ -5,8 +5,11 @@
 
 use tokio::task::yield_now;
 use tributary_journal::disk::{Batch, FamilyId, KeyRange, KeyValue};
+use tributary_spanmetrics::Tenant;
+use tributary_spanmetrics::codec::DecodeError;
 
 use super::Writer;
+use crate::family::blocks::summary::{delete_block, put_block};
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::commit::StateRow;
 use crate::family::dictionary::SeriesRef;
@@ -102,12 +105,35 @@ impl Writer {
         batch: &mut Batch,
     ) -> Result<(), Damaged> {
         let (family, version) = (target.family(), WriteVersion::in_row(key));
-        let delta_row = match target {
+        // Returns the block of the row with its layout, if the tombstones have changed it.
+        let purged = |tenant: &Tenant, layout, tier: Tier| {
+            let Some(layout) = self.layouts.get(&(tenant.clone(), layout)) else { return Ok(None) };
+            let mut block = Block::decode(value, layout, tier.width_ms(layout))?;
+            Ok::<_, Damaged>(
+                tombstones.hide(version, &mut block, layout).then_some((block, layout)),
+            )
+        };
+        match target {
             PurgeTarget::RecentRows(RecentRows { tenant, kind: Kind::Deltas(layout), .. }) => {
-                Some((tenant.clone(), *layout, Tier::Raw))
+                match purged(tenant, *layout, Tier::Raw)? {
+                    Some((block, _)) if block.is_empty() => batch.delete(family, key.to_vec()),
+                    Some((block, layout)) => batch.put(
+                        family,
+                        key.to_vec(),
+                        block.encode(layout, Tier::Raw.width_ms(layout)),
+                    ),
+                    None => {}
+                }
             }
-            PurgeTarget::MonthOfBlocks(tier, _) => {
-                BlockKey::decode(key).map(|(key, _)| (key.tenant, key.layout, *tier))
+            PurgeTarget::MonthOfBlocks(..) => {
+                let (of_block, _) = BlockKey::decode(key).ok_or(DecodeError::Bad("key"))?;
+                match purged(&of_block.tenant, of_block.layout, of_block.tier)? {
+                    Some((block, _)) if block.is_empty() => delete_block(batch, &of_block, key),
+                    Some((block, layout)) => {
+                        put_block(batch, &of_block, key.to_vec(), &block, layout)
+                    }
+                    None => {}
+                }
             }
             PurgeTarget::DayOfExemplars(_) => {
                 let mut exemplars = exemplars::decode(value)?;
@@ -118,29 +144,16 @@ impl Writer {
                         batch.put(family, key.to_vec(), exemplars::encode(&exemplars));
                     }
                 }
-                return Ok(());
             }
-            PurgeTarget::RecentRows(_) | PurgeTarget::MonthOfSamples(_) => None,
-        };
-        if let Some((tenant, layout, tier)) = delta_row {
-            let Some(layout) = self.layouts.get(&(tenant, layout)) else { return Ok(()) };
-            let width_ms = tier.width_ms(layout);
-            let mut block = Block::decode(value, layout, width_ms)?;
-            if tombstones.hide(version, &mut block, layout) {
-                if block.is_empty() {
-                    batch.delete(family, key.to_vec());
-                } else {
-                    batch.put(family, key.to_vec(), block.encode(layout, width_ms));
+            PurgeTarget::RecentRows(_) | PurgeTarget::MonthOfSamples(_) => {
+                let mut points = samples::decode(value)?;
+                if tombstones.hide_points(version, &mut points) {
+                    if points.is_empty() {
+                        batch.delete(family, key.to_vec());
+                    } else {
+                        batch.put(family, key.to_vec(), samples::encode(&points));
+                    }
                 }
-            }
-            return Ok(());
-        }
-        let mut points = samples::decode(value)?;
-        if tombstones.hide_points(version, &mut points) {
-            if points.is_empty() {
-                batch.delete(family, key.to_vec());
-            } else {
-                batch.put(family, key.to_vec(), samples::encode(&points));
             }
         }
         Ok(())

@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{
-    Deltas, Exemplars, ExemplarsByGroup, GroupId, Labels, Layout, LayoutId, Section, SeriesId,
-    Tenant, sections,
+    Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Point, Section, Tenant,
+    sections,
 };
 
 use super::pending_index::PendingIndex;
+use super::samples::SampleBatch;
 use crate::family::Day;
 use crate::family::blocks::Block;
 use crate::family::dictionary::SeriesRef;
-use crate::family::samples::{self, Points};
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
 
@@ -33,7 +33,7 @@ pub(crate) struct HeadBatch {
 pub(crate) struct TenantBatch {
     /// Sorted by id.
     pub(crate) layouts: Vec<LayoutBatch>,
-    pub(crate) samples: BTreeMap<SeriesId, Points>,
+    pub(crate) samples: SampleBatch,
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
     /// Number of samples that were dropped, since another value already existed for their time.
     pub(crate) conflicts: u64,
@@ -57,12 +57,12 @@ const NODE_BYTES: usize = 64;
 
 impl HeadBatch {
     /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions and days need not be
-    /// stored again. `drop_unwanted` removes samples that are too old or too far in the future.
+    /// stored again. `wanted` leaves out the samples that are too old or too far in the future.
     pub(crate) fn read(
         payload: &[u8],
         is_home: impl Fn(u128) -> bool,
         active_series: &ActiveSeriesCache,
-        mut drop_unwanted: impl FnMut(&Tenant, &mut Points),
+        mut wanted: impl for<'p> FnMut(&Tenant, &'p [Point]) -> &'p [Point],
     ) -> Result<Self, DecodeError> {
         let mut batch = HeadBatch::default();
         let mut has_strays = false;
@@ -89,22 +89,23 @@ impl HeadBatch {
                     );
                     of_layout.push(id, deltas.bytes());
                 }
-                Section::Series { id, labels, mut points } => {
+                Section::Series { id, labels, points } => {
                     has_strays |= !is_home(id.0);
-                    drop_unwanted(tenant, &mut points);
+                    let points = wanted(tenant, points);
                     if points.is_empty() {
                         return Ok(());
                     }
-                    let days: Vec<_> = points.keys().map(|time_ms| Day::of(*time_ms)).collect();
+                    let days: Vec<_> =
+                        points.iter().map(|(time_ms, _)| Day::of(*time_ms)).collect();
                     days.iter().for_each(|day| of_tenant.ingested.add(*day, 1));
-                    let definition = || encode_labels(&labels);
+                    let definition = || labels.into();
                     of_tenant.pending_index.insert(
                         SeriesRef::Series(id),
                         days,
                         active_series,
                         definition,
                     );
-                    of_tenant.samples.insert(id, points);
+                    of_tenant.samples.push(id, points);
                 }
             }
             Ok(())
@@ -189,12 +190,6 @@ fn days_of(
     Ok(days)
 }
 
-fn encode_labels(labels: &Labels) -> Vec<u8> {
-    let mut w = tributary_spanmetrics::codec::Writer::new();
-    labels.encode(&mut w);
-    w.into_bytes()
-}
-
 impl TenantBatch {
     fn is_empty(&self) -> bool {
         self.samples.is_empty()
@@ -208,7 +203,7 @@ impl TenantBatch {
                 let has = |of_layout: &LayoutBatch| of_layout.groups.binary_search(&id).is_ok();
                 self.exemplars.contains_key(&id) || self.layouts.iter().any(has)
             }
-            SeriesRef::Series(id) => self.samples.contains_key(&id),
+            SeriesRef::Series(id) => self.samples.get(id).is_some(),
         }
     }
 
@@ -219,10 +214,7 @@ impl TenantBatch {
                 Err(at) => self.layouts.insert(at, theirs.clone()),
             }
         }
-        for (id, points) in &later.samples {
-            let mine = self.samples.entry(*id).or_default();
-            self.conflicts += samples::add_later(mine, points.clone());
-        }
+        self.conflicts += self.samples.add(&later.samples);
         for (id, exemplars) in &later.exemplars {
             self.exemplars.entry(*id).or_default().merge(exemplars);
         }
@@ -231,6 +223,7 @@ impl TenantBatch {
     }
 
     fn shrink(&mut self) {
+        self.samples.shrink();
         for of_layout in &mut self.layouts {
             of_layout.groups.shrink_to_fit();
             of_layout.ends.shrink_to_fit();
@@ -239,11 +232,11 @@ impl TenantBatch {
     }
 
     fn bytes(&self) -> usize {
-        let points = self.samples.values().map(|points| NODE_BYTES * (1 + points.len()));
         let exemplars = self.exemplars.values().map(|all| NODE_BYTES * (1 + all.len()));
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
         NODE_BYTES
-            + deltas.chain(points).chain(exemplars).sum::<usize>()
+            + deltas.chain(exemplars).sum::<usize>()
+            + self.samples.bytes()
             + self.pending_index.bytes()
     }
 }

@@ -6,16 +6,18 @@
 
 use std::sync::Arc;
 
-use tributary_spanmetrics::{Deltas, GroupId, LayoutId, Tenant};
+use tributary_spanmetrics::{Deltas, GroupId, LayoutId, Point, SeriesId, Tenant};
 
 use crate::family::dictionary::SeriesRef;
 use crate::shard::model::tombstones::TombstoneSet;
 
 mod batch;
 mod pending_index;
+mod samples;
 
 pub(crate) use batch::{HeadBatch, LayoutBatch, TenantBatch};
 pub(crate) use pending_index::IndexEntry;
+pub(crate) use samples::keep_first_values;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Head {
@@ -100,6 +102,16 @@ impl Head {
         runs.iter().for_each(|run| all.extend(run.groups()));
         // The sort must be stable. It is fast, since the input consists of sorted runs.
         all.sort_by_key(|(group, _)| *group);
+        all
+    }
+
+    /// The same for a tenant's samples, each part with the number of entries applied up to it.
+    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, &[Point])> {
+        let runs = self.by_entry(tenant).map(|(entry, batch)| {
+            batch.samples.iter().map(move |(id, points)| (id, entry, points))
+        });
+        let mut all = Vec::from_iter(runs.flatten());
+        all.sort_by_key(|(series, ..)| *series);
         all
     }
 }

@@ -1,0 +1,323 @@
+//! Reads the body of a request in place: labels go from its bytes straight into the journal's encoding.
+
+use axum::http::HeaderMap;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use prost::encoding::decode_varint;
+use tributary_spanmetrics::{Point, RequestSamples, RequestSamplesBuilder, SampleValue, Tenant};
+
+/// The maximum size of a request, both compressed and decompressed. Prometheus sends some hundred kilobytes.
+pub(super) const MAX_BYTES: usize = 32 << 20;
+/// The maximum size of one series in a request, the memory of all samples with their labels, and the number of symbols. They keep a
+/// small request from using much memory.
+const MAX_SERIES_BYTES: usize = 2 << 20;
+const MAX_DECODED_BYTES: usize = 64 << 20;
+const MAX_SYMBOLS: usize = 1 << 20;
+
+const MALFORMED: &str = "the body is no valid protobuf message of remote write";
+const TOO_MUCH: &str = "the request has too many samples and labels: lower max_samples_per_send";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Format {
+    is_version_2: bool,
+    /// vmagent prefers zstd to snappy.
+    is_zstd: bool,
+}
+
+impl Format {
+    /// The error says what is not supported.
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, String> {
+        let header =
+            |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let message = header(CONTENT_TYPE)
+            .split(';')
+            .find_map(|parameter| parameter.trim().strip_prefix("proto="));
+        let is_version_2 = match message {
+            None | Some("prometheus.WriteRequest") => false,
+            Some("io.prometheus.write.v2.Request") => true,
+            Some(other) => {
+                return Err(format!(
+                    "the message {other} is not supported: send remote write 1.0 or 2.0"
+                ));
+            }
+        };
+        match header(CONTENT_ENCODING) {
+            encoding @ ("" | "snappy" | "zstd") => {
+                Ok(Format { is_version_2, is_zstd: encoding == "zstd" })
+            }
+            other => Err(format!("the encoding {other} is not supported: send snappy or zstd")),
+        }
+    }
+
+    fn decompress(self, body: &[u8]) -> Result<Vec<u8>, String> {
+        let stated = if self.is_zstd {
+            zstd::zstd_safe::get_frame_content_size(body)
+                .ok()
+                .flatten()
+                .and_then(|length| length.try_into().ok())
+        } else {
+            snap::raw::decompress_len(body).ok()
+        };
+        if let Some(length) = stated.filter(|length| *length > MAX_BYTES) {
+            return Err(format!("the request has {length} bytes, and {MAX_BYTES} are allowed"));
+        }
+        if self.is_zstd {
+            zstd::bulk::decompress(body, stated.unwrap_or(MAX_BYTES)).map_err(|error| {
+                format!("the body is no zstd frame of at most {MAX_BYTES} bytes: {error}")
+            })
+        } else {
+            snap::raw::Decoder::new()
+                .decompress_vec(body)
+                .map_err(|error| format!("the body is no snappy block: {error}"))
+        }
+    }
+}
+
+/// Returns the samples, and the number of native histograms. Exemplars and metadata are left out.
+pub(super) fn decode(
+    tenant: &Tenant,
+    format: Format,
+    body: &[u8],
+) -> Result<(RequestSamples, usize), String> {
+    let message = format.decompress(body)?;
+    let mut reader = SeriesReader {
+        symbols: format.is_version_2.then(|| symbols(&message)).transpose()?,
+        ..SeriesReader::default()
+    };
+    let (mut samples, mut rest) = (RequestSamplesBuilder::new(tenant), &message[..]);
+    let series_tag = if format.is_version_2 { 5 } else { 1 };
+    while let Some((tag, value)) = next_field(&mut rest)? {
+        let (true, Value::Bytes(series)) = (tag == series_tag, value) else { continue };
+        reader.read(series)?;
+        let label_bytes: usize =
+            reader.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if samples.bytes() + label_bytes > MAX_DECODED_BYTES {
+            return Err(TOO_MUCH.into());
+        }
+        samples.add(&mut reader.labels, &reader.points);
+        if reader.labels.is_empty() && !reader.points.is_empty() {
+            return Err("a series has no labels".into());
+        }
+    }
+    Ok((samples.finish(), reader.histograms))
+}
+
+/// The texts to which the labels of version 2.0 refer.
+fn symbols(mut message: &[u8]) -> Result<Vec<&str>, &'static str> {
+    let mut symbols = Vec::new();
+    while let Some(field) = next_field(&mut message)? {
+        match field {
+            (4, _) if symbols.len() == MAX_SYMBOLS => return Err(TOO_MUCH),
+            (4, Value::Bytes(symbol)) => symbols.push(text(symbol)?),
+            _ => {}
+        }
+    }
+    Ok(symbols)
+}
+
+/// Reads one series after the other into the same memory.
+#[derive(Default)]
+struct SeriesReader<'a> {
+    /// `None` in version 1.0.
+    symbols: Option<Vec<&'a str>>,
+    labels: Vec<(&'a str, &'a str)>,
+    points: Vec<Point>,
+    /// The native histograms of all series so far.
+    histograms: usize,
+}
+
+impl<'a> SeriesReader<'a> {
+    fn read(&mut self, mut series: &'a [u8]) -> Result<(), &'static str> {
+        if series.len() > MAX_SERIES_BYTES {
+            return Err(TOO_MUCH);
+        }
+        let SeriesReader { symbols, labels, points, histograms } = self;
+        labels.clear();
+        points.clear();
+        // In version 2.0, references to names and values alternate.
+        let mut name = None;
+        let mut refer = |symbols: &[&'a str], reference: u64| {
+            let symbol = *symbols
+                .get(reference as usize)
+                .ok_or("a label refers to a symbol that the request does not have")?;
+            let pair = name.map(|name| (name, symbol));
+            name = pair.is_none().then_some(symbol);
+            Ok::<_, &str>(pair)
+        };
+        while let Some(field) = next_field(&mut series)? {
+            match (field, symbols.as_deref()) {
+                ((1, Value::Bytes(pair)), None) => labels.push(label(pair)?),
+                ((1, Value::Number(reference)), Some(symbols)) => {
+                    labels.extend(refer(symbols, reference)?)
+                }
+                ((1, Value::Bytes(mut packed)), Some(symbols)) => {
+                    while !packed.is_empty() {
+                        labels.extend(refer(symbols, number(&mut packed)?)?);
+                    }
+                }
+                ((2, Value::Bytes(sample)), _) => points.push(point(sample)?),
+                ((4, _), None) | ((3, _), Some(_)) => *histograms += 1,
+                _ => {}
+            }
+        }
+        name.map_or(Ok(()), |_| Err("a label has a name and no value"))
+    }
+}
+
+fn label(mut message: &[u8]) -> Result<(&str, &str), &'static str> {
+    let mut label = ("", "");
+    while let Some(field) = next_field(&mut message)? {
+        match field {
+            (1, Value::Bytes(name)) => label.0 = text(name)?,
+            (2, Value::Bytes(value)) => label.1 = text(value)?,
+            _ => {}
+        }
+    }
+    Ok(label)
+}
+
+fn point(mut message: &[u8]) -> Result<Point, &'static str> {
+    let mut point = (0, SampleValue(0));
+    while let Some(field) = next_field(&mut message)? {
+        match field {
+            (1, Value::Fixed64(bits)) => point.1 = SampleValue(bits),
+            (2, Value::Number(time_ms)) => point.0 = time_ms as i64,
+            _ => {}
+        }
+    }
+    Ok(point)
+}
+
+enum Value<'a> {
+    Number(u64),
+    Fixed64(u64),
+    Bytes(&'a [u8]),
+    Fixed32,
+}
+
+/// Takes the next field of a protobuf message, and returns it with its number.
+#[inline]
+fn next_field<'a>(message: &mut &'a [u8]) -> Result<Option<(u64, Value<'a>)>, &'static str> {
+    if message.is_empty() {
+        return Ok(None);
+    }
+    let key = number(message)?;
+    let value = match key & 7 {
+        0 => Value::Number(number(message)?),
+        1 => Value::Fixed64(u64::from_le_bytes(
+            take(message, 8)?.try_into().expect("8 bytes were taken"),
+        )),
+        2 => {
+            let length = number(message)?;
+            Value::Bytes(take(message, length as usize)?)
+        }
+        5 => take(message, 4).map(|_| Value::Fixed32)?,
+        _ => return Err(MALFORMED),
+    };
+    Ok(Some((key >> 3, value)))
+}
+
+fn number(message: &mut &[u8]) -> Result<u64, &'static str> {
+    decode_varint(message).map_err(|_| MALFORMED)
+}
+
+fn take<'a>(message: &mut &'a [u8], length: usize) -> Result<&'a [u8], &'static str> {
+    message.split_off(..length).ok_or(MALFORMED)
+}
+
+fn text(bytes: &[u8]) -> Result<&str, &'static str> {
+    str::from_utf8(bytes).map_err(|_| "a label is not valid UTF-8")
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+    use prost::encoding::{bytes, double, int64, uint32};
+
+    use super::*;
+
+    const VERSION_1: Format = Format { is_version_2: false, is_zstd: false };
+    const VERSION_2: Format = Format { is_version_2: true, is_zstd: false };
+
+    fn field(tag: u32, content: impl AsRef<[u8]>) -> Vec<u8> {
+        let mut field = Vec::new();
+        bytes::encode(tag, &content.as_ref().to_vec(), &mut field);
+        field
+    }
+
+    fn sample() -> Vec<u8> {
+        let mut sample = Vec::new();
+        double::encode(1, &1.5, &mut sample);
+        int64::encode(2, &-7, &mut sample);
+        field(2, sample)
+    }
+
+    fn read(format: Format, message: &[u8]) -> Result<(RequestSamples, usize), String> {
+        let body = if format.is_zstd {
+            zstd::bulk::compress(message, 1).unwrap()
+        } else {
+            snap::raw::Encoder::new().compress_vec(message).unwrap()
+        };
+        decode(&Tenant::default(), format, &body)
+    }
+
+    fn version_2(symbols: &[&str], references: &[u32], rest: &[u8]) -> Vec<u8> {
+        let mut series = rest.to_vec();
+        uint32::encode_packed(1, references, &mut series);
+        [field(5, series), symbols.iter().flat_map(|symbol| field(4, symbol)).collect()].concat()
+    }
+
+    #[test]
+    fn all_formats_give_the_same_samples_and_count_histograms() {
+        let mut expected = RequestSamplesBuilder::new(&Tenant::default());
+        expected.add(&mut vec![("__name__", "up")], &[(-7, 1.5.into())]);
+        let expected = Ok((expected.finish(), 1));
+        let first = field(
+            1,
+            [field(1, [field(1, "__name__"), field(2, "up")].concat()), sample(), field(4, "")]
+                .concat(),
+        );
+        assert_eq!(read(VERSION_1, &first), expected);
+        assert_eq!(read(Format { is_zstd: true, ..VERSION_1 }, &first), expected);
+        assert_eq!(
+            read(
+                VERSION_2,
+                &version_2(&["", "up", "__name__"], &[2, 1], &[sample(), field(3, "")].concat())
+            ),
+            expected
+        );
+        assert!((1..first.len()).all(|length| read(VERSION_1, &first[..length]).is_err()));
+    }
+
+    #[test]
+    fn wrong_references_and_bombs_are_refused() {
+        let refusal = |symbols: &[&str], references: &[u32]| {
+            read(VERSION_2, &version_2(symbols, references, &sample())).unwrap_err()
+        };
+        assert!(refusal(&["", "a"], &[1, 2]).contains("refers to"));
+        assert!(refusal(&["", "a"], &[1]).contains("no value"));
+        assert!(refusal(&["", "a"], &[1, 0]).contains("no labels"));
+        assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 100]).contains("too many"));
+        assert!(
+            read(Format { is_zstd: true, ..VERSION_1 }, &vec![0; MAX_BYTES + 1])
+                .is_err_and(|reason| reason.contains("allowed"))
+        );
+        assert!(decode(&Tenant::default(), VERSION_1, b"\xff\xff\xff\xff\x7f").is_err());
+    }
+
+    #[test]
+    fn format_follows_the_headers() {
+        let format = |name, value| {
+            Format::of(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))]))
+        };
+        assert_eq!(format(CONTENT_TYPE, "application/x-protobuf"), Ok(VERSION_1));
+        assert_eq!(
+            format(CONTENT_TYPE, "application/x-protobuf; proto=io.prometheus.write.v2.Request"),
+            Ok(VERSION_2)
+        );
+        assert_eq!(format(CONTENT_ENCODING, "zstd"), Ok(Format { is_zstd: true, ..VERSION_1 }));
+        assert!(
+            format(CONTENT_TYPE, "application/x-protobuf;proto=other").is_err()
+                && format(CONTENT_ENCODING, "gzip").is_err()
+        );
+    }
+}

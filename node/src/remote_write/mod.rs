@@ -1,0 +1,169 @@
+//! `POST /api/v1/write`: samples of a Prometheus or a vmagent, by the remote write protocol 1.0 or 2.0.
+//!
+//! They go through the journal of this process's own edge, and are acknowledged once they are durable there. So a sender
+//! repeats only what was not acknowledged, and a repeated sample changes nothing.
+
+mod decode;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::State;
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tributary_access::{Access, Caller, TenantSlots, Volume};
+use tributary_edge::{EdgeHandle, IngestError, SampleDelivery};
+use tributary_proto::{Counter, Metric};
+use tributary_spanmetrics::Tenant;
+
+use self::decode::{Format, MAX_BYTES, decode};
+
+/// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
+const MAX_WAITING: usize = 128;
+/// Requests that are handled at the same time. Further ones wait, and their bodies are not read yet.
+const MAX_REQUESTS: usize = 8;
+/// How long a body may take to arrive.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone)]
+pub(crate) struct RemoteWrite {
+    edge: EdgeHandle,
+    access: Arc<Access>,
+    permits: Arc<Semaphore>,
+    /// A tenant among others gets half of the permits at most.
+    tenant_permits: Arc<TenantSlots>,
+    waiting: Arc<TenantSlots>,
+    metrics: Arc<RemoteWriteMetrics>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RemoteWriteMetrics {
+    samples: Counter,
+    refused: Counter,
+}
+
+impl RemoteWriteMetrics {
+    pub(crate) fn collect(&self) -> Vec<Metric> {
+        vec![
+            self.samples.metric(
+                "tributary_remote_write_samples_total",
+                "Samples that were stored from remote write requests.",
+            ),
+            self.refused.metric(
+                "tributary_remote_write_requests_refused_total",
+                "Remote write requests that were answered with an error.",
+            ),
+        ]
+    }
+}
+
+impl RemoteWrite {
+    pub(crate) fn new(edge: EdgeHandle, access: Arc<Access>) -> Self {
+        let permits = Arc::new(Semaphore::new(MAX_REQUESTS));
+        RemoteWrite {
+            edge,
+            access,
+            permits,
+            tenant_permits: Arc::default(),
+            waiting: Arc::default(),
+            metrics: Arc::default(),
+        }
+    }
+
+    pub(crate) fn metrics(&self) -> &Arc<RemoteWriteMetrics> {
+        &self.metrics
+    }
+
+    pub(crate) fn router(self) -> Router {
+        Router::new().route("/api/v1/write", post(write)).with_state(self)
+    }
+}
+
+type Refusal = (StatusCode, String);
+
+async fn write(
+    State(target): State<RemoteWrite>,
+    Extension(Caller { tenant, .. }): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
+    if let Err(over) = target.edge.admit_samples(&tenant) {
+        target.metrics.refused.add(1);
+        return (
+            StatusCode::TOO_MANY_REQUESTS,
+            [(RETRY_AFTER, over.retry_after_s)],
+            over.to_string(),
+        )
+            .into_response();
+    }
+    let outcome = match Format::of(&headers) {
+        Ok(format) => target.store(&tenant, format, body).await,
+        Err(reason) => Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, reason)),
+    };
+    let (samples, outcome) = match outcome {
+        Ok((samples, 0)) => (samples, Ok(StatusCode::NO_CONTENT)),
+        Ok((samples, histograms)) => {
+            let reason = format!(
+                "{histograms} native histograms were dropped, since they are not supported; all other samples were stored"
+            );
+            (samples, Err((StatusCode::BAD_REQUEST, reason)))
+        }
+        Err(refusal) => (0, Err(refusal)),
+    };
+    target.metrics.refused.add(u64::from(outcome.is_err()));
+    // Without these, a sender of version 2.0 assumes that nothing was stored.
+    let written = [
+        ("x-prometheus-remote-write-samples-written", samples),
+        ("x-prometheus-remote-write-histograms-written", 0),
+        ("x-prometheus-remote-write-exemplars-written", 0),
+    ];
+    (written, outcome).into_response()
+}
+
+impl RemoteWrite {
+    /// Returns the numbers of samples that were stored, and of native histograms. A sender drops what is answered with a status of 400 to 499, and repeats the rest.
+    async fn store(
+        &self,
+        tenant: &Tenant,
+        format: Format,
+        body: Body,
+    ) -> Result<(u64, usize), Refusal> {
+        let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
+        let waiting = self.waiting.of(tenant, MAX_WAITING).try_acquire_owned();
+        let _waiting = waiting.map_err(|_| {
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("{MAX_WAITING} requests of this tenant wait already: try again"),
+            )
+        })?;
+        let own = self.tenant_permits.of(
+            tenant,
+            if self.access.is_shared(tenant) { MAX_REQUESTS / 2 } else { MAX_REQUESTS },
+        );
+        let _own_permit = own.acquire().await.expect("never closed");
+        let _permit = self.permits.acquire().await.expect("never closed");
+        let body = timeout(READ_TIMEOUT, to_bytes(body, MAX_BYTES)).await;
+        // Prometheus would drop what is answered with the status for timeouts.
+        let late = |_| (StatusCode::SERVICE_UNAVAILABLE, "the body did not arrive in time".into());
+        let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
+        let (samples, histograms) = decode(tenant, format, &body).map_err(bad)?;
+        let count = samples.len() as u64;
+        let written = self.edge.ingest_series(samples, SampleDelivery::Soon).await;
+        written.map_err(|error: IngestError| {
+            if error.is_retryable() {
+                (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+            } else {
+                bad(error.to_string())
+            }
+        })?;
+        self.metrics.samples.add(count);
+        self.access.account(tenant).add(Volume::Samples, count);
+        Ok((count, histograms))
+    }
+}

@@ -1,0 +1,217 @@
+//! The samples of one request, from the receiver through the journal to the batches of a flush.
+//!
+//! Labels are encoded once, as batches have them, and are only copied from then on. A series costs a hash, and no allocation.
+
+use std::ops::Range;
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::labels::Labels;
+use crate::sample::{Point, SampleValue, SeriesId, SeriesIds};
+use crate::tenant::Tenant;
+
+/// Series in the order of the request. One may occur several times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestSamples {
+    tenant: Tenant,
+    /// The encoded labels of all series.
+    labels: Vec<u8>,
+    points: Vec<Point>,
+    series: Vec<SeriesEntry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct SeriesEntry {
+    id: SeriesId,
+    labels: Range<usize>,
+    points: Range<usize>,
+}
+
+/// A series of a request, as a flush sorts it.
+#[derive(Clone, Copy)]
+pub(crate) struct SampleRow<'a> {
+    pub(crate) tenant: &'a Tenant,
+    pub(crate) id: SeriesId,
+    labels: &'a [u8],
+    points: &'a [Point],
+}
+
+pub struct RequestSamplesBuilder {
+    samples: RequestSamples,
+    ids: SeriesIds,
+}
+
+impl RequestSamplesBuilder {
+    pub fn new(tenant: &Tenant) -> Self {
+        let samples = RequestSamples {
+            tenant: tenant.clone(),
+            labels: Vec::new(),
+            points: Vec::new(),
+            series: Vec::new(),
+        };
+        RequestSamplesBuilder { samples, ids: SeriesIds::of(tenant) }
+    }
+
+    /// Adds a series. Its labels become what [`Labels::from_pairs`] would make of them.
+    pub fn add(&mut self, labels: &mut Vec<(&str, &str)>, points: &[Point]) {
+        if !labels.is_sorted_by(|a, b| a.0 < b.0) {
+            // The sort is stable, and the last value of a name counts.
+            labels.reverse();
+            labels.sort_by_key(|(name, _)| *name);
+            labels.dedup_by_key(|(name, _)| *name);
+        }
+        labels.retain(|(_, value)| !value.is_empty());
+        let begin = self.samples.labels.len();
+        let mut w = Writer::onto(std::mem::take(&mut self.samples.labels));
+        Labels::encode_pairs(labels.iter().copied(), &mut w);
+        self.samples.labels = w.into_bytes();
+        self.end_series(begin, points);
+    }
+
+    /// The memory that the samples take so far.
+    pub fn bytes(&self) -> usize {
+        self.samples.bytes()
+    }
+
+    pub fn finish(self) -> RequestSamples {
+        self.samples
+    }
+
+    /// Adds the series whose labels are at the end, from `begin` on. A series without points is left out.
+    fn end_series(&mut self, begin: usize, new: &[Point]) {
+        let RequestSamples { labels, points, series, .. } = &mut self.samples;
+        if new.is_empty() {
+            return labels.truncate(begin);
+        }
+        let id = self.ids.id(&labels[begin..]);
+        series.push(SeriesEntry {
+            id,
+            labels: begin..labels.len(),
+            points: points.len()..points.len() + new.len(),
+        });
+        points.extend_from_slice(new);
+    }
+}
+
+impl RequestSamples {
+    pub fn tenant(&self) -> &Tenant {
+        &self.tenant
+    }
+
+    /// The number of samples.
+    pub fn len(&self) -> usize {
+        self.points.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.points.is_empty()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.labels.len() + size_of_val(&self.points[..]) + size_of_val(&self.series[..])
+    }
+
+    pub fn series_ids(&self) -> impl Iterator<Item = SeriesId> {
+        self.series.iter().map(|series| series.id)
+    }
+
+    pub fn encode(&self, w: &mut Writer) {
+        w.str(self.tenant.as_str());
+        w.varint_u64(self.series.len() as u64);
+        self.rows().for_each(|row| write_series(row.labels, row.points, w));
+    }
+
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        let (mut builder, mut points) = (RequestSamplesBuilder::new(&tenant), Vec::new());
+        for _ in 0..r.varint()? {
+            let begin = builder.samples.labels.len();
+            builder.samples.labels.extend_from_slice(read_series(r, &mut points)?);
+            builder.end_series(begin, &points);
+        }
+        Ok(builder.finish())
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = SampleRow<'_>> {
+        self.series.iter().map(|SeriesEntry { id, labels, points }| SampleRow {
+            tenant: &self.tenant,
+            id: *id,
+            labels: &self.labels[labels.clone()],
+            points: &self.points[points.clone()],
+        })
+    }
+}
+
+/// Writes the series of a tenant as a [`DeltaSet`](crate::DeltaSet) has them. The rows are sorted by id, and those of one series
+/// in the order of their arrival: of two values for one time, the first stays.
+pub(crate) fn write_rows(rows: &[SampleRow<'_>], w: &mut Writer) {
+    let series = || rows.chunk_by(|a, b| a.id == b.id);
+    w.varint_u64(series().count() as u64);
+    let mut points = Vec::new();
+    for rows in series() {
+        points.clear();
+        points.extend(rows.iter().flat_map(|row| row.points));
+        points.sort_by_key(|(time_ms, _)| *time_ms);
+        points.dedup_by_key(|(time_ms, _)| *time_ms);
+        write_series(rows[0].labels, &points, w);
+    }
+}
+
+fn write_series(labels: &[u8], points: &[Point], w: &mut Writer) {
+    w.raw(labels);
+    w.varint_u64(points.len() as u64);
+    for (time_ms, value) in points {
+        w.signed(*time_ms);
+        w.fixed(value.0.to_le_bytes());
+    }
+}
+
+/// Returns the encoded labels of a series, which it has checked, and replaces `points` by its points.
+pub(crate) fn read_series<'a>(
+    r: &mut Reader<'a>,
+    points: &mut Vec<Point>,
+) -> Result<&'a [u8], DecodeError> {
+    let mut ahead = r.clone();
+    Labels::read(&mut ahead, |_, _| {})?;
+    let labels = r.raw(r.left() - ahead.left())?;
+    points.clear();
+    for _ in 0..r.varint()? {
+        points.push((r.signed()?, SampleValue(u64::from_le_bytes(r.fixed()?))));
+    }
+    Ok(labels)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{DeltaSet, GroupTable, WindowDeltas};
+
+    proptest! {
+        #[test]
+        fn requests_give_the_batches_that_a_set_gives_after_the_journal_too(
+            requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
+        ) {
+            let (mut expected, mut all) = (DeltaSet::default(), Vec::new());
+            for (tenant, series) in &requests {
+                let tenant = Tenant::new(tenant).expect("valid");
+                let mut builder = RequestSamplesBuilder::new(&tenant);
+                for (labels, points) in series {
+                    for (time_ms, value) in points {
+                        expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time_ms, f64::from(*value));
+                    }
+                    let points = Vec::from_iter(points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())));
+                    builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
+                }
+                let (samples, mut w) = (builder.finish(), Writer::new());
+                samples.encode(&mut w);
+                let decoded = RequestSamples::decode(&mut Reader::new(&w.into_bytes()));
+                prop_assert_eq!(decoded.as_ref(), Ok(&samples));
+                all.push(samples);
+            }
+            let expected = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, part.encode())).collect();
+            prop_assert_eq!(WindowDeltas::default().batches(&all, 3, &GroupTable::new(1)), expected);
+        }
+    }
+}
