@@ -177,7 +177,8 @@ impl JournalState {
         let parts = || {
             let group_bytes = self.groups.bytes() / self.groups.len().max(1);
             let bytes = state.open.len(scope, watermark_ms) * (group_bytes + DELTA_BYTES);
-            let parts = bytes / usize::from(shards) / BATCH_BYTES + 1;
+            let sample_bytes = state.open.sample_bytes(shards).into_iter().max().unwrap_or(0);
+            let parts = (bytes / usize::from(shards) + sample_bytes) / BATCH_BYTES + 1;
             parts.min(usize::from(u16::MAX / shards)) as u16
         };
         state.open.would_take(scope, watermark_ms).then(|| FlushRecord {

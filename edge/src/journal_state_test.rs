@@ -285,6 +285,19 @@ fn an_acknowledged_flush_with_some_of_its_requests_trimmed_changes_nothing() {
 }
 
 #[test]
+fn many_samples_are_cut_into_parts() {
+    let (mut state, long) = (TestEdge::new().state, "x".repeat(10_000));
+    let mut samples = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+    for number in 0..1000 {
+        samples.add(&mut vec![("a", &number.to_string()), ("b", &long)], &[(1, 1.0.into())]);
+    }
+    state.merge_samples(Index(1), producer(1), samples.finish());
+    let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
+    let largest = state.flush(Index(2), &flush).iter().map(|batch| batch.payload.len()).max();
+    assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_BYTES), "{largest:?}");
+}
+
+#[test]
 fn a_large_flush_is_cut_into_parts_and_the_last_one_carries_the_watermark() {
     let mut edge = TestEdge::new();
     edge.boot(1);

@@ -86,14 +86,17 @@ impl OpenWindows {
     ) -> BTreeSet<ShardId> {
         let passes = |end| takes(scope, watermark_ms, end);
         let of_spans = self.deltas.shards(passes, shards, groups);
-        let mut found: BTreeSet<_> = of_spans.into_iter().map(ShardId).collect();
-        found.extend(
-            self.samples
-                .iter()
-                .flat_map(RequestSamples::series_ids)
-                .map(|id| ShardId(id.shard(shards))),
-        );
-        found
+        let of_samples = (0..shards).zip(self.sample_bytes(shards)).filter(|(_, bytes)| *bytes > 0);
+        of_spans.into_iter().chain(of_samples.map(|(shard, _)| shard)).map(ShardId).collect()
+    }
+
+    /// The size of the samples for each shard.
+    pub(crate) fn sample_bytes(&self, shards: u16) -> Vec<usize> {
+        let mut of_shards = vec![0; shards.into()];
+        for (id, bytes) in self.samples.iter().flat_map(RequestSamples::series_bytes) {
+            of_shards[usize::from(id.shard(shards))] += bytes;
+        }
+        of_shards
     }
 
     pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> FlushedWindows {

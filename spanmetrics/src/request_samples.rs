@@ -67,11 +67,6 @@ impl RequestSamplesBuilder {
         self.end_series(begin, points);
     }
 
-    /// The memory that the samples take so far.
-    pub fn bytes(&self) -> usize {
-        self.samples.bytes()
-    }
-
     pub fn finish(self) -> RequestSamples {
         self.samples
     }
@@ -110,8 +105,9 @@ impl RequestSamples {
         self.labels.len() + size_of_val(&self.points[..]) + size_of_val(&self.series[..])
     }
 
-    pub fn series_ids(&self) -> impl Iterator<Item = SeriesId> {
-        self.series.iter().map(|series| series.id)
+    /// The id of each series, with about the bytes that it takes in a batch.
+    pub fn series_bytes(&self) -> impl Iterator<Item = (SeriesId, usize)> {
+        self.rows().map(|row| (row.id, row.labels.len() + size_of_val(row.points)))
     }
 
     pub fn encode(&self, w: &mut Writer) {

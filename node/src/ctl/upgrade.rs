@@ -61,7 +61,7 @@ impl WantedReleases {
 pub(super) async fn run(command: UpgradeCommand) -> Result<()> {
     match command {
         UpgradeCommand::Status { wait: false, admin, .. } => {
-            print_rollout(&get(&admin).await?, admin.output)
+            print_rollout(&get(&admin).await?, admin.output);
         }
         UpgradeCommand::Status { wanted, admin, .. } => wait(&admin, &wanted).await?,
         UpgradeCommand::Retry(admin) => {
@@ -78,7 +78,7 @@ pub(super) async fn run(command: UpgradeCommand) -> Result<()> {
             match admin.output {
                 Output::Json => print_json(&json!({ "level": level })),
                 Output::Table => {
-                    println!("The upgrade is finished: the cluster uses format level {level}.")
+                    println!("The upgrade is finished: the cluster uses format level {level}.");
                 }
             }
         }

@@ -88,7 +88,7 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
             };
             match call_any(&cores.addresses, cores.authority, find).await {
                 Ok(served) => {
-                    println!("{} https://{}{ARCHIVE_PATH}", served.archive_sha256, served.address)
+                    println!("{} https://{}{ARCHIVE_PATH}", served.archive_sha256, served.address);
                 }
                 Err(CallError::Refused(reason) | CallError::Unavailable(reason)) => bail!(reason),
             }

@@ -12,6 +12,8 @@ pub(super) const MAX_BYTES: usize = 32 << 20;
 const MAX_SERIES_BYTES: usize = 2 << 20;
 const MAX_DECODED_BYTES: usize = 64 << 20;
 const MAX_SYMBOLS: usize = 1 << 20;
+/// The memory of a series without its labels and points.
+const SERIES_OVERHEAD_BYTES: usize = 48;
 
 const MALFORMED: &str = "the body is no valid protobuf message of remote write";
 const TOO_MUCH: &str = "the request has too many samples and labels: lower max_samples_per_send";
@@ -84,13 +86,16 @@ pub(super) fn decode(
         ..SeriesReader::default()
     };
     let (mut samples, mut rest) = (RequestSamplesBuilder::new(tenant), &message[..]);
+    let mut decoded_bytes = 0;
     let series_tag = if format.is_version_2 { 5 } else { 1 };
     while let Some((tag, value)) = next_field(&mut rest)? {
         let (true, Value::Bytes(series)) = (tag == series_tag, value) else { continue };
         reader.read(series)?;
-        let label_bytes: usize =
-            reader.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
-        if samples.bytes() + label_bytes > MAX_DECODED_BYTES {
+        // Labels that are dropped count too, since they take time.
+        let label_bytes = reader.labels.iter().map(|(name, value)| 2 + name.len() + value.len());
+        let series_bytes = label_bytes.sum::<usize>() + size_of_val(&reader.points[..]);
+        decoded_bytes += SERIES_OVERHEAD_BYTES + series_bytes;
+        if series_bytes > MAX_SERIES_BYTES || decoded_bytes > MAX_DECODED_BYTES {
             return Err(TOO_MUCH.into());
         }
         samples.add(&mut reader.labels, &reader.points);
@@ -147,7 +152,7 @@ impl<'a> SeriesReader<'a> {
             match (field, symbols.as_deref()) {
                 ((1, Value::Bytes(pair)), None) => labels.push(label(pair)?),
                 ((1, Value::Number(reference)), Some(symbols)) => {
-                    labels.extend(refer(symbols, reference)?)
+                    labels.extend(refer(symbols, reference)?);
                 }
                 ((1, Value::Bytes(mut packed)), Some(symbols)) => {
                     while !packed.is_empty() {
@@ -296,7 +301,10 @@ mod tests {
         assert!(refusal(&["", "a"], &[1, 2]).contains("refers to"));
         assert!(refusal(&["", "a"], &[1]).contains("no value"));
         assert!(refusal(&["", "a"], &[1, 0]).contains("no labels"));
-        assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 100]).contains("too many"));
+        assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 4]).contains("too many"));
+        let without_samples = version_2(&[], &[1, 1], &[]).repeat(1000);
+        let symbols = version_2(&["", &"x".repeat(1 << 19)], &[], &[]);
+        assert_eq!(read(VERSION_2, &[without_samples, symbols].concat()), Err(TOO_MUCH.into()));
         assert!(
             read(Format { is_zstd: true, ..VERSION_1 }, &vec![0; MAX_BYTES + 1])
                 .is_err_and(|reason| reason.contains("allowed"))

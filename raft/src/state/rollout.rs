@@ -132,7 +132,7 @@ impl Rollout {
                 known.failures.drain(..known.failures.len().saturating_sub(MAX_FAILURES));
             }
             RolloutChange::ForgetFailures => {
-                self.nodes.values_mut().for_each(|known| known.failures.clear())
+                self.nodes.values_mut().for_each(|known| known.failures.clear());
             }
         }
         Ok(())

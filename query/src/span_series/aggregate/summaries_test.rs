@@ -128,7 +128,7 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
     let (range, mut windows) = ((MIDNIGHT, MIDNIGHT + 24 * HOUR_MS), 0);
     for view in world.store.views() {
         let count = |_, history: &mut GroupHistory| {
-            windows += history.layouts.values().map(|of| of.windows.len()).sum::<usize>()
+            windows += history.layouts.values().map(|of| of.windows.len()).sum::<usize>();
         };
         view.read_histories(&tenant, &[group], range, Projection::Counts, Some(&precision), count)
             .await

@@ -130,7 +130,7 @@ impl Writer {
                 match purged(&of_block.tenant, of_block.layout, of_block.tier)? {
                     Some((block, _)) if block.is_empty() => delete_block(batch, &of_block, key),
                     Some((block, layout)) => {
-                        put_block(batch, &of_block, key.to_vec(), &block, layout)
+                        put_block(batch, &of_block, key.to_vec(), &block, layout);
                     }
                     None => {}
                 }
