@@ -1,6 +1,6 @@
 //! The deltas of the open windows, collected from requests until a flush takes them.
 //!
-//! They hold the same deltas as a [`DeltaSet`], in flat tables: adding a request takes one hash lookup and
+//! They hold the same deltas as a [`DeltaSet`](crate::DeltaSet), in flat tables: adding a request takes one hash lookup and
 //! one addition for each cell. A flush encodes them as one batch for each shard, in `DeltaSet`'s canonical
 //! encoding.
 
