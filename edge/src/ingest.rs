@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
 use tributary_access::{OverLimit, Volume};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_journal::plants::{self, Plant};
@@ -66,6 +67,7 @@ pub(crate) struct Command {
     pub(crate) record: Bytes,
     pub(crate) payload: CommandPayload,
     pub(crate) answer: oneshot::Sender<Result<(), IngestError>>,
+    pub(crate) queued_at: Instant,
     pub(crate) _permit: OwnedSemaphorePermit,
 }
 
@@ -316,7 +318,7 @@ impl EdgeHandle {
         };
         let _permit = self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)?;
         let (answer, synced) = oneshot::channel();
-        let command = Command { record, payload, answer, _permit };
+        let command = Command { record, payload, answer, queued_at: Instant::now(), _permit };
         self.commands.send(command).map_err(|_| IngestError::Stopping)?;
         Ok(synced)
     }

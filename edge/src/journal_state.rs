@@ -174,10 +174,11 @@ impl JournalState {
         shards: u16,
     ) -> Option<FlushRecord> {
         let state = self.producers.get(&producer)?;
+        let sample_bytes = state.open.sample_bytes(shards);
         let parts = || {
             let group_bytes = self.groups.bytes() / self.groups.len().max(1);
             let bytes = state.open.len(scope, watermark_ms) * (group_bytes + DELTA_BYTES);
-            let sample_bytes = state.open.sample_bytes(shards).into_iter().max().unwrap_or(0);
+            let sample_bytes = sample_bytes.iter().max().unwrap_or(&0);
             let parts = (bytes / usize::from(shards) + sample_bytes) / BATCH_BYTES + 1;
             parts.min(usize::from(u16::MAX / shards)) as u16
         };
@@ -186,7 +187,7 @@ impl JournalState {
             scope,
             watermark_ms,
             last_seqs: padded(&state.last_seqs, shards.into()),
-            shards: state.open.shards(scope, watermark_ms, shards, &self.groups),
+            shards: state.open.shards(scope, watermark_ms, &sample_bytes, &self.groups),
             // A shard that has the number of a damaged producer's first part may have counted the others with it.
             parts: if state.is_damaged { 1 } else { parts() },
         })
@@ -319,9 +320,8 @@ impl JournalState {
         state.watermark_ms = Some(flush.watermark_ms);
         let taken = state.open.take(flush.scope, flush.watermark_ms);
         state.totals.add(&taken.deltas, WindowEnd(running_ms));
-        // A shard's ids are a range, so the parts of that range are as many shards of a larger number.
         let (shards, parts) = (flush.last_seqs.len() as u16, flush.parts);
-        let mut payloads = taken.deltas.batches(&taken.samples, shards * parts, &self.groups);
+        let mut payloads = taken.deltas.batches(&taken.samples, shards, parts, &self.groups);
         let mut batches = Vec::with_capacity(flush.shards.len() * usize::from(parts));
         for shard in &flush.shards {
             let last_seq = flush.last_seqs[usize::from(shard.0)];

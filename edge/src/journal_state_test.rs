@@ -298,6 +298,25 @@ fn many_samples_are_cut_into_parts() {
 }
 
 #[test]
+fn many_points_of_one_series_are_cut_into_parts() {
+    let mut state = TestEdge::new().state;
+    for request in 0..40 {
+        let mut samples = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        let times = request * 10_000..(request + 1) * 10_000;
+        samples.add(&mut vec![("a", "b")], &Vec::from_iter(times.map(|time| (time, 1.0.into()))));
+        state.merge_samples(Index(request as u64), producer(1), samples.finish());
+    }
+    let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
+    let mut all = DeltaSet::default();
+    for batch in state.flush(Index(40), &flush) {
+        assert!(batch.payload.len() < 2 * BATCH_BYTES);
+        all.merge(DeltaSet::decode(&batch.payload).expect("valid"));
+    }
+    let series = all.tenants.values().flat_map(|tenant| tenant.samples.values());
+    assert_eq!(Vec::from_iter(series.map(|series| series.points.len())), [400_000]);
+}
+
+#[test]
 fn a_large_flush_is_cut_into_parts_and_the_last_one_carries_the_watermark() {
     let mut edge = TestEdge::new();
     edge.boot(1);

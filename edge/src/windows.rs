@@ -76,17 +76,18 @@ impl OpenWindows {
         self.deltas.len_of(|end| takes(scope, watermark_ms, end))
     }
 
-    /// The shards that have a batch in a flush.
+    /// The shards that have a batch in a flush. `sample_bytes` has an entry for each shard.
     pub(crate) fn shards(
         &self,
         scope: FlushScope,
         watermark_ms: i64,
-        shards: u16,
+        sample_bytes: &[usize],
         groups: &GroupTable,
     ) -> BTreeSet<ShardId> {
+        let shards = sample_bytes.len() as u16;
         let passes = |end| takes(scope, watermark_ms, end);
         let of_spans = self.deltas.shards(passes, shards, groups);
-        let of_samples = (0..shards).zip(self.sample_bytes(shards)).filter(|(_, bytes)| *bytes > 0);
+        let of_samples = (0..shards).zip(sample_bytes).filter(|(_, bytes)| **bytes > 0);
         of_spans.into_iter().chain(of_samples.map(|(shard, _)| shard)).map(ShardId).collect()
     }
 

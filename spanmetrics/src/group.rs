@@ -6,9 +6,8 @@
 
 use std::fmt;
 
-use xxhash_rust::xxh3::xxh3_128;
-
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
 use crate::tenant::Tenant;
 
@@ -56,7 +55,7 @@ impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
         let mut w = Writer::new();
         self.encode(&mut w);
-        GroupIds::of(tenant).id(&w.into_bytes())
+        GroupId(GroupId::hasher(tenant).hash(&w.into_bytes()))
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -90,28 +89,11 @@ impl Group {
     }
 }
 
-/// Computes the ids of a tenant's groups from their encodings.
-pub(crate) struct GroupIds {
-    hashed: Vec<u8>,
-    prefix: usize,
-}
-
-impl GroupIds {
-    pub(crate) fn of(tenant: &Tenant) -> Self {
-        let mut w = Writer::new();
-        w.u8(GROUP_V1);
-        w.str(tenant.as_str());
-        GroupIds { prefix: w.len(), hashed: w.into_bytes() }
-    }
-
-    pub(crate) fn id(&mut self, encoded: &[u8]) -> GroupId {
-        self.hashed.truncate(self.prefix);
-        self.hashed.extend_from_slice(encoded);
-        GroupId(xxh3_128(&self.hashed))
-    }
-}
-
 impl GroupId {
+    pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
+        IdHasher::new(GROUP_V1, tenant)
+    }
+
     pub fn shard(self, shards: u16) -> u16 {
         shard_of(self.0, shards)
     }

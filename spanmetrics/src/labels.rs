@@ -2,64 +2,93 @@
 //!
 //! As in Prometheus, an empty value means that the label is absent, so it is never stored.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::ops::Range;
 
 use crate::codec::{DecodeError, Reader, Writer};
 
 /// The label that carries a series' metric name.
 pub const METRIC_NAME: &str = "__name__";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Labels(Vec<(String, String)>);
+/// A label set in a single allocation, since a query may hold millions of them.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Labels {
+    /// Names and values in turn, each after its length.
+    text: String,
+    len: usize,
+}
+
+/// A length is written in ASCII characters of six bits each, the lowest first. This bit says that another one follows.
+const HAS_MORE: usize = 64;
 
 impl Labels {
     /// Builds a label set. If a name occurs several times, the last value is kept; empty values are
     /// dropped.
-    pub fn from_pairs<N: Into<String>, V: Into<String>>(
+    pub fn from_pairs<N: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (N, V)>,
     ) -> Self {
-        let mut labels = Labels::default();
+        let (mut labels, mut last) = (Labels::default(), 0);
         for (name, value) in pairs {
-            labels.set(name.into(), value.into());
+            let (name, value) = (name.as_ref(), value.as_ref());
+            // Mostly the names are sorted.
+            if labels.is_empty() || take_text(&mut &labels.text[last..]) < name {
+                if !value.is_empty() {
+                    last = labels.text.len();
+                    labels.push(name, value);
+                }
+            } else {
+                labels.set(name, value);
+                last = labels.places().last().map_or(0, |(place, _)| place.start);
+            }
         }
         labels
     }
 
-    pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        let (name, value) = (name.into(), value.into());
-        match (self.position(&name), value.is_empty()) {
-            (Ok(at), true) => {
-                self.0.remove(at);
-            }
-            (Ok(at), false) => self.0[at].1 = value,
-            (Err(_), true) => {}
-            (Err(at), false) => self.0.insert(at, (name, value)),
+    pub fn set(&mut self, name: impl AsRef<str>, value: impl AsRef<str>) {
+        let (name, value) = (name.as_ref(), value.as_ref());
+        let next = self.places().find(|(_, other)| *other >= name);
+        let replaced = match next {
+            Some((place, other)) if other == name => place,
+            Some((place, _)) => place.start..place.start,
+            None => self.text.len()..self.text.len(),
+        };
+        let mut new = Labels::default();
+        if !value.is_empty() {
+            new.push(name, value);
         }
+        self.len = self.len + new.len - usize::from(!replaced.is_empty());
+        self.text.replace_range(replaced, &new.text);
     }
 
     pub fn remove(&mut self, name: &str) -> Option<String> {
-        self.position(name).ok().map(|at| self.0.remove(at).1)
+        let value = self.get(name)?.to_owned();
+        self.set(name, "");
+        Some(value)
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.position(name).ok().map(|at| self.0[at].1.as_str())
+        self.iter().find(|(other, _)| *other == name).map(|(_, value)| value)
     }
 
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
-        self.0.iter().map(|(n, v)| (n.as_str(), v.as_str()))
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
+        let mut rest = self.text.as_str();
+        (0..self.len).map(move |_| (take_text(&mut rest), take_text(&mut rest)))
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.len == 0
     }
 
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.len
     }
 
     /// Keeps the labels whose names pass `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
-        self.0.retain(|(name, _)| keep(name));
+        let mut kept = Labels::default();
+        self.iter().filter(|(name, _)| keep(name)).for_each(|(name, value)| kept.push(name, value));
+        *self = kept;
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -79,9 +108,16 @@ impl Labels {
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let mut pairs = Vec::new();
-        Labels::read(r, |name, value| pairs.push((name.into(), value.into())))?;
-        Ok(Labels(pairs))
+        let mut labels = Labels::default();
+        labels.decode_over(r)?;
+        Ok(labels)
+    }
+
+    /// Replaces this set by a decoded one, in the same memory.
+    pub fn decode_over(&mut self, r: &mut Reader<'_>) -> Result<(), DecodeError> {
+        self.text.clear();
+        self.len = 0;
+        Labels::read(r, |name, value| self.push(name, value))
     }
 
     /// Passes each label to `take`, with the checks of `decode` but without allocating.
@@ -101,8 +137,64 @@ impl Labels {
         Ok(())
     }
 
-    fn position(&self, name: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(n, _)| n.as_str().cmp(name))
+    /// Adds a label whose name is greater than all others.
+    fn push(&mut self, name: &str, value: &str) {
+        self.text.reserve(2 + name.len() + value.len());
+        for text in [name, value] {
+            let mut length = text.len();
+            while length >= HAS_MORE {
+                self.text.push(char::from((length % HAS_MORE + HAS_MORE) as u8));
+                length /= HAS_MORE;
+            }
+            self.text.push(char::from(length as u8));
+            self.text.push_str(text);
+        }
+        self.len += 1;
+    }
+
+    /// The part of `text` that each label takes, with its name.
+    fn places(&self) -> impl Iterator<Item = (Range<usize>, &str)> {
+        let mut rest = self.text.as_str();
+        (0..self.len).map(move |_| {
+            let start = self.text.len() - rest.len();
+            let (name, _) = (take_text(&mut rest), take_text(&mut rest));
+            (start..self.text.len() - rest.len(), name)
+        })
+    }
+}
+
+/// Takes the next name or value.
+#[inline]
+fn take_text<'a>(rest: &mut &'a str) -> &'a str {
+    let (mut length, mut digits, mut weight) = (0, 0, 1);
+    loop {
+        let digit = usize::from(rest.as_bytes()[digits]);
+        length += digit % HAS_MORE * weight;
+        (digits, weight) = (digits + 1, weight * HAS_MORE);
+        if digit < HAS_MORE {
+            let text;
+            (text, *rest) = rest[digits..].split_at(length);
+            return text;
+        }
+    }
+}
+
+/// Label by label, as Prometheus sorts series.
+impl Ord for Labels {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.iter().cmp(other.iter())
+    }
+}
+
+impl PartialOrd for Labels {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Debug for Labels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -119,7 +211,30 @@ impl fmt::Display for Labels {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
     use super::*;
+
+    fn pairs() -> impl Strategy<Value = Vec<(String, String)>> {
+        let value = prop_oneof!["[xü]{0,2}", "[xü]{30,70}", Just("y".repeat(5000))];
+        prop::collection::vec(("[abü]{0,2}", value), 0..8)
+    }
+
+    proptest! {
+        #[test]
+        fn sets_behave_like_sorted_maps(first in pairs(), second in pairs()) {
+            let [(first, first_map), (second, second_map)] = [first, second].map(|pairs| {
+                let mut map = BTreeMap::from_iter(pairs.clone());
+                map.retain(|_, value| !value.is_empty());
+                (Labels::from_pairs(pairs), map)
+            });
+            prop_assert!(first.iter().eq(first_map.iter().map(|(name, value)| (&**name, &**value))));
+            prop_assert_eq!(first.cmp(&second), first_map.cmp(&second_map));
+            prop_assert_eq!(&first, &Labels::from_pairs(&first_map));
+        }
+    }
 
     #[test]
     fn labels_are_sorted_unique_and_without_empty_values() {

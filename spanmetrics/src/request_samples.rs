@@ -5,8 +5,9 @@
 use std::ops::Range;
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
-use crate::sample::{Point, SampleValue, SeriesId, SeriesIds};
+use crate::sample::{Point, SampleValue, SeriesId, keep_first_values};
 use crate::tenant::Tenant;
 
 /// Series in the order of the request. One may occur several times.
@@ -37,7 +38,7 @@ pub(crate) struct SampleRow<'a> {
 
 pub struct RequestSamplesBuilder {
     samples: RequestSamples,
-    ids: SeriesIds,
+    ids: IdHasher,
 }
 
 impl RequestSamplesBuilder {
@@ -48,7 +49,7 @@ impl RequestSamplesBuilder {
             points: Vec::new(),
             series: Vec::new(),
         };
-        RequestSamplesBuilder { samples, ids: SeriesIds::of(tenant) }
+        RequestSamplesBuilder { samples, ids: SeriesId::hasher(tenant) }
     }
 
     /// Adds a series. Its labels become what [`Labels::from_pairs`] would make of them.
@@ -77,7 +78,7 @@ impl RequestSamplesBuilder {
         if new.is_empty() {
             return labels.truncate(begin);
         }
-        let id = self.ids.id(&labels[begin..]);
+        let id = SeriesId(self.ids.hash(&labels[begin..]));
         series.push(SeriesEntry {
             id,
             labels: begin..labels.len(),
@@ -107,7 +108,7 @@ impl RequestSamples {
 
     /// The id of each series, with about the bytes that it takes in a batch.
     pub fn series_bytes(&self) -> impl Iterator<Item = (SeriesId, usize)> {
-        self.rows().map(|row| (row.id, row.labels.len() + size_of_val(row.points)))
+        self.rows().map(|row| (row.id, row.bytes()))
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -137,6 +138,26 @@ impl RequestSamples {
     }
 }
 
+impl SampleRow<'_> {
+    fn bytes(&self) -> usize {
+        self.labels.len() + size_of_val(self.points)
+    }
+}
+
+/// Cuts rows into parts of about the same size, and returns the number of each row's part. The order stays, so a series with very
+/// many points spreads over several parts, and its first value for a time still arrives first.
+pub(crate) fn with_parts<'a>(
+    rows: Vec<SampleRow<'a>>,
+    parts: u16,
+) -> impl Iterator<Item = (u16, SampleRow<'a>)> {
+    let (all, mut before) = (rows.iter().map(SampleRow::bytes).sum::<usize>(), 0);
+    rows.into_iter().map(move |row| {
+        let part = before * usize::from(parts) / all;
+        before += row.bytes();
+        (part as u16, row)
+    })
+}
+
 /// Writes the series of a tenant as a [`DeltaSet`](crate::DeltaSet) has them. The rows are sorted by id, and those of one series
 /// in the order of their arrival: of two values for one time, the first stays.
 pub(crate) fn write_rows(rows: &[SampleRow<'_>], w: &mut Writer) {
@@ -146,8 +167,7 @@ pub(crate) fn write_rows(rows: &[SampleRow<'_>], w: &mut Writer) {
     for rows in series() {
         points.clear();
         points.extend(rows.iter().flat_map(|row| row.points));
-        points.sort_by_key(|(time_ms, _)| *time_ms);
-        points.dedup_by_key(|(time_ms, _)| *time_ms);
+        keep_first_values(&mut points);
         write_series(rows[0].labels, &points, w);
     }
 }
@@ -207,7 +227,7 @@ mod tests {
                 all.push(samples);
             }
             let expected = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, part.encode())).collect();
-            prop_assert_eq!(WindowDeltas::default().batches(&all, 3, &GroupTable::new(1)), expected);
+            prop_assert_eq!(WindowDeltas::default().batches(&all, 3, 1, &GroupTable::new(1)), expected);
         }
     }
 }

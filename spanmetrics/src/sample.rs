@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use xxhash_rust::xxh3::xxh3_128;
-
 use crate::codec::Writer;
 use crate::group::shard_of;
+use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
 use crate::tenant::Tenant;
 
@@ -26,7 +25,11 @@ impl SeriesId {
     pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
         let mut w = Writer::new();
         labels.encode(&mut w);
-        SeriesIds::of(tenant).id(&w.into_bytes())
+        SeriesId(SeriesId::hasher(tenant).hash(&w.into_bytes()))
+    }
+
+    pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
+        IdHasher::new(SERIES_V1, tenant)
     }
 
     pub fn shard(self, shards: u16) -> u16 {
@@ -34,29 +37,21 @@ impl SeriesId {
     }
 }
 
-/// Computes the ids of a tenant's series from their encoded labels, without allocating for each.
-pub(crate) struct SeriesIds {
-    hashed: Vec<u8>,
-    prefix: usize,
-}
-
-impl SeriesIds {
-    pub(crate) fn of(tenant: &Tenant) -> Self {
-        let mut w = Writer::new();
-        w.u8(SERIES_V1);
-        w.str(tenant.as_str());
-        SeriesIds { prefix: w.len(), hashed: w.into_bytes() }
-    }
-
-    pub(crate) fn id(&mut self, labels: &[u8]) -> SeriesId {
-        self.hashed.truncate(self.prefix);
-        self.hashed.extend_from_slice(labels);
-        SeriesId(xxh3_128(&self.hashed))
-    }
-}
-
 /// One sample of a series: its time in milliseconds, and its value.
 pub type Point = (i64, SampleValue);
+
+/// Sorts points by time, and keeps the first of each time. Returns how many of the others had another value.
+pub fn keep_first_values(points: &mut Vec<Point>) -> u64 {
+    let mut conflicts = 0;
+    if !points.is_sorted_by(|a, b| a.0 < b.0) {
+        points.sort_by_key(|(time_ms, _)| *time_ms);
+        points.dedup_by(|later, first| {
+            conflicts += u64::from(later.0 == first.0 && later.1 != first.1);
+            later.0 == first.0
+        });
+    }
+    conflicts
+}
 
 impl SampleValue {
     /// Prometheus's stale marker: a NaN that marks the end of a series.

@@ -5,10 +5,11 @@
 
 use crate::codec::{DecodeError, Reader};
 use crate::delta::{Delta, DeltaSink};
-use crate::group::{Group, GroupId, GroupIds};
+use crate::group::{Group, GroupId};
+use crate::id_hasher::IdHasher;
 use crate::layout::{Layout, LayoutId};
 use crate::request_samples::read_series;
-use crate::sample::{Point, SeriesId, SeriesIds};
+use crate::sample::{Point, SeriesId};
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
 
@@ -101,7 +102,7 @@ pub fn sections(
         let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
         tenants.next(tenant.clone())?;
         take(Section::Tenant(tenant.clone()))?;
-        let (mut layouts, mut ids) = (Ascending::default(), GroupIds::of(&tenant));
+        let (mut layouts, mut ids) = (Ascending::default(), GroupId::hasher(&tenant));
         for _ in 0..r.varint()? {
             let layout = Layout::decode(&mut r)?;
             let id = layout.id();
@@ -118,7 +119,7 @@ fn groups<'a>(
     r: &mut Reader<'a>,
     bytes: &'a [u8],
     layout: &Layout,
-    ids: &mut GroupIds,
+    ids: &mut IdHasher,
     take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let width = i64::from(layout.window_ms());
@@ -128,7 +129,7 @@ fn groups<'a>(
         let begin = at(r);
         Group::skip(r)?;
         let definition = &bytes[begin..at(r)];
-        let id = ids.id(definition);
+        let id = GroupId(ids.hash(definition));
         groups.next(id)?;
         let count = r.varint()?;
         let (begin, mut ends) = (at(r), Ascending::default());
@@ -151,10 +152,10 @@ fn series(
     take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let (mut series, mut ids, mut points) =
-        (Ascending::default(), SeriesIds::of(tenant), Vec::new());
+        (Ascending::default(), SeriesId::hasher(tenant), Vec::new());
     for _ in 0..r.varint()? {
         let labels = read_series(r, &mut points)?;
-        let (id, mut times) = (ids.id(labels), Ascending::default());
+        let (id, mut times) = (SeriesId(ids.hash(labels)), Ascending::default());
         series.next(id)?;
         points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
         take(Section::Series { id, labels, points: &points })?;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use thiserror::Error;
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub(crate) enum BrokenWire {
+pub enum BrokenWire {
     #[error("a field extends beyond the end of its message")]
     Truncated,
     #[error("an integer of more than 64 bits")]
@@ -30,17 +30,17 @@ const MAX_GROUPS: usize = 100;
 
 /// A field's number and wire type, which precede its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Key(u32);
+pub struct Key(u32);
 
-pub(crate) const VARINT: u32 = 0;
-pub(crate) const FIXED64: u32 = 1;
-pub(crate) const LENGTH: u32 = 2;
+pub const VARINT: u32 = 0;
+pub const FIXED64: u32 = 1;
+pub const LENGTH: u32 = 2;
 const GROUP: u32 = 3;
 const GROUP_END: u32 = 4;
 const FIXED32: u32 = 5;
 
 impl Key {
-    pub(crate) const fn of(field: u32, wire_type: u32) -> Key {
+    pub const fn of(field: u32, wire_type: u32) -> Key {
         Key(field << 3 | wire_type)
     }
 
@@ -55,10 +55,10 @@ impl Key {
 
 /// The unread part of a message.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cursor<'a>(&'a [u8]);
+pub struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
-    pub(crate) fn new(message: &'a [u8]) -> Self {
+    pub fn new(message: &'a [u8]) -> Self {
         Cursor(message)
     }
 
@@ -67,12 +67,12 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     #[inline(always)]
-    pub(crate) fn varint(&mut self) -> Result<u64> {
+    pub fn varint(&mut self) -> Result<u64> {
         match self.0 {
             [byte, rest @ ..] if *byte < 0x80 => {
                 self.0 = rest;
@@ -104,7 +104,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads the next field's key, and checks its field number and wire type.
     #[inline(always)]
-    pub(crate) fn key(&mut self) -> Result<Key> {
+    pub fn key(&mut self) -> Result<Key> {
         let raw = self.varint()?;
         match u32::try_from(raw) {
             Ok(key) if key >= 8 && key & 7 <= FIXED32 => Ok(Key(key)),
@@ -125,7 +125,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
+    pub fn bytes(&mut self) -> Result<&'a [u8]> {
         let len = self.varint()?;
         let split = usize::try_from(len).ok().and_then(|len| self.0.split_at_checked(len));
         let (bytes, rest) = split.ok_or(BrokenWire::Truncated)?;
@@ -134,7 +134,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn fixed64(&mut self) -> Result<u64> {
+    pub fn fixed64(&mut self) -> Result<u64> {
         let (bytes, rest) = self.0.split_first_chunk().ok_or(BrokenWire::Truncated)?;
         self.0 = rest;
         Ok(u64::from_le_bytes(*bytes))
@@ -142,7 +142,7 @@ impl<'a> Cursor<'a> {
 
     /// Skips the value of an unknown field.
     #[inline(always)]
-    pub(crate) fn skip(&mut self, key: Key) -> Result<()> {
+    pub fn skip(&mut self, key: Key) -> Result<()> {
         match key.wire_type() {
             LENGTH => self.bytes().map(drop),
             VARINT => self.varint().map(drop),
@@ -182,7 +182,7 @@ impl<'a> Cursor<'a> {
 }
 
 /// Calls `visit` with the bytes of each sub-message in the field `field`.
-pub(crate) fn each_message<'a, E: From<BrokenWire>>(
+pub fn each_message<'a, E: From<BrokenWire>>(
     message: &'a [u8],
     field: u32,
     mut visit: impl FnMut(&'a [u8]) -> std::result::Result<(), E>,

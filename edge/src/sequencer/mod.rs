@@ -19,8 +19,10 @@ use tributary_spanmetrics::GroupTable;
 
 mod flushing;
 mod journal;
+mod sync_delay;
 
 use self::flushing::{ByShard, by_shard};
+use self::sync_delay::{DELAY, SyncDelay};
 use crate::answer::IngestError;
 use crate::dedup::Dedup;
 use crate::exemplars::OpenExemplars;
@@ -82,6 +84,7 @@ pub(crate) struct Sequencer {
     has_more_parts: bool,
     /// When samples that must not wait for the next window are flushed.
     samples_due: Option<Instant>,
+    sync_delay: SyncDelay,
 }
 
 /// How long samples wait for others, so that they share a flush.
@@ -151,6 +154,7 @@ impl Sequencer {
             unstored,
             has_more_parts: false,
             samples_due: None,
+            sync_delay: SyncDelay::default(),
         }
     }
 
@@ -198,11 +202,7 @@ impl Sequencer {
                 Some(request) = self.inputs.totals_requests.recv() => {
                     request.answer(&self.journal_state, &self.groups, self.current);
                     // Take requests after each page, so that a client that reads page after page cannot block them.
-                    while waiting.len() < BATCH_REQUESTS
-                        && let Ok(command) = self.inputs.commands.try_recv()
-                    {
-                        waiting.push(command);
-                    }
+                    self.take_commands(&mut waiting);
                     self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
                 }
@@ -212,11 +212,30 @@ impl Sequencer {
                     if taken == 0 {
                         break;
                     }
+                    self.wait_for_more(&mut waiting).await;
                     self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
                 }
             }
         }
+    }
+
+    fn take_commands(&mut self, waiting: &mut Vec<Command>) {
+        while waiting.len() < BATCH_REQUESTS
+            && let Ok(command) = self.inputs.commands.try_recv()
+        {
+            waiting.push(command);
+        }
+    }
+
+    /// Waits a moment for further commands, if that is likely to save syncs.
+    async fn wait_for_more(&mut self, waiting: &mut Vec<Command>) {
+        if !self.sync_delay.is_due(waiting.len()) {
+            return;
+        }
+        tokio::time::sleep_until(waiting[0].queued_at + DELAY).await;
+        self.take_commands(waiting);
+        self.sync_delay.ended(waiting.len(), waiting[waiting.len() - 1].queued_at.elapsed());
     }
 
     /// Moves the next flush forward if samples are due before it.

@@ -2,7 +2,7 @@
 
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use prost::encoding::decode_varint;
+use tributary_spanmetrics::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 use tributary_spanmetrics::{Point, RequestSamples, RequestSamplesBuilder, SampleValue, Tenant};
 
 /// The maximum size of a request, both compressed and decompressed. Prometheus sends some hundred kilobytes.
@@ -15,8 +15,16 @@ const MAX_SYMBOLS: usize = 1 << 20;
 /// The memory of a series without its labels and points.
 const SERIES_OVERHEAD_BYTES: usize = 48;
 
-const MALFORMED: &str = "the body is no valid protobuf message of remote write";
-const TOO_MUCH: &str = "the request has too many samples and labels: lower max_samples_per_send";
+/// Why the message in a body is refused.
+#[derive(Debug, thiserror::Error)]
+enum BadMessage {
+    #[error("the body is no valid protobuf message of remote write: {0}")]
+    Wire(#[from] BrokenWire),
+    #[error("the request has too many samples and labels: lower max_samples_per_send")]
+    TooMuch,
+    #[error("{0}")]
+    Labels(&'static str),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Format {
@@ -81,41 +89,44 @@ pub(super) fn decode(
     body: &[u8],
 ) -> Result<(RequestSamples, usize), String> {
     let message = format.decompress(body)?;
+    read_message(tenant, format, &message).map_err(|error| error.to_string())
+}
+
+fn read_message(
+    tenant: &Tenant,
+    format: Format,
+    message: &[u8],
+) -> Result<(RequestSamples, usize), BadMessage> {
     let mut reader = SeriesReader {
-        symbols: format.is_version_2.then(|| symbols(&message)).transpose()?,
+        symbols: format.is_version_2.then(|| symbols(message)).transpose()?,
         ..SeriesReader::default()
     };
-    let (mut samples, mut rest) = (RequestSamplesBuilder::new(tenant), &message[..]);
-    let mut decoded_bytes = 0;
-    let series_tag = if format.is_version_2 { 5 } else { 1 };
-    while let Some((tag, value)) = next_field(&mut rest)? {
-        let (true, Value::Bytes(series)) = (tag == series_tag, value) else { continue };
+    let (mut samples, mut decoded_bytes) = (RequestSamplesBuilder::new(tenant), 0);
+    each_message(message, if format.is_version_2 { 5 } else { 1 }, |series| {
         reader.read(series)?;
         // Labels that are dropped count too, since they take time.
         let label_bytes = reader.labels.iter().map(|(name, value)| 2 + name.len() + value.len());
         let series_bytes = label_bytes.sum::<usize>() + size_of_val(&reader.points[..]);
         decoded_bytes += SERIES_OVERHEAD_BYTES + series_bytes;
         if series_bytes > MAX_SERIES_BYTES || decoded_bytes > MAX_DECODED_BYTES {
-            return Err(TOO_MUCH.into());
+            return Err(BadMessage::TooMuch);
         }
         samples.add(&mut reader.labels, &reader.points);
         if reader.labels.is_empty() && !reader.points.is_empty() {
-            return Err("a series has no labels".into());
+            return Err(BadMessage::Labels("a series has no labels"));
         }
-    }
+        Ok(())
+    })?;
     Ok((samples.finish(), reader.histograms))
 }
 
 /// The texts to which the labels of version 2.0 refer.
-fn symbols(mut message: &[u8]) -> Result<Vec<&str>, &'static str> {
+fn symbols(message: &[u8]) -> Result<Vec<&str>, BadMessage> {
     let mut symbols = Vec::new();
-    while let Some(field) = next_field(&mut message)? {
-        match field {
-            (4, _) if symbols.len() == MAX_SYMBOLS => return Err(TOO_MUCH),
-            (4, Value::Bytes(symbol)) => symbols.push(text(symbol)?),
-            _ => {}
-        }
-    }
+    each_message(message, 4, |symbol| {
+        symbols.push(text(symbol)?);
+        if symbols.len() > MAX_SYMBOLS { Err(BadMessage::TooMuch) } else { Ok(()) }
+    })?;
     Ok(symbols)
 }
 
@@ -131,9 +142,12 @@ struct SeriesReader<'a> {
 }
 
 impl<'a> SeriesReader<'a> {
-    fn read(&mut self, mut series: &'a [u8]) -> Result<(), &'static str> {
+    fn read(&mut self, series: &'a [u8]) -> Result<(), BadMessage> {
+        const LABELS: Key = Key::of(1, LENGTH);
+        const REFERENCE: Key = Key::of(1, VARINT);
+        const SAMPLE: Key = Key::of(2, LENGTH);
         if series.len() > MAX_SERIES_BYTES {
-            return Err(TOO_MUCH);
+            return Err(BadMessage::TooMuch);
         }
         let SeriesReader { symbols, labels, points, histograms } = self;
         labels.clear();
@@ -141,96 +155,65 @@ impl<'a> SeriesReader<'a> {
         // In version 2.0, references to names and values alternate.
         let mut name = None;
         let mut refer = |symbols: &[&'a str], reference: u64| {
-            let symbol = *symbols
-                .get(reference as usize)
-                .ok_or("a label refers to a symbol that the request does not have")?;
+            let missing = "a label refers to a symbol that the request does not have";
+            let symbol = *symbols.get(reference as usize).ok_or(BadMessage::Labels(missing))?;
             let pair = name.map(|name| (name, symbol));
             name = pair.is_none().then_some(symbol);
-            Ok::<_, &str>(pair)
+            Ok::<_, BadMessage>(pair)
         };
-        while let Some(field) = next_field(&mut series)? {
-            match (field, symbols.as_deref()) {
-                ((1, Value::Bytes(pair)), None) => labels.push(label(pair)?),
-                ((1, Value::Number(reference)), Some(symbols)) => {
-                    labels.extend(refer(symbols, reference)?);
-                }
-                ((1, Value::Bytes(mut packed)), Some(symbols)) => {
+        let histogram = Key::of(if symbols.is_some() { 3 } else { 4 }, LENGTH);
+        let mut fields = Cursor::new(series);
+        while !fields.is_empty() {
+            match (fields.key()?, symbols.as_deref()) {
+                (LABELS, None) => labels.push(label(fields.bytes()?)?),
+                (REFERENCE, Some(symbols)) => labels.extend(refer(symbols, fields.varint()?)?),
+                (LABELS, Some(symbols)) => {
+                    let mut packed = Cursor::new(fields.bytes()?);
                     while !packed.is_empty() {
-                        labels.extend(refer(symbols, number(&mut packed)?)?);
+                        labels.extend(refer(symbols, packed.varint()?)?);
                     }
                 }
-                ((2, Value::Bytes(sample)), _) => points.push(point(sample)?),
-                ((4, _), None) | ((3, _), Some(_)) => *histograms += 1,
-                _ => {}
+                (SAMPLE, _) => points.push(point(fields.bytes()?)?),
+                (other, _) => {
+                    *histograms += usize::from(other == histogram);
+                    fields.skip(other)?;
+                }
             }
         }
-        name.map_or(Ok(()), |_| Err("a label has a name and no value"))
+        name.map_or(Ok(()), |_| Err(BadMessage::Labels("a label has a name and no value")))
     }
 }
 
-fn label(mut message: &[u8]) -> Result<(&str, &str), &'static str> {
-    let mut label = ("", "");
-    while let Some(field) = next_field(&mut message)? {
-        match field {
-            (1, Value::Bytes(name)) => label.0 = text(name)?,
-            (2, Value::Bytes(value)) => label.1 = text(value)?,
-            _ => {}
+fn label(message: &[u8]) -> Result<(&str, &str), BadMessage> {
+    const NAME: Key = Key::of(1, LENGTH);
+    const VALUE: Key = Key::of(2, LENGTH);
+    let (mut label, mut fields) = (("", ""), Cursor::new(message));
+    while !fields.is_empty() {
+        match fields.key()? {
+            NAME => label.0 = text(fields.bytes()?)?,
+            VALUE => label.1 = text(fields.bytes()?)?,
+            other => fields.skip(other)?,
         }
     }
     Ok(label)
 }
 
-fn point(mut message: &[u8]) -> Result<Point, &'static str> {
-    let mut point = (0, SampleValue(0));
-    while let Some(field) = next_field(&mut message)? {
-        match field {
-            (1, Value::Fixed64(bits)) => point.1 = SampleValue(bits),
-            (2, Value::Number(time_ms)) => point.0 = time_ms as i64,
-            _ => {}
+fn point(message: &[u8]) -> Result<Point, BrokenWire> {
+    const VALUE: Key = Key::of(1, FIXED64);
+    const TIME: Key = Key::of(2, VARINT);
+    let (mut point, mut fields) = ((0, SampleValue(0)), Cursor::new(message));
+    while !fields.is_empty() {
+        match fields.key()? {
+            VALUE => point.1 = SampleValue(fields.fixed64()?),
+            TIME => point.0 = fields.varint()? as i64,
+            other => fields.skip(other)?,
         }
     }
     Ok(point)
 }
 
-enum Value<'a> {
-    Number(u64),
-    Fixed64(u64),
-    Bytes(&'a [u8]),
-    Fixed32,
-}
-
-/// Takes the next field of a protobuf message, and returns it with its number.
-#[inline]
-fn next_field<'a>(message: &mut &'a [u8]) -> Result<Option<(u64, Value<'a>)>, &'static str> {
-    if message.is_empty() {
-        return Ok(None);
-    }
-    let key = number(message)?;
-    let value = match key & 7 {
-        0 => Value::Number(number(message)?),
-        1 => Value::Fixed64(u64::from_le_bytes(
-            take(message, 8)?.try_into().expect("8 bytes were taken"),
-        )),
-        2 => {
-            let length = number(message)?;
-            Value::Bytes(take(message, length as usize)?)
-        }
-        5 => take(message, 4).map(|_| Value::Fixed32)?,
-        _ => return Err(MALFORMED),
-    };
-    Ok(Some((key >> 3, value)))
-}
-
-fn number(message: &mut &[u8]) -> Result<u64, &'static str> {
-    decode_varint(message).map_err(|_| MALFORMED)
-}
-
-fn take<'a>(message: &mut &'a [u8], length: usize) -> Result<&'a [u8], &'static str> {
-    message.split_off(..length).ok_or(MALFORMED)
-}
-
-fn text(bytes: &[u8]) -> Result<&str, &'static str> {
-    str::from_utf8(bytes).map_err(|_| "a label is not valid UTF-8")
+fn text(bytes: &[u8]) -> Result<&str, BadMessage> {
+    str::from_utf8(bytes).map_err(|_| BadMessage::Labels("a label is not valid UTF-8"))
 }
 
 #[cfg(test)]
@@ -304,7 +287,10 @@ mod tests {
         assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 4]).contains("too many"));
         let without_samples = version_2(&[], &[1, 1], &[]).repeat(1000);
         let symbols = version_2(&["", &"x".repeat(1 << 19)], &[], &[]);
-        assert_eq!(read(VERSION_2, &[without_samples, symbols].concat()), Err(TOO_MUCH.into()));
+        assert_eq!(
+            read(VERSION_2, &[without_samples, symbols].concat()),
+            Err(BadMessage::TooMuch.to_string())
+        );
         assert!(
             read(Format { is_zstd: true, ..VERSION_1 }, &vec![0; MAX_BYTES + 1])
                 .is_err_and(|reason| reason.contains("allowed"))

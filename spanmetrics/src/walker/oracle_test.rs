@@ -56,7 +56,7 @@ impl TestWalker {
         let walked = self.walker.walk(bytes, encoding, tenant, NOW)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
-        let batches = window_deltas.batches(&[], 1, &self.groups);
+        let batches = window_deltas.batches(&[], 1, 1, &self.groups);
         let content = batches.get(&0).map(|batch| DeltaSet::decode(batch).expect("canonical"));
         let Walked { accepted, late, future, shortened, clamped, overflowed, .. } = walked;
         let content = content.unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::group::GroupId;
 use crate::group_table::{Definition, GroupIndex, GroupTable};
 use crate::layout::{Layout, LayoutId};
 use crate::request_deltas::RequestDeltas;
-use crate::request_samples::{RequestSamples, SampleRow, write_rows};
+use crate::request_samples::{RequestSamples, SampleRow, with_parts, write_rows};
 use crate::section::DELTA_SET_V2;
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
@@ -137,7 +137,7 @@ impl WindowDeltas {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes these deltas and `samples` as one `DeltaSet` for each shard. Shards without data are absent.
+    /// Encodes these deltas and `samples` as `parts` sets for each shard, by `shard * parts + part`. Those without data are absent.
     /// The requests must be in the order of their arrival.
     ///
     /// The group table is locked for a short time only and then released again: it may have a million groups,
@@ -146,14 +146,22 @@ impl WindowDeltas {
         &self,
         samples: &[RequestSamples],
         shards: u16,
+        parts: u16,
         groups: &GroupTable,
     ) -> BTreeMap<u16, Vec<u8>> {
         let tenants = groups.read().tenants().to_vec();
-        let mut rows = self.rows(shards, groups);
+        // A shard's ids are a range, so the parts of that range are as many shards of a larger number.
+        let mut rows = self.rows(shards * parts, groups);
         rows.sort_unstable_by(|a, b| a.key(&tenants).cmp(&b.key(&tenants)));
-        let mut sample_rows = BTreeMap::<u16, Vec<SampleRow<'_>>>::new();
+        let mut by_shard = vec![Vec::new(); shards.into()];
         for row in samples.iter().flat_map(RequestSamples::rows) {
-            sample_rows.entry(row.id.shard(shards)).or_default().push(row);
+            by_shard[usize::from(row.id.shard(shards))].push(row);
+        }
+        let mut sample_rows = BTreeMap::<u16, Vec<SampleRow<'_>>>::new();
+        for (shard, of_shard) in (0..shards).zip(by_shard) {
+            for (part, row) in with_parts(of_shard, parts) {
+                sample_rows.entry(shard * parts + part).or_default().push(row);
+            }
         }
         let mut of_shard: BTreeMap<u16, &[BatchRow<'_>]> =
             rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
@@ -404,7 +412,7 @@ mod tests {
             samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
-            let batches = window_deltas.batches(&[samples.finish()], shards, &groups);
+            let batches = window_deltas.batches(&[samples.finish()], shards, 1, &groups);
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
             prop_assert_eq!(batches, by_shard);

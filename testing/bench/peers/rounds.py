@@ -48,6 +48,7 @@ SCENARIOS = {s.name: s for s in [
     Scenario("wide", "200 services × 100 names × 4 instances, flat out",
              ["--services", "200", "--names", "100", "--instances", "4"]),
     Scenario("steady", "512 spans a request from a Collector, 50,000 spans/s", [*PDATA, "--rate", "50000"]),
+    *(Scenario(f"steady-{rate}k", f"512 spans a request from a Collector, {rate},000 spans/s", [*PDATA, "--rate", f"{rate}000"]) for rate in (10, 100)),
     Scenario("idle", "nothing is sent", load=False),
 ]}
 

@@ -11,6 +11,6 @@
 pub mod cpu;
 pub mod folder;
 pub mod load;
-mod rng;
+pub mod rng;
 pub mod series;
 pub mod spans;

@@ -112,7 +112,7 @@ impl TestWalker {
         let walked = self.walker.walk(bytes, encoding, &Tenant::default(), NOW_NS)?;
         let mut gathered = WindowDeltas::default();
         gathered.merge(&self.config.layout, &walked.partial);
-        let mut batches = gathered.batches(&[], 1, &self.groups);
+        let mut batches = gathered.batches(&[], 1, 1, &self.groups);
         let content = batches.remove(&0).unwrap_or_else(|| DeltaSet::default().encode());
         let Walked { accepted, late, future, shortened, clamped, overflowed, .. } = walked;
         Ok(Answer { content, accepted, late, future, shortened, clamped, overflowed })

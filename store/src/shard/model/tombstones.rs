@@ -163,12 +163,12 @@ impl SeriesTombstones<'_> {
     pub(crate) fn visible_points(
         &self,
         version: WriteVersion,
-        points: &[Point],
+        points: impl Iterator<Item = Point>,
     ) -> impl Iterator<Item = Point> {
         let hides = move |tombstone: &Tombstone, time_ms| {
             tombstone.applies_to(version) && tombstone.delete.range.contains(time_ms)
         };
-        points.iter().copied().filter(move |(time_ms, _)| {
+        points.filter(move |(time_ms, _)| {
             !self.tombstones.iter().any(|tombstone| hides(tombstone, *time_ms))
         })
     }

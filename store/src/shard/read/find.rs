@@ -164,14 +164,21 @@ impl View {
         let (first, last) = (Day::of(from_ms.saturating_add(1)), Day::of(to_ms));
         let days = first..=last;
         let mut found = Vec::new();
-        let mut in_head = Vec::new();
+        let (mut in_head, mut labels) = (Vec::new(), Labels::default());
         for entry in
             self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter())
         {
-            if days.contains(&entry.day) && of.includes(entry.series_ref) {
-                in_head.push(entry.series_ref.id());
-                found.push(entry.definition());
+            if !days.contains(&entry.day) || !of.includes(entry.series_ref) {
+                continue;
             }
+            found.push(match entry.series_ref {
+                SeriesRef::Group(_) => entry.definition(),
+                SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
+                    Definition::Series(id, labels.clone())
+                }
+                SeriesRef::Series(_) => continue,
+            });
+            in_head.push(entry.series_ref.id());
         }
         in_head.sort_unstable();
         let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;

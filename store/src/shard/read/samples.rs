@@ -1,13 +1,12 @@
 //! Reads the samples of stored series.
 
 use tributary_journal::disk::{self, FamilyId, KeyRange};
-use tributary_spanmetrics::{Point, SeriesId, Tenant};
+use tributary_spanmetrics::{Point, SeriesId, Tenant, keep_first_values};
 
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, SampleKey};
 use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
-use crate::shard::model::head::keep_first_values;
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
 
@@ -48,7 +47,7 @@ impl View {
         }
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
-                let later = head_batch.samples.get(*id).unwrap_or_default();
+                let Some(later) = head_batch.samples.get(*id) else { continue };
                 history.extend(tombstones.visible_points(WriteVersion::Entry(entry), later));
             }
         }

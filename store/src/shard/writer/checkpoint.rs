@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use tokio::task::yield_now;
 use tributary_journal::disk::Batch;
-use tributary_spanmetrics::{Deltas, GroupId, Layout, LayoutId, Point, SeriesId, Tenant};
+use tributary_spanmetrics::{
+    Deltas, GroupId, Layout, LayoutId, Point, SeriesId, Tenant, keep_first_values,
+};
 
 use super::Writer;
 use crate::family::blocks::Block;
@@ -22,7 +24,7 @@ use crate::family::tombstone::Tombstone;
 use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
-use crate::shard::model::head::{Head, keep_first_values};
+use crate::shard::model::head::{Head, HeadPoints};
 use crate::shard::model::index_part::new_index_parts;
 use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
 
@@ -240,16 +242,18 @@ impl CheckpointBatch {
         tenant: &Tenant,
         series: SeriesId,
         entry: u64,
-        part: &[Point],
+        part: &HeadPoints<'_>,
         points: &mut Vec<Point>,
     ) {
         let (series_ref, before) = (SeriesRef::Series(series), points.len());
         points.extend(
-            self.deletes.of(tenant, series_ref).visible_points(WriteVersion::Entry(entry), part),
+            self.deletes
+                .of(tenant, series_ref)
+                .visible_points(WriteVersion::Entry(entry), part.clone()),
         );
-        if points.len() - before < part.len() {
+        if points.len() - before < part.clone().count() {
             for partition_ms in
-                BTreeSet::from_iter(part.iter().map(|(time_ms, _)| OF_SAMPLES.start(*time_ms)))
+                BTreeSet::from_iter(part.clone().map(|(time_ms, _)| OF_SAMPLES.start(time_ms)))
             {
                 let recent =
                     RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Samples };

@@ -2,18 +2,14 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
-use futures::future::try_join_all;
 use serde::Serialize;
 use tributary_bench::cpu;
 use tributary_bench::series::{Feed, Shape, Summary, Survey, Window};
-use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-};
 use tributary_spanmetrics::{DeltaSet, GroupContent, WindowEnd};
 use tributary_store::StoreHandle;
 
 use super::groups::{Groups, weighed};
+use super::support::BatchSender;
 
 #[derive(Serialize)]
 pub(crate) struct Used {
@@ -24,12 +20,6 @@ pub(crate) struct Used {
     pub(crate) batch_bytes: u64,
 }
 
-struct BatchSender<'a> {
-    store: &'a StoreHandle,
-    seqs: Vec<Seq>,
-    bytes: u64,
-}
-
 pub(crate) async fn feed(
     store: &StoreHandle,
     groups: &Groups,
@@ -37,14 +27,14 @@ pub(crate) async fn feed(
     flush_windows: u32,
 ) -> anyhow::Result<(Summary, Used)> {
     let (began, before) = (Instant::now(), cpu::of_other_threads()?);
-    let mut sender = BatchSender { store, seqs: vec![Seq(0); store.shards().into()], bytes: 0 };
+    let mut sender = BatchSender::new(store);
     let (mut survey, mut content) = (Survey::of(shape), DeltaSet::default());
     for (nth, window) in (1..=shape.windows()).zip(Feed::of(shape)) {
         survey.add(&window);
         let end_ms = window.end_ms;
         add(&mut content, groups, window);
         if nth % flush_windows == 0 || nth == shape.windows() {
-            sender.propose(std::mem::take(&mut content), end_ms).await?;
+            sender.propose(&std::mem::take(&mut content).by_shard(store.shards()), end_ms).await?;
         }
     }
     let used = Used {
@@ -67,30 +57,5 @@ fn add(content: &mut DeltaSet, groups: &Groups, window: Window) {
             });
             of_group.windows.insert(end, weighed(delta));
         }
-    }
-}
-
-impl BatchSender<'_> {
-    /// Sends each shard its part of `content`, and waits until all have acknowledged it.
-    async fn propose(&mut self, content: DeltaSet, watermark_ms: i64) -> anyhow::Result<()> {
-        let mut proposals = Vec::new();
-        for (shard, part) in content.by_shard(self.store.shards()) {
-            let payload = Bytes::from(part.encode());
-            self.bytes += payload.len() as u64;
-            let seq = &mut self.seqs[usize::from(shard)];
-            *seq = seq.next();
-            let entry = ProducerMessage::Batch(DeltaBatch {
-                producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
-                shard: ShardId(shard),
-                seq: *seq,
-                digest: Digest(part.digest()),
-                watermark_ms,
-                payload,
-            });
-            proposals.push(self.store.propose(ShardId(shard), entry));
-        }
-        let answers = try_join_all(proposals).await?;
-        anyhow::ensure!(answers.iter().all(|a| *a == Ack::Applied), "answered: {answers:?}");
-        Ok(())
     }
 }

@@ -5,28 +5,24 @@
 //! [--variant usual|full|sparse] [--flush-windows N] [--dir DIR] [--json]`
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Parser;
 use mimalloc::MiMalloc;
 use serde::Serialize;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
 use tributary_bench::series::{Shape, Summary};
-use tributary_journal::DataDir;
-use tributary_journal::disk::real::{self, RealDisk};
-use tributary_proto::Shutdown;
-use tributary_raft::ReplicatedStore;
-use tributary_store::{Options, Projection, StoreHandle};
+use tributary_store::Projection;
 
 mod feeding;
 mod groups;
 mod reading;
 mod report;
+#[path = "../support/mod.rs"]
+mod support;
 
 use groups::Groups;
+use support::Running;
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -62,11 +58,6 @@ struct Report {
     read_back: u64,
     scanned: Vec<reading::Scanned>,
 }
-
-/// For how long nothing on disk changes before the engine counts as idle.
-const QUIET: Duration = Duration::from_secs(5);
-/// It gets this long to become so.
-const AT_MOST: Duration = Duration::from_secs(600);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -107,41 +98,4 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     }
     let flush_windows = arguments.flush_windows;
     Ok(Report { flush_windows, load, feeding, fed, stopped, read_back, scanned })
-}
-
-/// A store as the node has it.
-struct Running {
-    disk: RealDisk,
-    handle: StoreHandle,
-    stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
-    _home: DataDir,
-}
-
-impl Running {
-    async fn open(folder: &Path) -> anyhow::Result<Self> {
-        let disk = RealDisk::open(folder.join("data"), real::Options::default())?;
-        let home = DataDir::take(&disk).await?;
-        let (store, handle) = ReplicatedStore::open_alone(&disk, Options::default()).await?;
-        let (stop, stopped) = Shutdown::channel();
-        Ok(Running { disk, handle, stop, task: tokio::spawn(store.run(stopped)), _home: home })
-    }
-
-    /// Once it is idle. What the folder takes then.
-    async fn stop(self, folder: &Path) -> anyhow::Result<Sizes> {
-        let began = Instant::now();
-        let mut last = Sizes::of(folder)?;
-        let mut unchanged_since = Instant::now();
-        while unchanged_since.elapsed() < QUIET && began.elapsed() < AT_MOST {
-            tokio::time::sleep(QUIET / 10).await;
-            let now = Sizes::of(folder)?;
-            if now != last {
-                (last, unchanged_since) = (now, Instant::now());
-            }
-        }
-        self.stop.send_replace(true);
-        self.task.await.context("the store did not end in peace")?;
-        drop((self.handle, self.disk));
-        Sizes::of(folder)
-    }
 }

@@ -17,7 +17,7 @@ pub struct History {
 
 impl History {
     pub fn of(shape: &Shape, group: usize) -> Self {
-        let mut rng = Rng::scattered(Rng::scattered(shape.seed).next() ^ group as u64);
+        let mut rng = Rng::scattered(Rng::scattered(shape.seed).next_u64() ^ group as u64);
         History {
             law: Law::draw(shape.variant, &mut rng),
             rng,

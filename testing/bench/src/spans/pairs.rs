@@ -39,7 +39,7 @@ impl Pairs {
             match which {
                 0 => span.pair(FIELD, "http.request.method", group.method),
                 1 => {
-                    let id = if distinct { rng.next() >> 20 } else { rng.below(64) as u64 };
+                    let id = if distinct { rng.next_u64() >> 20 } else { rng.below(64) as u64 };
                     let stem = group.route.trim_end_matches("{id}");
                     span.pair(FIELD, "url.path", self.text(format_args!("{stem}{id}")));
                 }

@@ -77,12 +77,12 @@ impl Request {
         let (mut trace, mut caller) = ([0; 16], [0; 8]);
         for mark in &self.marks {
             if mark.begins_trace {
-                trace[..8].copy_from_slice(&ids.next().to_le_bytes());
-                trace[8..].copy_from_slice(&ids.next().to_le_bytes());
-                caller = ids.next().to_le_bytes();
+                trace[..8].copy_from_slice(&ids.next_u64().to_le_bytes());
+                trace[8..].copy_from_slice(&ids.next_u64().to_le_bytes());
+                caller = ids.next_u64().to_le_bytes();
             }
             let end = end_ns - mark.before_ns;
-            let id = ids.next().to_le_bytes();
+            let id = ids.next_u64().to_le_bytes();
             write(&mut self.framed, mark.trace_id, trace);
             write(&mut self.framed, mark.span_id, id);
             write(&mut self.framed, mark.start, (end - mark.duration_ns).to_le_bytes());
@@ -95,10 +95,10 @@ impl Request {
                 write(&mut self.framed, mark.event_time, within.to_le_bytes());
             }
             if mark.link != 0 {
-                let (high, low) = (ids.next().to_le_bytes(), ids.next().to_le_bytes());
+                let (high, low) = (ids.next_u64().to_le_bytes(), ids.next_u64().to_le_bytes());
                 write(&mut self.framed, mark.link, high);
                 write(&mut self.framed, mark.link + 8, low);
-                write(&mut self.framed, mark.link_span, ids.next().to_le_bytes());
+                write(&mut self.framed, mark.link_span, ids.next_u64().to_le_bytes());
             }
             caller = id;
         }

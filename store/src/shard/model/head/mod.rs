@@ -2,11 +2,12 @@
 //!
 //! It is a list of immutable batches, so a query keeps its own version of the list. Each batch knows up to which
 //! entry it reaches, so the batches that a checkpoint has written can be told from later ones. Queries look into
-//! every batch, so neighbours are merged once there are many.
+//! every batch, so neighbours of similar size are merged. The number of batches, and how often data is copied, both grow with the
+//! logarithm of the head's size.
 
 use std::sync::Arc;
 
-use tributary_spanmetrics::{Deltas, GroupId, LayoutId, Point, SeriesId, Tenant};
+use tributary_spanmetrics::{Deltas, GroupId, LayoutId, SeriesId, Tenant};
 
 use crate::family::dictionary::SeriesRef;
 use crate::shard::model::tombstones::TombstoneSet;
@@ -17,7 +18,7 @@ mod samples;
 
 pub(crate) use batch::{HeadBatch, LayoutBatch, TenantBatch};
 pub(crate) use pending_index::IndexEntry;
-pub(crate) use samples::keep_first_values;
+pub(crate) use samples::HeadPoints;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Head {
@@ -26,7 +27,7 @@ pub(crate) struct Head {
 }
 
 /// Number of batches above which neighbours are merged.
-const MAX_BATCHES: usize = 32;
+const FEW_BATCHES: usize = 8;
 
 impl Head {
     /// Adds a batch. `written`: number of entries that the checkpoint in progress contains. Batches are not merged
@@ -35,18 +36,15 @@ impl Head {
         let batches = Arc::make_mut(&mut self.batches);
         batches.push(Arc::new(batch));
         let first = batches.partition_point(|batch| batch.until() <= written);
-        if batches.len() - first > MAX_BATCHES {
-            let pairs = (first..).zip(batches[first..].windows(2));
-            let may_merge = |(_, pair): &(usize, &[Arc<HeadBatch>])| {
-                let [first, second] = [pair[0].until(), pair[1].until()];
-                !deletes.separates(first, second)
+        while batches.len() - first > FEW_BATCHES {
+            let may_merge = |pair: &[Arc<HeadBatch>]| {
+                pair[0].bytes() <= 2 * pair[1].bytes()
+                    && !deletes.separates(pair[0].until(), pair[1].until())
             };
-            let pairs = pairs.filter(may_merge);
-            let smallest = pairs.min_by_key(|(_, pair)| pair[0].bytes() + pair[1].bytes());
-            if let Some((at, _)) = smallest {
-                let merged = batches[at].merged(&batches[at + 1]);
-                batches.splice(at..at + 2, [Arc::new(merged)]);
-            }
+            let Some(at) = batches[first..].windows(2).rposition(may_merge) else { break };
+            let at = first + at;
+            let merged = batches[at].merged(&batches[at + 1]);
+            batches.splice(at..at + 2, [Arc::new(merged)]);
         }
         self.measure();
     }
@@ -106,7 +104,7 @@ impl Head {
     }
 
     /// The same for a tenant's samples, each part with the number of entries applied up to it.
-    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, &[Point])> {
+    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, HeadPoints<'_>)> {
         let runs = self.by_entry(tenant).map(|(entry, batch)| {
             batch.samples.iter().map(move |(id, points)| (id, entry, points))
         });
@@ -144,7 +142,7 @@ mod tests {
                 head.push(batch(until), written, &TombstoneSet::default());
             }
             head.drop_until(written);
-            assert!(head.batches.len() <= MAX_BATCHES + 1);
+            assert!(head.batches.len() <= FEW_BATCHES + 1);
             let tenant = Tenant::default();
             let groups = head.of_tenant(&tenant).flat_map(|of_tenant| of_tenant.exemplars.keys());
             let groups: Vec<_> = groups.map(|id| id.0 as u64).collect();

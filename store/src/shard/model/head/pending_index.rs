@@ -1,9 +1,11 @@
 //! Index entries that no checkpoint has written yet: groups and series with the days on which they had data.
 
+use tributary_spanmetrics::Labels;
 use tributary_spanmetrics::codec::Reader;
 
 use crate::family::Day;
 use crate::family::dictionary::{Definition, SeriesRef};
+use crate::matcher::{MatchOp, Matcher};
 use crate::shard::model::active_series::ActiveSeriesCache;
 
 #[derive(Clone, Debug, Default)]
@@ -34,9 +36,30 @@ pub(crate) struct IndexEntry<'a> {
 impl IndexEntry<'_> {
     pub(crate) fn definition(&self) -> Definition {
         let read = Definition::read(self.series_ref, &mut Reader::new(self.definition));
-        read.expect("the definition was checked when the batch was read")
+        read.expect(CHECKED)
+    }
+
+    /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
+    pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
+        // Most series fail at their metric name, which comes first. Comparing its bytes is much faster than decoding.
+        let mut r = Reader::new(self.definition);
+        if r.varint().expect(CHECKED) > 0 {
+            let (name, value) = (r.bytes().expect(CHECKED), r.bytes().expect(CHECKED));
+            let differs = |matcher: &&Matcher| {
+                matcher.op() == MatchOp::Equal
+                    && matcher.name().as_bytes() == name
+                    && matcher.value().as_bytes() != value
+            };
+            if matchers.iter().any(differs) {
+                return false;
+            }
+        }
+        labels.decode_over(&mut Reader::new(self.definition)).expect(CHECKED);
+        Matcher::all_match(matchers.iter().copied(), labels)
     }
 }
+
+const CHECKED: &str = "the definition was checked when the batch was read";
 
 impl PendingIndex {
     /// Adds an entry for each of `days` under which the series is not known to be indexed.
