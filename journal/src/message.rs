@@ -14,8 +14,7 @@ use crate::log::MAX_RECORD_BYTES;
 /// The first byte of a record.
 pub const RECORD_V1: u8 = 1;
 
-// Kind 3 is no longer written. The store uses the kinds 4, 5, 7, 8 and 9 for its own commands, and pins the bytes of
-// all kinds in a test.
+// Kind 3 is no longer written. The store uses the kinds 4, 5, 7 to 9, 11 and 12 for its own commands.
 const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
 const EXEMPLARS: u8 = 6;
@@ -112,7 +111,8 @@ const ZSTD_LEVEL: i32 = 1;
 const UNCOMPRESSED: u8 = 0;
 const ZSTD: u8 = 1;
 
-fn compress(payload: &Bytes, w: &mut Writer) {
+/// Writes a payload as the last part of a record.
+pub fn compress(payload: &Bytes, w: &mut Writer) {
     let compressed = COMPRESSED_BYTES
         .contains(&payload.len())
         .then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
@@ -130,7 +130,8 @@ fn compress(payload: &Bytes, w: &mut Writer) {
     }
 }
 
-fn decompress(record: &Bytes, r: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
+/// Reads the payload that `r`, a reader of `record`, has reached.
+pub fn decompress(record: &Bytes, r: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
     match r.u8()? {
         UNCOMPRESSED => Ok(record.slice(record.len() - r.left()..)),
         ZSTD => {

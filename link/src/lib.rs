@@ -27,4 +27,5 @@ pub use client::{Link, LinkError};
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService, PeerIdentity};
+pub use tls::provider;
 pub use tls::{CongestionControl, Identity, IdentityError, Validity};

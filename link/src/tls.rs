@@ -162,7 +162,7 @@ impl Identity {
     }
 }
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "the simulator can seed ring's random numbers only")]
     Arc::new(rustls::crypto::ring::default_provider())
 }

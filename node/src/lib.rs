@@ -32,6 +32,7 @@ pub mod process;
 mod remote_write;
 pub mod restore;
 pub mod retention;
+mod rules;
 pub mod scrape;
 pub mod self_metrics;
 mod shard_reader;

@@ -5,8 +5,9 @@
 //! file.
 
 use axum::Router;
+use axum::extract::RawQuery;
 use axum::http::header;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use serde_json::json;
 use tributary_spanmetrics::Naming;
@@ -25,7 +26,16 @@ pub fn router(settings: PageSettings) -> Router {
     let html = HTML
         .replace("{{OTLP_HTTP_PORT}}", &settings.otlp_http_port.to_string())
         .replace("{{NAMES}}", &names(&settings.naming));
-    Router::new().route("/", get(move || async move { respond(&html, rand::random()) }))
+    Router::new()
+        .route("/", get(move || async move { respond(&html, rand::random()) }))
+        .route("/graph", get(graph))
+}
+
+/// Opens the page with the query of a link that has Prometheus's form, as those in alerts do.
+async fn graph(RawQuery(parameters): RawQuery) -> Redirect {
+    let parameters = parameters.unwrap_or_default();
+    let query = parameters.split('&').find_map(|parameter| parameter.strip_prefix("g0.expr="));
+    Redirect::to(&format!("./#q={}", query.unwrap_or_default()))
 }
 
 /// For the queries of the page.
@@ -63,7 +73,7 @@ mod tests {
 
     #[test]
     fn page_loads_nothing_else_and_has_no_placeholder_left() {
-        assert!(HTML.len() < 48_000, "{} bytes", HTML.len());
+        assert!(HTML.len() < 56_000, "{} bytes", HTML.len());
         for foreign in ["src=\"http", "href=\"http", "@import", "innerHTML", "insertAdjacentHTML"] {
             assert!(!HTML.contains(foreign), "{foreign}");
         }

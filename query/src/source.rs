@@ -76,14 +76,24 @@ pub enum SampleFunction {
     Rate {
         range_ms: TimeMs,
     },
+    /// The sum of the deltas whose windows end in the range: an increase without extrapolation. PromQL has no name for it.
+    Count {
+        range_ms: TimeMs,
+    },
 }
 
 impl SampleFunction {
     pub(crate) fn range_ms(self) -> TimeMs {
         match self {
             SampleFunction::Latest { lookback_ms } => lookback_ms,
-            SampleFunction::Increase { range_ms } | SampleFunction::Rate { range_ms } => range_ms,
+            SampleFunction::Increase { range_ms }
+            | SampleFunction::Rate { range_ms }
+            | SampleFunction::Count { range_ms } => range_ms,
         }
+    }
+
+    pub(crate) fn is_count(self) -> bool {
+        matches!(self, SampleFunction::Count { .. })
     }
 
     pub(crate) fn is_latest(self) -> bool {

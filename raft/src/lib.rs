@@ -46,4 +46,5 @@ pub use state::meta_command::MetaCommand;
 pub use state::meta_state::{EdgeMember, MetaState};
 pub use state::rollout::{Installation, Rollout, RolloutChange, TurnRefusal, archive_of};
 pub use state::roster::{Departure, Roster};
+pub use state::rule_book::{DocumentChanges, Documents, Evaluator, RuleBook, RuleChange};
 pub use state::settings::Settings;

@@ -17,21 +17,24 @@ pub(crate) struct Arguments {
     pub(crate) replicated: bool,
     /// Whether only the runs with a changing cluster are made.
     pub(crate) changing: bool,
+    /// Whether only the runs with rules are made.
+    pub(crate) rules: bool,
     /// Whether every event is printed, and not only the verdict.
     pub(crate) print: bool,
     /// A single seed to run in this process. A run of many seeds passes it to each child process.
     pub(crate) one: Option<u64>,
 }
 
-const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--plant NAME] [--damage] [--replicas] [--changes] [--print] [--one SEED]
+const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--plant NAME] [--damage] [--replicas] [--changes] [--rules] [--print] [--one SEED]
   --seeds N      seeds to run, each in two processes that must agree (default 20)
   --start S      the first seed (default 1)
   --plant NAME   run with a planted bug instead, which one of the seeds must catch; 'none' plants none
-                 (default: none, then none with damaged journals, with three cores and with a changing cluster,
+                 (default: none, then none with damaged journals, with three cores, with a changing cluster and with rules,
                  then each of them in turn)
   --damage       run with damaged journals only, and no planted bug
   --replicas     run with three or five cores only, and no planted bug
   --changes      run with cores that join, leave, move and lose their disks only, and no planted bug
+  --rules        run with rules whose evaluator changes only, and no planted bug
   --print        print every event
   --one SEED     one seed in this process";
 
@@ -45,6 +48,7 @@ impl Arguments {
             damaged: false,
             replicated: false,
             changing: false,
+            rules: false,
             print: false,
             one: None,
         };
@@ -60,7 +64,8 @@ impl Arguments {
                     parsed.damaged = true;
                     parsed.plants.clear();
                 }
-                "--replicas" | "--changes" => {
+                "--replicas" | "--changes" | "--rules" => {
+                    parsed.rules = word == "--rules";
                     parsed.changing = word == "--changes";
                     parsed.replicated = true;
                     parsed.plants.clear();

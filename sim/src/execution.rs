@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::invariants::Violation;
 use crate::plant::Course;
-use crate::scenarios::{Summary, crash_and_heal};
+use crate::scenarios::{Summary, changing_evaluator, crash_and_heal};
 use crate::trace::Trace;
 
 /// A run that takes more simulated time than this is stuck.
@@ -39,7 +39,11 @@ pub fn run(seed: u64, course: Course, print: bool) -> Outcome {
         world.block_on(async move {
             let trace = Trace::new(print);
             let summary = Summary::default();
-            let result = crash_and_heal::run(course, &trace, &summary).await;
+            let result = if course.has_rules {
+                Box::pin(changing_evaluator::run(course, &trace, &summary)).await
+            } else {
+                crash_and_heal::run(course, &trace, &summary).await
+            };
             let (hash, events) = trace.digest();
             let summary = summary.to_string();
             Outcome { trace: hash, events, summary, violation: result.err() }

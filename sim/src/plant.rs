@@ -38,6 +38,8 @@ pub struct Course {
     pub is_replicated: bool,
     /// Whether these cores also join, leave, move, and lose or damage their disks.
     pub is_changing: bool,
+    /// Whether the cores evaluate rules instead, and the faults hit the evaluator.
+    pub has_rules: bool,
 }
 
 impl Course {

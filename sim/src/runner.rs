@@ -22,7 +22,13 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     }
     let plant = if arguments.unplanted { None } else { arguments.plants.first().copied() };
     let (is_damaged, is_replicated) = (arguments.damaged, arguments.replicated);
-    let course = Course { plant, is_damaged, is_replicated, is_changing: arguments.changing };
+    let course = Course {
+        plant,
+        is_damaged,
+        is_replicated,
+        is_changing: arguments.changing,
+        has_rules: arguments.rules,
+    };
     let outcome = tributary_sim::run(seed, course, arguments.print);
     let Outcome { trace, events, summary, .. } = &outcome;
     println!("{trace:016x} {events} events; {summary}; {}", outcome.verdict());
@@ -37,13 +43,15 @@ pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let damaged = Course { is_damaged: true, ..usual };
     let replicated = Course { is_replicated: true, ..usual };
     let changing = Course { is_changing: true, ..replicated };
+    let rules = Course { has_rules: true, ..replicated };
     let courses = match (arguments.damaged, arguments.replicated) {
         _ if !arguments.unplanted => vec![],
         (true, _) => vec![damaged],
+        _ if arguments.rules => vec![rules],
         _ if arguments.changing => vec![changing],
         (_, true) => vec![replicated],
         _ if arguments.plants.is_empty() => vec![usual],
-        _ => vec![usual, damaged, replicated, changing],
+        _ => vec![usual, damaged, replicated, changing, rules],
     };
     for course in courses {
         good &= holds(arguments, course)?;
@@ -58,6 +66,7 @@ pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 fn holds(arguments: &Arguments, course: Course) -> anyhow::Result<bool> {
     let (name, flags) = match course {
         Course { is_damaged: true, .. } => ("damage", "--damage"),
+        Course { has_rules: true, .. } => ("changing evaluator", "--rules"),
         Course { is_changing: true, .. } => ("changing cluster", "--changes"),
         Course { is_replicated: true, .. } => ("three cores", "--replicas"),
         _ => ("crash and heal", "--plant none"),
@@ -79,7 +88,8 @@ fn holds(arguments: &Arguments, course: Course) -> anyhow::Result<bool> {
     for seed in &failed {
         println!("  again: make sim ARGS=\"--one {seed} {flags} --print\"");
     }
-    let too_rare = happened.too_rare(course.is_damaged);
+    // The scenario with rules has no clients, and checks by itself that the evaluator has changed.
+    let too_rare = if course.has_rules { Vec::new() } else { happened.too_rare(course.is_damaged) };
     too_rare.iter().for_each(|what| println!("  too little happened: {what}"));
     Ok(failed.is_empty() && too_rare.is_empty())
 }
@@ -134,7 +144,9 @@ fn start(seed: u64, course: Course, print: bool) -> anyhow::Result<Child> {
     if course.is_damaged {
         command.arg("--damage");
     }
-    if course.is_replicated {
+    if course.has_rules {
+        command.arg("--rules");
+    } else if course.is_replicated {
         command.arg(if course.is_changing { "--changes" } else { "--replicas" });
     }
     if print {

@@ -1,5 +1,6 @@
 //! The commands of a shard's state machine. Its log replicates them, and its state follows from them alone.
 
+use bytes::Bytes;
 use tributary_proto::{ProducerId, ProducerMessage};
 
 use crate::delete::DeleteCommand;
@@ -23,6 +24,17 @@ pub enum ShardCommand {
     /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message with such a
     /// watermark from an unknown producer counts as one of an expired producer.
     ExpireProducers { until_ms: i64 },
+    /// A write of the core that evaluates rules. The answer is `Ack::ProducerClosed` once an evaluator with a higher `epoch` has
+    /// written to the shard.
+    FromEvaluator { epoch: u64, write: RuleWrite },
+}
+
+/// What the evaluator of rules writes. Both kinds can be repeated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RuleWrite {
+    /// An encoded `DeltaSet` without deltas.
+    Samples(Bytes),
+    Delete(DeleteCommand),
 }
 
 /// A command with the time at which it was received. Both are in the log, so that applying a command does not depend
@@ -56,6 +68,7 @@ impl ShardCommand {
             ShardCommand::SetRetention(_)
             | ShardCommand::DeleteCommand(_)
             | ShardCommand::DataReplaced
+            | ShardCommand::FromEvaluator { .. }
             | ShardCommand::ExpireSeries(_)
             | ShardCommand::ExpireProducers { .. } => None,
         }

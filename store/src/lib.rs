@@ -24,7 +24,7 @@ pub mod shard;
 mod store;
 mod store_handle;
 
-pub use command::{SetRetention, ShardCommand};
+pub use command::{RuleWrite, SetRetention, ShardCommand};
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
 pub use expire_series::ExpireSeries;
 pub use family::delta_columns::{DeltaColumns, Projection};

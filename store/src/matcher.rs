@@ -164,8 +164,9 @@ fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
     let config = syntax::Config::new().dot_matches_new_line(true);
     let pattern =
         syntax::parse_with(&format!("^(?:{pattern})$"), &config).map_err(|e| e.to_string())?;
+    // Each query compiles its patterns again. The lazy automaton is as quick as a complete one, which takes long to build.
     let regex = Regex::builder()
-        .configure(Regex::config().nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
+        .configure(Regex::config().dfa(false).nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
         .build_from_hir(&pattern)
         .map_err(|e| e.to_string())?;
     Ok((regex, pattern))

@@ -14,9 +14,9 @@ ALL, OBSERVERS, OPERATOR = INVALID | VALID, {"observer", "operator"}, {"operator
 
 # The kinds of keys that each route of the query API lets in. All others need an operator key that is not read-only.
 API = [
-    (ALL, "/ /health /-/healthy /-/ready"),
+    (ALL, "/ /graph /health /-/healthy /-/ready"),
     (VALID, "format_query parse_query notifications status/buildinfo status/flags status/walreplay"),
-    ({"read"}, "query query_range query_exemplars labels label/job/values series metadata rules alerts alertmanagers "
+    ({"read"}, "query query_range query_exemplars labels label/job/values series metadata rules alerts alertmanagers slos "
                "status/tsdb status/regions /federate"),
     ({"write"}, "write"),
     ({"delete"}, "admin/tsdb/delete_series"),

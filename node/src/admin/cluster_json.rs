@@ -27,6 +27,7 @@ pub(crate) fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
         "version": status.version,
         "level": status.level,
         "node": status.node,
+        "evaluator": given(&status.evaluator).map(|node| name(status, node)),
         "well": is_well(status),
         "warnings": status.warnings,
         "cores": cores_to_json(status),

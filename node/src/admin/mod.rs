@@ -9,6 +9,7 @@ pub(crate) mod edges;
 mod enrolment;
 mod keys;
 mod rollout;
+mod rules;
 mod server;
 mod tenants;
 mod tokens;

@@ -12,13 +12,14 @@ use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::enrolment_server::EnrolmentServer;
 use tributary_proto::admin::*;
 use tributary_raft::{Cluster, EdgeReports, MetaCommand, RolloutChange};
+use tributary_rules::{FileChange, Rules};
 
 use super::archive::{ARCHIVE_PATH, Archive, SCRIPT_PATH};
 use super::changes::{change, refusal};
 use super::edges::EdgeDirectory;
 use super::enrolment::EnrolmentService;
 use super::tenants::TenantAdmin;
-use super::{keys, rollout, tokens};
+use super::{keys, rollout, rules, tokens};
 use crate::clock::SystemClock;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
@@ -30,6 +31,7 @@ pub(crate) struct AdminService {
     pub(crate) cluster: Cluster,
     pub(crate) edges: Arc<EdgeDirectory>,
     pub(crate) tenants: TenantAdmin,
+    pub(crate) rules: Arc<Rules>,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
     pub(crate) archive: Arc<Archive>,
     /// Whether the process is `tributary dev`, which takes its settings from its file at each start.
@@ -142,7 +144,7 @@ impl Admin for AdminService {
         &self,
         request: Request<DeleteTenantRequest>,
     ) -> Result<Response<DirectoryChanged>, Status> {
-        self.tenants.delete(&request.get_ref().name).await.map(Response::new)
+        self.tenants.delete(&request.get_ref().name, &self.rules).await.map(Response::new)
     }
 
     async fn list_keys(
@@ -164,6 +166,83 @@ impl Admin for AdminService {
         request: Request<RevokeKeyRequest>,
     ) -> Result<Response<DirectoryChanged>, Status> {
         keys::revoke(&self.cluster, &request.get_ref().name).await.map(Response::new)
+    }
+
+    async fn apply_rules(
+        &self,
+        request: Request<ApplyRulesRequest>,
+    ) -> Result<Response<RulesChanged>, Status> {
+        let ApplyRulesRequest { tenant, files } = request.into_inner();
+        let files = files
+            .into_iter()
+            .map(|RuleFile { name, yaml }| FileChange { name, text: yaml })
+            .collect();
+        self.rules
+            .apply(&self.tenants.find_in_use(&tenant)?, files)
+            .await
+            .map_err(rules::status)?;
+        Ok(Response::new(RulesChanged {}))
+    }
+
+    async fn list_rules(
+        &self,
+        request: Request<RulesOfTenant>,
+    ) -> Result<Response<ListRulesAnswer>, Status> {
+        Ok(Response::new(rules::list(
+            &self.rules,
+            &self.tenants.find_in_use(&request.get_ref().tenant)?,
+        )))
+    }
+
+    async fn get_rule_file(
+        &self,
+        request: Request<GetRuleFileRequest>,
+    ) -> Result<Response<RuleFile>, Status> {
+        let GetRuleFileRequest { tenant, name } = request.into_inner();
+        let yaml =
+            self.rules.file(&self.tenants.find_in_use(&tenant)?, &name).map_err(rules::status)?;
+        Ok(Response::new(RuleFile { name, yaml }))
+    }
+
+    async fn delete_rules(
+        &self,
+        request: Request<DeleteRulesRequest>,
+    ) -> Result<Response<RulesChanged>, Status> {
+        let DeleteRulesRequest { tenant, names } = request.into_inner();
+        self.rules
+            .delete(&self.tenants.find_in_use(&tenant)?, &names)
+            .await
+            .map_err(rules::status)?;
+        Ok(Response::new(RulesChanged {}))
+    }
+
+    async fn start_backfill(
+        &self,
+        request: Request<BackfillRequest>,
+    ) -> Result<Response<BackfillStatus>, Status> {
+        let tenant = self.tenants.find_in_use(&request.get_ref().tenant)?;
+        rules::start_backfill(&self.rules, &tenant, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn apply_objectives(
+        &self,
+        request: Request<ObjectivesFile>,
+    ) -> Result<Response<RulesChanged>, Status> {
+        let ObjectivesFile { tenant, yaml } = request.into_inner();
+        self.rules
+            .apply_objectives(&self.tenants.find_in_use(&tenant)?, yaml)
+            .await
+            .map_err(rules::status)?;
+        Ok(Response::new(RulesChanged {}))
+    }
+
+    async fn get_objectives(
+        &self,
+        request: Request<RulesOfTenant>,
+    ) -> Result<Response<ObjectivesFile>, Status> {
+        let tenant = request.into_inner().tenant;
+        let yaml = self.rules.objectives_text(&self.tenants.find_in_use(&tenant)?);
+        Ok(Response::new(ObjectivesFile { tenant, yaml }))
     }
 
     async fn list_tokens(
@@ -282,7 +361,7 @@ pub(crate) fn demands(path: &str) -> Option<Permission> {
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
-            | "GetAuthority" | "GetRollout",
+            | "GetAuthority" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives",
         )) => Some(Permission::Observe),
         Some(_) | None => Some(Permission::Operate),
     }

@@ -8,6 +8,7 @@ use tributary_access::{DirectoryChange, Key, Role};
 use tributary_proto::admin::{ApplyTenantRequest, DirectoryChanged, TenantStatus, TenantUse};
 use tributary_proto::{Clock, DAY_MS};
 use tributary_raft::{Cluster, MetaCommand};
+use tributary_rules::Rules;
 use tributary_spanmetrics::{Naming, Tenant};
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
@@ -75,22 +76,20 @@ impl TenantAdmin {
     }
 
     /// The data goes first, so that a repeated call finishes an interrupted one.
-    pub(super) async fn delete(&self, name: &str) -> Result<DirectoryChanged, Status> {
+    pub(super) async fn delete(
+        &self,
+        name: &str,
+        rules: &Rules,
+    ) -> Result<DirectoryChanged, Status> {
         change(&self.0, MetaCommand::Barrier).await?;
         // Counts that were on their way may have arrived after an earlier call.
-        let with_data = self
-            .0
-            .store
-            .views()
-            .iter()
-            .flat_map(View::tenants)
-            .find(|tenant| tenant.as_str() == name);
-        let name = with_data.map_or_else(|| self.find(name), Ok)?;
+        let name = self.find_in_use(name)?;
         if name.is_built_in() {
             return Err(Status::failed_precondition(format!(
                 "every cluster has the tenant {name}"
             )));
         }
+        rules.delete_all(&name).await.map_err(super::rules::status)?;
         let everything = DeleteRequest {
             id: DeleteId(rand::random()),
             tenant: name.clone(),
@@ -105,6 +104,18 @@ impl TenantAdmin {
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         change_directory(&self.0, DirectoryChange::DeleteTenant { name }).await
+    }
+
+    /// Finds a tenant that was applied or has data. Behind a proxy, a tenant needs no file.
+    pub(super) fn find_in_use(&self, name: &str) -> Result<Tenant, Status> {
+        let with_data = self
+            .0
+            .store
+            .views()
+            .iter()
+            .flat_map(View::tenants)
+            .find(|tenant| tenant.as_str() == name);
+        with_data.map_or_else(|| self.find(name), Ok)
     }
 
     fn find(&self, name: &str) -> Result<Tenant, Status> {

@@ -46,7 +46,14 @@ fn storage(rig: &Rig) -> Storage {
         drop(stop);
     });
     let source = (*rig.source).clone();
-    Storage { store, scrub, disk: None, naming: Naming::default(), source }
+    Storage {
+        store,
+        scrub,
+        disk: None,
+        naming: Naming::default(),
+        source,
+        rules: rig.rules.clone(),
+    }
 }
 
 fn open_router(api: &Api) -> Router {

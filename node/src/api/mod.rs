@@ -33,6 +33,8 @@ mod params;
 mod query;
 mod regions;
 mod router;
+mod rules;
+mod slos;
 mod state;
 mod status;
 mod syntax;

@@ -18,6 +18,8 @@ pub struct Options {
     pub max_selectors: usize,
     /// The server's configuration as YAML, for `status/config`.
     pub configuration: String,
+    /// The URL of each Alertmanager, with the tenants whose alerts it gets. No tenant stands for all.
+    pub alertmanagers: Vec<(String, Vec<String>)>,
     /// How long data is kept, for `status/flags` and `status/runtimeinfo`.
     pub retention: Arc<dyn Fn() -> String + Send + Sync>,
     /// The time up to which each region is complete, for `status/regions`.
@@ -33,6 +35,7 @@ impl Default for Options {
             form_timeout: Duration::from_secs(10),
             max_selectors: 100,
             configuration: String::new(),
+            alertmanagers: Vec::new(),
             retention: Arc::new(String::new),
             regions: Arc::new(BTreeMap::new),
         }

@@ -17,7 +17,8 @@ use tributary_access::{Permission, Scope};
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;
 use super::{
-    admin, discover, exemplars, federate, metadata, query, regions, status, syntax, targets, tsdb,
+    admin, discover, exemplars, federate, metadata, query, regions, rules, slos, status, syntax,
+    targets, tsdb,
 };
 use crate::memory::CountedQuery;
 
@@ -36,10 +37,11 @@ pub fn router(api: Api) -> Router {
         .route("/api/v1/metadata", get(metadata::metadata))
         .route("/api/v1/targets", get(targets::targets))
         .route("/api/v1/scrape_pools", get(targets::scrape_pools))
-        .route("/api/v1/alertmanagers", get(status::alertmanagers))
+        .route("/api/v1/alertmanagers", get(rules::alertmanagers))
         .route("/api/v1/notifications", get(status::notifications))
-        .route("/api/v1/rules", get(status::rules))
-        .route("/api/v1/alerts", get(status::alerts))
+        .route("/api/v1/rules", get(rules::rules))
+        .route("/api/v1/alerts", get(rules::alerts))
+        .route("/api/v1/slos", get(slos::budgets))
         .route("/api/v1/status/buildinfo", get(status::build_info))
         .route("/api/v1/status/config", get(status::config))
         .route("/api/v1/status/flags", get(status::flags))
@@ -64,13 +66,12 @@ pub fn router(api: Api) -> Router {
 /// What each path of the API's port demands. A path that is not listed needs an operator key with all rights.
 pub fn demands(path: &str) -> Option<Permission> {
     Some(match path.strip_prefix("/api/v1/").unwrap_or(path) {
-        "/" | "/health" | "/-/healthy" | "/-/ready" => return None,
+        "/" | "/graph" | "/health" | "/-/healthy" | "/-/ready" => return None,
         "format_query" | "parse_query" | "status/buildinfo" | "status/flags"
         | "status/walreplay" | "notifications" => Permission::AnyKey,
         "query" | "query_range" | "query_exemplars" | "labels" | "series" | "metadata"
-        | "rules" | "alerts" | "alertmanagers" | "status/tsdb" | "status/regions" | "/federate" => {
-            Permission::Data(Scope::Read)
-        }
+        | "rules" | "alerts" | "alertmanagers" | "slos" | "status/tsdb" | "status/regions"
+        | "/federate" => Permission::Data(Scope::Read),
         name if name.starts_with("label/") => Permission::Data(Scope::Read),
         "write" => Permission::Data(Scope::Write),
         "admin/tsdb/delete_series" => Permission::Data(Scope::Delete),

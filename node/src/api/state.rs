@@ -8,6 +8,7 @@ use tributary_proto::Clock;
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
+use tributary_rules::Rules;
 use tributary_spanmetrics::Naming;
 use tributary_store::{ScrubHandle, StoreHandle};
 
@@ -30,6 +31,7 @@ pub struct Storage {
     pub naming: Naming,
     /// Reads the statistics of all shards, also those of other cores.
     pub source: SpanSeries,
+    pub rules: Arc<Rules>,
 }
 
 struct Shared {

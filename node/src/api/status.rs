@@ -1,5 +1,4 @@
-//! The `status` paths that need no data, and lists that are always empty. There are no rules or alerts, for example, but
-//! clients such as Grafana request them.
+//! The `status` paths that need no data.
 
 use std::time::Duration;
 
@@ -67,18 +66,6 @@ pub(super) async fn wal_replay() -> Result<Response, ApiError> {
     success(json!({ "min": 0, "max": 0, "current": 0 }), &[], &[])
 }
 
-pub(super) async fn alertmanagers() -> Result<Response, ApiError> {
-    success(json!({ "activeAlertmanagers": [], "droppedAlertmanagers": [] }), &[], &[])
-}
-
 pub(super) async fn notifications() -> Result<Response, ApiError> {
     success(json!([]), &[], &[])
-}
-
-pub(super) async fn rules() -> Result<Response, ApiError> {
-    success(json!({ "groups": [] }), &[], &[])
-}
-
-pub(super) async fn alerts() -> Result<Response, ApiError> {
-    success(json!({ "alerts": [] }), &[], &[])
 }

@@ -27,6 +27,7 @@ mod query;
 mod read;
 mod receivers;
 mod retention;
+mod rules;
 mod settings;
 mod size;
 mod store;
@@ -48,6 +49,7 @@ pub use machine::Machine;
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
 pub use retention::{Retention, TenantRetention};
+pub use rules::{Alertmanager, Rules};
 pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
@@ -78,6 +80,8 @@ section! {
         pub store: Store = Store::default(),
         /// Limits of queries.
         pub query: Query = Query::default(),
+        /// Rules and alerts. Give all cores the same section, since any of them may evaluate the rules.
+        pub rules: Rules = Rules::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
         /// The timers that all cores share. Like retention, they count when a cluster is founded; `tributary ctl settings set`
@@ -129,6 +133,7 @@ impl Config {
         checks.section("receivers", |checks| self.receivers.check(checks));
         checks.section("store", |checks| self.store.check(checks));
         checks.section("query", |checks| self.query.check(checks));
+        checks.section("rules", |checks| self.rules.check(checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));
         checks.into_invalid_values()

@@ -38,7 +38,7 @@ pub async fn run(options: Options) -> Result<()> {
     let own_edge = core.start_local_edges(otlp).await?;
     core.start_retention();
     core.accept_links(link, own_edge.id());
-    core.serve(listeners, own_edge);
+    core.serve(listeners, own_edge).await?;
     run_until_stopped("core", core, signals).await
 }
 
@@ -62,7 +62,7 @@ pub async fn run_dev(options: Options) -> Result<()> {
     let own_edge = core.start_local_edges(otlp).await?;
     core.start_retention();
     core.renew_certificates(None);
-    core.serve(listeners, own_edge);
+    core.serve(listeners, own_edge).await?;
     run_until_stopped("dev", core, signals).await
 }
 

@@ -15,13 +15,23 @@ const FREE_LABELS: [&str; 3] = ["edge", "tenant", "version"];
 /// The labels of each metric, with their values if the page lists them.
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
-/// Metrics that only a core with others has, or one whose tenants have limits.
-const OF_CLUSTERS: [&str; 6] = [
+/// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules.
+const OF_CLUSTERS: [&str; 16] = [
+    "tributary_rules_failing",
+    "tributary_rule_group_behind_seconds",
+    "tributary_rule_group_last_duration_seconds",
+    "tributary_notifications_sent_total",
+    "tributary_notifications_errors_total",
+    "tributary_notifications_dropped_total",
     "tributary_tenant_limit",
     "tributary_tenant_groups",
     "tributary_link_certificate_remaining_seconds",
     "tributary_link_requests_total",
     "tributary_core_up",
+    "tributary_core_clock_offset_seconds",
+    "tributary_cluster_edge_lag_seconds",
+    "tributary_rollout_has_turn",
+    "tributary_rollout_failed_releases",
     "tributary_link_protocol_errors_total",
 ];
 
@@ -31,7 +41,7 @@ async fn documented_metrics_are_those_of_a_running_node() {
     let mut core = Core::open_for_test(dir.path()).await;
     let edge = core.start_edge("local", "edge", &Labels::default()).await.expect("opens");
     // No listeners are needed: metrics exist before they are requested.
-    core.serve(ServerListeners::default(), edge);
+    core.serve(ServerListeners::default(), edge).await.expect("serves");
     core.cluster.node.access.account(&Tenant::default());
     let mut exported = Labelled::new();
     for metric in core.process.registry.collect() {

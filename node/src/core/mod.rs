@@ -16,6 +16,7 @@ mod commands;
 mod free_space;
 mod link;
 mod local_edges;
+mod rules;
 mod running;
 mod servers;
 

@@ -10,7 +10,9 @@ use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_query::span_series::{self, SpanSeries};
-use tributary_raft::{Cluster, CoreOptions, LinkedCore, MetaCommand, RaftNode, ReplicatedStore};
+use tributary_raft::{
+    Cluster, CoreOptions, LinkedCore, MetaCommand, RaftNode, ReplicatedStore, ShardReads,
+};
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::admin::{new_key, put_operator_key};
@@ -75,6 +77,8 @@ impl Core {
         let process = Process::new(options, ports, folder, identity, cluster.node.access.clone())?;
         let limited = cluster.clone();
         process.registry.add(&[], move || limited.collect_limits());
+        let observed = cluster.clone();
+        process.registry.add(&[], move || observed.collect());
         let (store, groups) = (cluster.store.clone(), cluster.groups.clone());
         process.registry.add(&[], move || store.collect());
         process.registry.add(&[], move || groups.collect());
@@ -156,6 +160,12 @@ impl Core {
             ..span_series::Options::default()
         };
         SpanSeries::new(self.cluster.store.clone(), options, self.process.clock.clone())
+    }
+
+    /// The series of all shards.
+    pub(super) fn all_series(&self) -> SpanSeries {
+        let local = self.local_series();
+        if self.is_dev { local } else { local.with_others(ShardReads::new(self.cluster.clone())) }
     }
 
     pub(super) fn start_retention(&mut self) {

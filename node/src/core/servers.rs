@@ -7,7 +7,7 @@ use axum::Router;
 use tokio::net::TcpListener;
 use tributary_edge::EdgeHandle;
 use tributary_query::{self as query, Engine};
-use tributary_raft::ShardReads;
+use tributary_rules::Rules;
 
 use super::running::Core;
 use crate::admin::archive::Archive;
@@ -19,6 +19,7 @@ use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
 use crate::remote_write::RemoteWrite;
+use crate::rules::alerts_url;
 use crate::{health, self_metrics, web};
 
 /// The listeners of all TCP ports but those for OTLP.
@@ -46,18 +47,27 @@ impl ServerListeners {
 }
 
 impl Core {
-    /// Starts the servers, and the prober that checks them. Samples are stored through `own_edge`.
-    pub(super) fn serve(&mut self, listeners: ServerListeners, own_edge: EdgeHandle) {
+    /// Starts the servers, the prober that checks them, and the rules. Samples are stored through `own_edge`.
+    pub(super) async fn serve(
+        &mut self,
+        listeners: ServerListeners,
+        own_edge: EdgeHandle,
+    ) -> Result<()> {
+        let files = self.start_rules().await?;
+        let rules = files.rules.clone();
         let target = self.process.own_target(self.process.ports.api, |address| {
             Target::page("tributary-api", address, "/health")
         });
         self.process.probe_targets.push(target);
         let (prober, probes) = self.process.prober(own_edge.clone());
-        let api = self.query_api(probes.clone());
+        let api = self.query_api(probes.clone(), rules.clone());
         self.observe_probes(&probes);
         let edges = Arc::new(EdgeDirectory(self.cluster.clone()));
-        let api = self.api_router(api, own_edge).merge(edges_router(edges.clone()));
-        self.serve_admin(listeners.admin, edges);
+        let mut api = self.api_router(api, own_edge).merge(edges_router(edges.clone()));
+        if self.is_dev {
+            api = api.merge(files.router());
+        }
+        self.serve_admin(listeners.admin, edges, rules);
 
         let process = &mut self.process;
         process.serve("the API", listeners.api, api, api::demands);
@@ -65,9 +75,15 @@ impl Core {
         process.serve_span_metrics(listeners.span_metrics);
         process.serve_health(listeners.health);
         process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
+        Ok(())
     }
 
-    fn serve_admin(&mut self, listeners: Vec<TcpListener>, edges: Arc<EdgeDirectory>) {
+    fn serve_admin(
+        &mut self,
+        listeners: Vec<TcpListener>,
+        edges: Arc<EdgeDirectory>,
+        rules: Arc<Rules>,
+    ) {
         let (cluster, process) = (self.cluster.clone(), &mut self.process);
         let Protection { keys, tls } =
             process.identity.as_ref().map_or_else(Protection::default, |identity| {
@@ -80,7 +96,7 @@ impl Core {
         let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
         let archive = Arc::new(Archive::of_this_program());
         let service =
-            AdminService { cluster, edges, tenants, identity, archive, is_dev: self.is_dev };
+            AdminService { cluster, edges, tenants, rules, identity, archive, is_dev: self.is_dev };
         let router =
             Guard { keys, ..process.guard.clone() }.protect(service.router(), admin::demands);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
@@ -89,23 +105,27 @@ impl Core {
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
-    fn query_api(&self, probes: probe::Handle) -> Api {
+    fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>) -> Api {
         let config = &self.process.options.config;
-        let mut source = self.local_series();
-        if !self.is_dev {
-            source = source.with_others(ShardReads::new(self.cluster.clone()));
-        }
+        let source = self.all_series();
         let storage = api::Storage {
             store: self.cluster.store.clone(),
             scrub: self.scrub.clone(),
             disk: Some((*self.process.folder.disk).clone()),
             naming: config.names.naming(),
             source: source.clone(),
+            rules,
         };
         let node = self.cluster.node.clone();
         let edges = EdgeDirectory(self.cluster.clone());
         let options = api::Options {
             regions: Arc::new(move || edges.regions()),
+            alertmanagers: config
+                .rules
+                .alertmanagers
+                .iter()
+                .map(|of| (alerts_url(of), of.tenants.clone()))
+                .collect(),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
                 Config::from_settings(&node.roster().settings).store.retention.longest().to_string()

@@ -5,8 +5,11 @@ mod cores;
 mod edges;
 mod keys;
 mod progress;
+mod rule_checks;
+mod rules;
 mod settings;
 mod shards;
+mod slos;
 mod status;
 mod table;
 mod tenants;
@@ -35,6 +38,12 @@ pub enum Command {
     /// Creates, lists and revokes keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
+    /// Applies, lists and tests recording and alerting rules
+    #[command(subcommand)]
+    Rule(rules::RuleCommand),
+    /// Shows and changes the objectives of services
+    #[command(subcommand)]
+    Slo(slos::SloCommand),
     /// Lists and revokes the tokens by which nodes enrol
     #[command(subcommand)]
     Token(tokens::TokenCommand),
@@ -54,6 +63,8 @@ pub async fn run(command: Command) -> Result<()> {
         Command::Ca(command) => tokens::show_authority(command).await,
         Command::Tenant(command) => tenants::run(command).await,
         Command::Key(command) => keys::run(command).await,
+        Command::Rule(command) => rules::run(command).await,
+        Command::Slo(command) => slos::run(command).await,
         Command::Token(command) => tokens::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Node(command) => cores::run(command).await,

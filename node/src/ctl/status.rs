@@ -35,6 +35,10 @@ pub(super) fn print_status(status: &StatusAnswer, output: Output) {
     println!("cluster   {}", status.cluster);
     println!("version   {}, format level {}", status.version, status.level);
     println!("node      {}", name(status, &status.node));
+    println!(
+        "rules     evaluated by {}",
+        given(&status.evaluator).map_or("no core yet", |node| name(status, node))
+    );
     println!("shards    {open} of {} open, complete {}\n", status.shards.len(), age(complete));
     if status.cores.len() > 1 {
         println!("{}", table_of_cores(status));

@@ -13,7 +13,8 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
-use tributary_raft::ReplicatedStore;
+use tributary_raft::{Cluster, ReplicatedStore};
+use tributary_rules::Rules;
 use tributary_spanmetrics::{Config, Layout, Tenant};
 use tributary_store::StoreHandle;
 
@@ -25,6 +26,7 @@ pub(crate) struct Rig {
     pub(crate) edge: EdgeHandle,
     pub(crate) store: StoreHandle,
     pub(crate) source: Arc<SpanSeries>,
+    pub(crate) rules: Arc<Rules>,
     /// Stops all tasks when it is dropped.
     stop: watch::Sender<bool>,
 }
@@ -42,11 +44,13 @@ impl Rig {
         let (edge, handle) =
             Edge::open(options, identity, files, clock, Arc::new(shards.clone())).await.unwrap();
         let (stop, shutdown) = Shutdown::channel();
+        let cluster = Cluster::new(shards.clone(), store.groups().clone());
+        let rules = Rules::new(cluster, Default::default(), Arc::new(SystemClock));
         tokio::spawn(store.run(shutdown.clone()));
         tokio::spawn(edge.run(shutdown));
         let source =
             Arc::new(SpanSeries::new(shards.clone(), Default::default(), Arc::new(SystemClock)));
-        Rig { edge: handle, store: shards, source, stop }
+        Rig { edge: handle, store: shards, source, rules, stop }
     }
 
     /// Serves the routes on a free port, and returns its address.

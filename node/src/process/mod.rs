@@ -2,6 +2,7 @@
 //! `Process` that runs edges and stops its tasks in stages.
 
 mod data_folder;
+mod disk_space;
 mod edges;
 mod options;
 pub(crate) mod ports;
@@ -12,6 +13,7 @@ mod stage;
 mod system;
 
 pub(crate) use data_folder::DataFolder;
+pub(crate) use disk_space::DiskSpace;
 pub use options::Options;
 pub(crate) use protection::Protection;
 pub(crate) use running::Process;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use axum::Router;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
 use tributary_link::tcp::TlsPolicy;
@@ -13,6 +14,7 @@ use tributary_proto::Clock;
 use tributary_spanmetrics::Tenant;
 
 use super::data_folder::DataFolder;
+use super::disk_space::DiskSpace;
 use super::options::Options;
 use super::ports::{Ports, is_on_loopback, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};
@@ -31,6 +33,7 @@ pub(crate) struct Process {
     pub(crate) options: Options,
     pub(crate) ports: Ports,
     pub(crate) folder: DataFolder,
+    pub(crate) disk_space: watch::Receiver<DiskSpace>,
     /// `None` for `tributary dev` on loopback, which needs no certificates.
     pub(crate) identity: Option<Arc<NodeIdentity>>,
     /// That of the ports for clients.
@@ -78,10 +81,12 @@ impl Process {
             );
         }
         let protection = Protection::of_clients(listen, ports.is_exposed(), certificates);
+        let disk_space = DiskSpace::watch(options.data.clone(), &mut input_stage);
         let mut process = Process {
             options,
             ports,
             folder,
+            disk_space,
             identity,
             guard: Guard {
                 access,
@@ -110,6 +115,8 @@ impl Process {
         self.registry.add(&[], self_metrics::process);
         self.registry.add(&[], memory::metrics);
         self.registry.add(&[], self_metrics::build_info);
+        let disk_space = self.disk_space.clone();
+        self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
         let Guard { access, denied, .. } = self.guard.clone();
         self.registry.add(&[], move || access.collect());
         let help = "Requests to other ports than those for OTLP that had no valid key for what they asked.";
@@ -129,6 +136,11 @@ impl Process {
         !Protection::is_needed(&self.options.config.listen, self.ports.is_exposed())
             && !self.options.config.listen.without_keys
             && cores.into_iter().all(|core| is_on_loopback(&core.link))
+    }
+
+    /// The tenant that has the node's own metrics.
+    pub(crate) fn own_tenant(&self) -> Tenant {
+        if self.is_local() { Tenant::default() } else { Tenant::system() }
     }
 
     /// A target on a port of this process. Beyond one machine, the node's name and role tell its series from those of other nodes.
@@ -171,8 +183,7 @@ impl Process {
         let own = self.own_target(self.ports.self_metrics, |address| {
             Target::page("tributary", address, "/metrics")
         });
-        let tenant = if self.is_local() { Tenant::default() } else { Tenant::system() };
-        let options = probe::Options { tenant, ..probe::Options::default() };
+        let options = probe::Options { tenant: self.own_tenant(), ..probe::Options::default() };
         Prober::new(
             options,
             own,

@@ -22,6 +22,7 @@
 mod aggregate;
 mod columns;
 mod exemplars;
+mod freshness;
 mod grid;
 mod lag;
 mod nodes;
@@ -48,6 +49,7 @@ use tributary_store::{
 };
 
 use self::columns::CounterColumns;
+pub use self::freshness::{EdgeWatermark, Freshness};
 use self::grid::Grid;
 use self::lag::Lag;
 use self::nodes::with_retries;
@@ -226,6 +228,11 @@ impl SeriesSource for SpanSeries {
      or match all of them"
 )]
 pub struct PartialGroupMatch;
+
+/// Whether these matchers may select a span metric.
+pub fn selects_span_metrics(matchers: &[Matcher], naming: &Naming) -> bool {
+    RequestedSeries::of(matchers, naming).any_span_metric()
+}
 
 /// Returns the matchers for groups that select the same data as `matchers`. `None` if they select no series
 /// of any group.

@@ -3,7 +3,7 @@
 //! - `linked_core` finds a core's cluster at its start: it founds one, or joins one.
 //! - `core_service` answers other cores, and `edge_service` answers edges. `shard_reads` reads through other cores.
 //! - `handle` has what an operator does, and `status` and `warnings` what an operator sees. `upkeep` is what a core does
-//!   without being asked. `usage` adds up what tenants use.
+//!   without being asked. `usage` adds up what tenants use. `metrics` reports on the other nodes.
 
 pub(crate) mod core_service;
 pub(crate) mod edge_reports;
@@ -11,6 +11,7 @@ pub(crate) mod edge_service;
 pub(crate) mod handle;
 pub(crate) mod linked_core;
 pub(crate) mod membership_error;
+pub(crate) mod metrics;
 pub(crate) mod shard_reads;
 pub(crate) mod status;
 pub(crate) mod upkeep;

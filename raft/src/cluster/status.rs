@@ -124,6 +124,11 @@ impl Cluster {
             node: id_text(self.node.id),
             level: roster.level,
             directory_version: meta.directory.version,
+            evaluator: if meta.rules.evaluator.epoch > 0 {
+                id_text(meta.rules.evaluator.core)
+            } else {
+                String::new()
+            },
             settings: roster.settings.0.clone(),
             warnings: warnings(&self.node, &cores),
             cores,

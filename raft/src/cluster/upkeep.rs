@@ -67,8 +67,7 @@ impl Cluster {
     /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of the cluster's state does so.
     async fn replace_dead_core(&self) {
         let roster = self.node.roster();
-        let Some(after) =
-            roster.settings.replace_after().filter(|_| self.groups.meta.leadership().is_some())
+        let Some(after) = roster.settings.replace_after().filter(|_| self.groups.leads_state())
         else {
             return;
         };

@@ -47,6 +47,8 @@ impl ReplicationMetrics {
                 healthy.count() < node.topology().voters[&shard.id].len()
             })
         };
+        let has_no_leader =
+            |shard: &&RaftGroup| !node.is_alone() && !shard.activity.majority.is_recent();
         let roster = node.roster();
         let others = roster.staying().filter(|(id, _)| *id != node.id).map(|(id, core)| Metric {
             labels: vec![("core", core.name.clone())],
@@ -70,6 +72,11 @@ impl ReplicationMetrics {
                 "tributary_raft_shards_under_replicated",
                 "Shards that this node leads and that lack a current replica.",
                 shards.iter().filter(is_short).count() as u64,
+            ),
+            gauge(
+                "tributary_raft_shards_without_leader",
+                "Shards for which this node knows no leader that a majority follows.",
+                shards.iter().filter(has_no_leader).count() as u64,
             ),
             leader_changes.metric(
                 "tributary_raft_leader_changes_total",

@@ -127,6 +127,11 @@ impl RaftGroups {
         self.meta.running().is_some()
     }
 
+    /// Whether this core leads the Raft group of the cluster's state.
+    pub fn leads_state(&self) -> bool {
+        self.meta.leadership().is_some()
+    }
+
     /// Changes the cluster's state, and waits until this core has the change, also in its roster.
     pub async fn change_state(&self, command: &MetaCommand) -> Result<(), ChangeError> {
         let encoded = serde_json::to_vec(command).expect("text and numbers can be encoded");

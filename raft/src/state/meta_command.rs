@@ -12,6 +12,7 @@ use crate::state::meta_state::{EdgeMember, MetaState, Placement};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::rollout::RolloutChange;
 use crate::state::roster::{Departure, newest_level};
+use crate::state::rule_book::RuleChange;
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
 
@@ -81,6 +82,7 @@ pub enum MetaCommand {
         now_ms: i64,
     },
     ChangeRollout(RolloutChange),
+    ChangeRules(RuleChange),
 }
 
 /// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
@@ -155,6 +157,7 @@ impl MetaState {
             }
             MetaCommand::Enrol(applicant) => self.enrol(&applicant)?,
             MetaCommand::EndEnrolment { key, now_ms } => self.end_enrolment(&key, now_ms),
+            MetaCommand::ChangeRules(change) => Arc::make_mut(&mut self.rules).apply(change)?,
             MetaCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout)
                     .apply(change)

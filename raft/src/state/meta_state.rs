@@ -1,4 +1,4 @@
-//! The state of the cluster: its roster, its tenants and keys, its nodes, and where the replicas are.
+//! The state of the cluster: its roster, its tenants and keys, its nodes, its rules, and where the replicas are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use crate::state::enrolments::{Enrolment, Enrolments};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::rollout::Rollout;
 use crate::state::roster::Roster;
+use crate::state::rule_book::RuleBook;
 use crate::state::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,7 @@ pub struct MetaState {
     pub enrolments: Arc<Enrolments>,
     #[serde(default)]
     pub rollout: Arc<Rollout>,
+    pub rules: Arc<RuleBook>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
     pub(crate) placements: BTreeMap<RaftGroupId, Placement>,

@@ -9,5 +9,6 @@ pub(crate) mod meta_state;
 pub(crate) mod raft_group_id;
 pub(crate) mod rollout;
 pub(crate) mod roster;
+pub(crate) mod rule_book;
 pub(crate) mod settings;
 pub(crate) mod topology;

@@ -15,6 +15,8 @@ use tributary_raft::{
     Cluster, CoreLinks, CoreOptions, CoreService, LinkedCore, MembershipError, MetaCommand,
     ReplicatedStore, Settings, ShardReader, ShardReads,
 };
+use tributary_rules::{EvaluatorService, Rules};
+use tributary_spanmetrics::Tenant;
 use tributary_store::{Options, StoreHandle};
 
 use super::identities::{Authority, core_address};
@@ -210,11 +212,25 @@ impl Setting {
         let running = tokio::spawn(replicated.run(stopped.clone()));
         // Before that, the shards are as of their last checkpoints.
         cluster.groups.ready().await;
-        let reader = SpanSeries::new(store.clone(), span_series::Options::default(), clock);
+        let reader = SpanSeries::new(store.clone(), span_series::Options::default(), clock.clone());
         service.store.get_or_init(|| store.clone());
-        core.serve(CoreService::new(cluster.clone(), Arc::new(Reader(reader))));
+        core.serve(CoreService::new(cluster.clone(), Arc::new(Reader(reader.clone()))));
         let others =
             course.is_replicated.then(|| ShardReads::new(cluster.clone()) as Arc<dyn OtherNodes>);
+        if let Some(others) = others.clone().filter(|_| course.has_rules) {
+            let own_alerts = Some((Tenant::system(), invariants::RULES));
+            let rules = Rules::new(
+                cluster.clone(),
+                tributary_rules::Options { own_alerts, ..Default::default() },
+                clock,
+            );
+            let (source, notifier) =
+                (reader.with_others(others), Arc::new(self.observed.delivered.clone()));
+            tokio::spawn(
+                EvaluatorService { rules, source, notifier, metrics: Arc::default() }
+                    .run(stopped.clone()),
+            );
+        }
         lock(&self.state).life = Some(CoreLife { store, cluster: cluster.clone(), others });
         // A simulated core has no edge of its own, so its journal is always empty.
         let drain = async {

@@ -8,7 +8,7 @@ use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError
 use tributary_spanmetrics::DeltaSet;
 use tributary_store::StoreHandle;
 
-use super::{Violation, closed_stays_closed, never_forked, protocol_is_kept};
+use super::{Delivered, Violation, closed_stays_closed, never_forked, protocol_is_kept};
 use crate::oracle::{Tally, tally_of};
 use crate::trace::Trace;
 
@@ -19,6 +19,8 @@ pub(crate) struct Observed {
     is_damaged: bool,
     /// All links of all nodes report here.
     pub(crate) protocol_errors: ProtocolErrors,
+    /// The Alertmanager of all cores.
+    pub(crate) delivered: Delivered,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -41,6 +43,7 @@ impl Observed {
             trace,
             is_damaged,
             protocol_errors: ProtocolErrors::default(),
+            delivered: Delivered::default(),
             inner: Arc::default(),
         }
     }

@@ -39,17 +39,19 @@ impl SeriesAdder<'_> {
             at: None,
             steps: self.request.steps,
             offset: self.request.offset,
-            length: function.range_ms(),
+            // A count begins with the sample at the start of its range.
+            length: function.range_ms() + TimeMs::from(function.is_count()),
         };
         let steps = rows.groups.len();
         let cumulative = rows.cumulative_mut().chunks_exact_mut(steps).zip(&series);
-        if function.is_latest() {
+        if function.is_latest() || function.is_count() {
             let latest: Vec<_> = ranges.over(times, complete_to).collect();
             let has_sample =
                 || latest.iter().enumerate().filter(|(_, range)| range.until > range.from);
             for (cumulative, series) in cumulative {
                 has_sample().for_each(|(step, range)| {
-                    cumulative[step] += series.values[range.until - 1] * self.units;
+                    let before = if function.is_count() { series.values[range.from] } else { 0.0 };
+                    cumulative[step] += (series.values[range.until - 1] - before) * self.units;
                 });
             }
             has_sample().for_each(|(step, _)| rows.groups[step] += 1);

@@ -104,6 +104,9 @@ impl DeltaAdder {
             return self.add_latest(rows);
         }
         self.add_gains(rows);
+        if self.function.is_count() {
+            return;
+        }
         let may_be_below_zero = self.may_be_below_zero(buckets.len());
         if may_be_below_zero || !self.scratch.partial.is_empty() {
             self.correct(buckets.len(), may_be_below_zero, rows);
@@ -145,6 +148,7 @@ impl DeltaAdder {
                     Some(steps) if steps.end == step => steps.end += 1,
                     _ => whole.push(step..step + 1),
                 },
+                Sampled::Partial(_) if self.function.is_count() => whole.push(step..step + 1),
                 Sampled::Partial(samples) => {
                     let start = range.end - ranges.range_ms;
                     let ends = (samples.first, samples.last);

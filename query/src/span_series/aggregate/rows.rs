@@ -88,7 +88,7 @@ impl Rows {
     ) -> Vec<f64> {
         let steps = self.groups.len();
         let scales: Vec<f64> = match function {
-            SampleFunction::Latest { .. } => vec![1.0; steps],
+            SampleFunction::Latest { .. } | SampleFunction::Count { .. } => vec![1.0; steps],
             _ => (0..steps).map(|step| ranges.scale(step)).collect(),
         };
         let divisor = match function {

@@ -19,7 +19,7 @@ pub(super) struct StepRanges {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StepRange {
     pub(super) end: TimeMs,
-    /// The first multiple of the window width in the range.
+    /// The first multiple of the window width in the range. For a count, the one before.
     pub(super) first: TimeMs,
     /// The last one. It is before `first` if the range contains none.
     pub(super) last: TimeMs,
@@ -35,7 +35,8 @@ impl StepRanges {
         let complete_to = request.only_complete.then_some(complete_to.unwrap_or(TimeMs::MIN));
         let of = |time: TimeMs| {
             let end = Samples::as_of(complete_to, time - request.offset);
-            let first = (end - range_ms).div_euclid(width_ms) * width_ms + width_ms;
+            let before = (end - range_ms).div_euclid(width_ms) * width_ms;
+            let first = if request.function.is_count() { before } else { before + width_ms };
             StepRange { end, first, last: end.div_euclid(width_ms) * width_ms }
         };
         let ranges: Vec<_> = request.steps.iter().map(of).collect();

@@ -75,6 +75,7 @@ impl From<NodeRequest> for proto::AggregateRequest {
             SampleFunction::Latest { .. } => Function::Latest,
             SampleFunction::Increase { .. } => Function::Increase,
             SampleFunction::Rate { .. } => Function::Rate,
+            SampleFunction::Count { .. } => Function::Count,
         };
         proto::AggregateRequest {
             read: Some(ReadRequest { selection, naming, idle_ms, complete_to }.into()),
@@ -100,6 +101,7 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
             Function::Latest => SampleFunction::Latest { lookback_ms: range_ms },
             Function::Increase => SampleFunction::Increase { range_ms },
             Function::Rate => SampleFunction::Rate { range_ms },
+            Function::Count => SampleFunction::Count { range_ms },
             Function::Unspecified => return Err(Bad("function")),
         };
         let ReadRequest { selection, naming, idle_ms, complete_to } =

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tributary_proto::{Ack, ProposeError};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
-use crate::command::{ShardCommand, TimestampedCommand};
+use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::log_position::Leader;
 use crate::shard::apply::log_record;
 
@@ -72,7 +72,12 @@ impl LogEntry {
 
 /// Whether a command has to be alone in its entry.
 pub(crate) fn is_alone(command: &ShardCommand) -> bool {
-    matches!(command, ShardCommand::DeleteCommand(_) | ShardCommand::ExpireSeries(_))
+    matches!(
+        command,
+        ShardCommand::DeleteCommand(_)
+            | ShardCommand::ExpireSeries(_)
+            | ShardCommand::FromEvaluator { write: RuleWrite::Delete(_), .. }
+    )
 }
 
 /// Adds a command to the content of an entry.

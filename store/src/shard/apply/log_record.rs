@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tributary_journal::message::{self, RECORD_V1};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
-use crate::command::{SetRetention, ShardCommand, TimestampedCommand};
+use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteCommand;
 use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
@@ -15,6 +15,8 @@ const DELETE: u8 = 5;
 const DATA_REPLACED: u8 = 7;
 const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
+const RULE_SAMPLES: u8 = 11;
+const RULE_DELETE: u8 = 12;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
@@ -41,6 +43,17 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
             w.u8(EXPIRE_PRODUCERS);
             w.signed(*until_ms);
         }
+        ShardCommand::FromEvaluator { epoch, write: RuleWrite::Samples(payload) } => {
+            w.u8(RULE_SAMPLES);
+            w.varint(*epoch);
+            w.signed(command.received_ms);
+            message::compress(payload, &mut w);
+        }
+        ShardCommand::FromEvaluator { epoch, write: RuleWrite::Delete(delete) } => {
+            w.u8(RULE_DELETE);
+            w.varint(*epoch);
+            delete.encode(&mut w);
+        }
     }
     w.into_bytes().into()
 }
@@ -60,6 +73,17 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
         DATA_REPLACED => ShardCommand::DataReplaced,
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
         EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
+        RULE_SAMPLES => {
+            let (epoch, received_ms) = (r.varint()?, r.signed()?);
+            let write = RuleWrite::Samples(message::decompress(record, &mut r)?);
+            let command = ShardCommand::FromEvaluator { epoch, write };
+            return Ok(TimestampedCommand { command, received_ms });
+        }
+        RULE_DELETE => {
+            let epoch = r.varint()?;
+            let write = RuleWrite::Delete(DeleteCommand::decode(&mut r)?);
+            ShardCommand::FromEvaluator { epoch, write }
+        }
         _ => {
             let (message, received_ms) = message::decode_received(record)?;
             return Ok(TimestampedCommand { command: message.into(), received_ms });

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_proto::{
-    Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
+    ShardId,
 };
 use tributary_spanmetrics::{GroupId, Tenant, decode_exemplars};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::command::{SetRetention, ShardCommand, TimestampedCommand};
+use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
 use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
@@ -23,6 +24,10 @@ use crate::shard::model::tombstones::TombstoneSet;
 /// How far ahead of its time of receipt a sample may be, in ms. Samples further ahead are dropped, so that a wrong
 /// clock does not create partitions in the future.
 const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
+
+/// The producer whose last number is the epoch of the newest evaluator of rules. It is closed and has no watermark, so no query
+/// waits for it, and it never expires.
+const EVALUATOR: ProducerId = ProducerId { edge: EdgeId([0xff; 16]), boot: BootId([0xff; 8]) };
 
 /// The part of a shard's state that decides what a command does.
 #[derive(Clone, Copy)]
@@ -77,6 +82,9 @@ pub(crate) fn plan_apply(
             ShardCommand::ExpireProducers { until_ms } => {
                 change.expire_producers(context, *until_ms)
             }
+            ShardCommand::FromEvaluator { epoch, write } => {
+                change.apply_rule_write(context, Seq(*epoch), write, *received_ms)
+            }
         };
         change.answers.push(answer);
     }
@@ -113,6 +121,35 @@ impl StateChange {
         self.batches.extend((!batch.is_empty()).then_some(batch));
         self.producers.insert(producer, next);
         Ok(Ack::Applied)
+    }
+
+    fn apply_rule_write(
+        &mut self,
+        context: ApplyContext<'_>,
+        epoch: Seq,
+        write: &RuleWrite,
+        received_ms: i64,
+    ) -> Result<Ack, ProposeError> {
+        let newest = self.producer_state(context, EVALUATOR).map(|state| state.last);
+        if Some(epoch) < newest {
+            return Ok(Ack::ProducerClosed);
+        }
+        if Some(epoch) > newest {
+            let closed =
+                ProducerState { watermark_ms: i64::MIN, closed: true, ..Default::default() };
+            self.producers.insert(EVALUATOR, ProducerState { last: epoch, ..closed });
+        }
+        match write {
+            RuleWrite::Delete(delete) => self.delete(context, delete),
+            RuleWrite::Samples(payload) => {
+                let read = self.read_payload(context, payload, received_ms);
+                let shard = context.shard;
+                let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
+                batch.set_until(context.applied);
+                self.batches.extend((!batch.is_empty()).then_some(batch));
+                Ok(Ack::Applied)
+            }
+        }
     }
 
     fn set_retention(
@@ -293,13 +330,22 @@ impl StateChange {
                 batch.digest
             ));
         }
+        self.read_payload(context, &batch.payload, received_ms)
+    }
+
+    fn read_payload(
+        &mut self,
+        context: ApplyContext<'_>,
+        payload: &[u8],
+        received_ms: i64,
+    ) -> Result<HeadBatch, String> {
         // Series are assigned to shards in the same way as groups.
         let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
         let mut expired = 0;
         let mut ahead = 0;
         let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
         let head_batch =
-            HeadBatch::read(&batch.payload, is_home, context.active_series, |tenant, points| {
+            HeadBatch::read(payload, is_home, context.active_series, |tenant, points| {
                 let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
                 let first = until(self.cutoffs_of(context, tenant).raw_ms);
                 let end = until(latest_ms).max(first);
@@ -326,7 +372,6 @@ fn read_exemplars(context: ApplyContext<'_>, payload: &[u8]) -> Result<HeadBatch
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use tributary_proto::{BootId, EdgeId};
     use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 
     use super::*;

@@ -158,8 +158,10 @@ impl Proposer {
     }
 
     fn lacks_room_for(&self, proposal: &Proposal) -> bool {
-        matches!(proposal.command.command, ShardCommand::FromEdge(ProducerMessage::Batch(_)))
-            && !self.consensus.has_room(self.shard)
+        matches!(
+            proposal.command.command,
+            ShardCommand::FromEdge(ProducerMessage::Batch(_)) | ShardCommand::FromEvaluator { .. }
+        ) && !self.consensus.has_room(self.shard)
     }
 
     /// Proposes an entry, and returns the answer to each of its commands.

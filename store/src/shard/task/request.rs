@@ -9,7 +9,7 @@ use tributary_journal::log::streams::{MetadataKey, StreamId};
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
 
-use crate::command::{ShardCommand, TimestampedCommand};
+use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
 use crate::export::{ExportError, Part, ReadExported};
 use crate::family::commit::CheckpointRow;
@@ -98,7 +98,11 @@ pub(crate) const MAX_REQUESTS: usize = 256;
 pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
     match command {
         ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => batch.payload.len(),
-        ShardCommand::DeleteCommand(delete) => delete.series_refs() * size_of::<u128>(),
+        ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
+        ShardCommand::DeleteCommand(delete)
+        | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => {
+            delete.series_refs() * size_of::<u128>()
+        }
         ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
         ShardCommand::FromEdge(_)
         | ShardCommand::SetRetention(_)

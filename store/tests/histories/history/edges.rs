@@ -282,6 +282,7 @@ fn sealed(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessag
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match &self.entry {
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
             ShardCommand::SetRetention(cut) => return write!(f, "{cut:?} to shard {}", self.shard),
             ShardCommand::DeleteCommand(delete) => {
                 return write!(f, "delete {} to shard {}", delete.id.0, self.shard);

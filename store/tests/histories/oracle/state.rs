@@ -51,6 +51,7 @@ impl State {
         let unheard = Source::default();
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
             ShardCommand::SetRetention(cut) => {
                 let (tenant, moved) = self.moved(cut);
                 let is_known = moved == self.cuts(tenant);
@@ -98,6 +99,7 @@ impl State {
     pub(crate) fn take(&mut self, proposal: &Proposal) {
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
             ShardCommand::SetRetention(cut) => {
                 let (tenant, cuts) = self.moved(cut);
                 self.cuts.insert(tenant, cuts);

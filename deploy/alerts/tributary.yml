@@ -1,0 +1,432 @@
+# The alerts of a cluster about itself. They are built into the program; docs/operations.md says what to do about each.
+#
+# A node that stops writes no stale markers, so its last samples would count for five minutes. Gauges are therefore read
+# with last_over_time(...[1m]). A node that is away delivers no metrics, so the alerts about it use those of the cores.
+#
+# Test with: promtool test rules deploy/alerts/tributary_test.yml
+groups:
+  - name: tributary-watchdog
+    interval: 15s
+    rules:
+      - alert: TributaryWatchdog
+        expr: vector(1)
+        labels:
+          severity: none
+        annotations:
+          summary: "The cluster evaluates its rules and sends its alerts."
+          description: "This alert always fires. If it stops arriving, other alerts do not arrive either."
+          runbook: docs/operations.md#tributarywatchdog
+
+  - name: tributary-edges
+    interval: 15s
+    rules:
+      # The lowest value counts, since a core that is catching up sees all edges behind.
+      - alert: TributaryEdgeBehind
+        expr: min by (edge, region) (last_over_time(tributary_cluster_edge_lag_seconds[1m])) > 120
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The edge {{ $labels.edge }} is more than two minutes behind."
+          description: "The edge is stopped, is cut off, or is sending a backlog. Queries lack its latest counts."
+          runbook: docs/operations.md#tributaryedgebehind
+
+      - alert: TributaryRegionBehind
+        expr: min by (region) (last_over_time(tributary_cluster_edge_lag_seconds{region!=""}[1m])) > 120
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "All edges of the region {{ $labels.region }} are behind."
+          description: "Queries and rules lack the latest counts of the whole region."
+          runbook: docs/operations.md#tributaryregionbehind
+
+      - alert: TributaryRequestsRefused
+        expr: |
+          sum by (instance, reason) (
+            increase(tributary_edge_requests_refused_total{reason=~"overload|memory|journal|unfinished|panic"}[2m])
+          ) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses spans, with the reason {{ $labels.reason }}."
+          description: "The node cannot take all requests. Spans are lost once their exporters stop retrying."
+          runbook: docs/operations.md#tributaryrequestsrefused
+
+      - alert: TributaryRequestsInvalid
+        expr: |
+          sum by (reason) (
+            increase(tributary_edge_requests_refused_total{reason=~"bad_data|too_large|content_type|encoding|key"}[5m])
+          ) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Clients keep sending requests that are refused with the reason {{ $labels.reason }}."
+          description: "Exporters do not retry these requests, so their spans are lost."
+          runbook: docs/operations.md#tributaryrequestsinvalid
+
+      - alert: TributarySpansDropped
+        expr: sum by (instance, reason) (increase(tributary_edge_spans_dropped_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} drops spans, with the reason {{ $labels.reason }}."
+          description: "The spans end too long ago or too far ahead. The clock of a client or of the node is probably wrong."
+          runbook: docs/operations.md#tributaryspansdropped
+
+      - alert: TributaryGroupsOverflowing
+        expr: sum by (instance, reason) (increase(tributary_edge_spans_overflowed_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
+          description: "There are too many groups. New ones lose their span names and dimensions."
+          runbook: docs/operations.md#tributarygroupsoverflowing
+
+      - alert: TributaryBatchesLost
+        expr: |
+          sum by (instance) (
+            increase(tributary_edge_batches_rejected_total[15m]) + increase(tributary_edge_batches_dropped_total[15m])
+          ) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} could not deliver some of its batches."
+          description: "A shard has rejected them for good, or they were damaged. Their counts may be lost."
+          runbook: docs/operations.md#tributarybatcheslost
+
+      - alert: TributaryTenantAtLimit
+        expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The tenant {{ $labels.tenant }} is above a limit or its share."
+          description: "Requests of the tenant have been refused for five minutes."
+          runbook: docs/operations.md#tributarytenantatlimit
+
+  - name: tributary-nodes
+    interval: 15s
+    rules:
+      - alert: TributaryCoreDown
+        expr: max by (core) (last_over_time(tributary_core_up[1m])) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The core {{ $labels.core }} answers no other core."
+          description: "Its shards have one replica less. If a second core fails, some of them may stop."
+          runbook: docs/operations.md#tributarycoredown
+
+      # The core with the wrong clock sees all others as wrong, but these agree with each other.
+      - alert: TributaryCoreClockWrong
+        expr: min by (core) (abs(last_over_time(tributary_core_clock_offset_seconds[1m]))) > 30
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.core }} differs from those of all other cores."
+          description: "The difference is more than 30 seconds. Queries that this core answers use the wrong time."
+          runbook: docs/operations.md#tributarycoreclockwrong
+
+      - alert: TributaryNodeRestarting
+        expr: max by (instance) (resets(tributary_probe_rounds_total[15m])) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting."
+          description: "The node has restarted more than three times in 15 minutes."
+          runbook: docs/operations.md#tributarynoderestarting
+
+      - alert: TributaryPortDown
+        expr: max by (job, instance) (last_over_time(up{job=~"tributary(-.+)?"}[1m])) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The port {{ $labels.instance }} does not answer."
+          description: "The node runs, but its probes of this port fail. Clients probably fail too."
+          runbook: docs/operations.md#tributaryportdown
+
+      - alert: TributaryQueriesFailing
+        expr: |
+          sum(increase(tributary_api_requests_refused_total{reason=~"timeout|unavailable|internal"}[2m]))
+            / sum(increase(tributary_api_requests_total{handler!="health"}[2m])) > 0.05
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5 % of the requests to the query API fail."
+          description: "They time out, find the cluster unavailable, or meet an internal error."
+          runbook: docs/operations.md#tributaryqueriesfailing
+
+  - name: tributary-shards
+    interval: 15s
+    rules:
+      # The lowest value counts, since a core that is cut off knows no leader at all.
+      - alert: TributaryShardsWithoutLeader
+        expr: min(last_over_time(tributary_raft_shards_without_leader[1m])) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Some shards have no leader."
+          description: "These shards take no counts, which wait at the edges."
+          runbook: docs/operations.md#tributaryshardswithoutleader
+
+      # In an upgrade, one core after the other is catching up.
+      - alert: TributaryShardsUnderReplicated
+        expr: |
+          sum(last_over_time(tributary_raft_shards_under_replicated[1m])) > 0
+            unless on () max_over_time(tributary_rollout_has_turn{node=~"core/.*"}[2m]) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Some shards lack a current replica."
+          description: "A core is away, is catching up, or has damaged replicas. Another failure may stop these shards."
+          runbook: docs/operations.md#tributaryshardsunderreplicated
+
+      - alert: TributaryShardFailed
+        expr: max by (instance) (last_over_time(tributary_store_failed_shards[1m])) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has shards that are damaged or cannot be read."
+          description: "The core has not been able to reopen them, or to copy them from another core."
+          runbook: docs/operations.md#tributaryshardfailed
+
+      - alert: TributaryLeadersUnstable
+        expr: |
+          min(increase(tributary_raft_leader_changes_total[5m])) > 10
+            unless on () max_over_time(tributary_rollout_has_turn{node=~"core/.*"}[2m]) == 1
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leaders of the shards keep changing."
+          description: "Each election pauses the writes of a shard. The network, a disk or a core is probably too slow."
+          runbook: docs/operations.md#tributaryleadersunstable
+
+  - name: tributary-disks
+    interval: 15s
+    rules:
+      - alert: TributaryDiskSpaceLow
+        expr: |
+          max by (instance) (
+            last_over_time(tributary_store_disk_free_bytes[1m]) / last_over_time(tributary_store_disk_size_bytes[1m])
+          ) < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Less than 10 % of the disk of {{ $labels.instance }} is free."
+          description: "Enlarge the disk with the data folder before it is full."
+          runbook: docs/operations.md#tributarydiskspacelow
+
+      # This is twice the reserve at which shards refuse counts, and with them the samples that this alert needs.
+      - alert: TributaryDiskNearlyFull
+        expr: |
+          min by (instance) (
+            last_over_time(tributary_store_disk_free_bytes[1m])
+              < clamp_max(last_over_time(tributary_store_disk_size_bytes[1m]) / 10, 4 * 1024 ^ 3)
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full."
+          description: "The node will soon be unable to take counts."
+          runbook: docs/operations.md#tributarydisknearlyfull
+
+      - alert: TributaryDiskSlow
+        expr: |
+          max by (instance) (
+            rate(tributary_store_log_seconds_sum[2m]) / rate(tributary_store_log_seconds_count[2m]) > 0.5
+              or rate(tributary_edge_journal_seconds_sum[2m]) / rate(tributary_edge_journal_seconds_count[2m]) > 0.5
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow."
+          description: "Writing and syncing takes more than half a second on average, and clients wait for it."
+          runbook: docs/operations.md#tributarydiskslow
+
+      - alert: TributaryDiskWritesFailing
+        expr: |
+          sum by (instance) (
+            increase(tributary_edge_journal_failures_total[5m]) > 0
+              or increase(tributary_store_checkpoints_failed_total[5m]) > 0
+              or increase(tributary_store_reopened_total[5m]) > 0
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes to the disk of {{ $labels.instance }} have failed."
+          description: "The journal or a shard could not write in the last five minutes. The disk is full or faulty."
+          runbook: docs/operations.md#tributarydiskwritesfailing
+
+      - alert: TributaryDataDamaged
+        expr: |
+          sum by (instance) (
+            last_over_time(tributary_edge_journal_bytes_damaged[1m]) > 0
+              or increase(tributary_store_log_records_lost_total[1h]) > 0
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged records on its disk."
+          description: "Records of the journal or of the shards' log could not be read. Counts may be lost."
+          runbook: docs/operations.md#tributarydatadamaged
+
+  - name: tributary-links
+    interval: 15s
+    rules:
+      # Some cores hear a core, and others do not. Both ends of a link report it, so they are counted into one alert.
+      - alert: TributaryCoreLinkBroken
+        expr: |
+          count(
+            min by (core) (last_over_time(tributary_core_up[1m])) == 0
+              and max by (core) (last_over_time(tributary_core_up[1m])) == 1
+          ) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Some cores that run cannot reach each other."
+          description: "The query tributary_core_up == 0 shows which cores do not hear which."
+          runbook: docs/operations.md#tributarycorelinkbroken
+
+      # The highest value of the last day stands for the lifetime, which is a setting. Nodes renew after half of it.
+      - alert: TributaryCertificateNotRenewed
+        expr: |
+          min by (instance) (
+            last_over_time(tributary_link_certificate_remaining_seconds[1m])
+              < max_over_time(tributary_link_certificate_remaining_seconds[1d]) / 4
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has not renewed its certificate."
+          description: "Less than a quarter of its lifetime is left. Once it has expired, the node cannot reach the cores."
+          runbook: docs/operations.md#tributarycertificatenotrenewed
+
+      - alert: TributaryProtocolErrors
+        expr: sum(increase(tributary_link_protocol_errors_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Nodes get answers that the protocol does not allow."
+          description: "Their releases do not fit together, or there is a bug."
+          runbook: docs/operations.md#tributaryprotocolerrors
+
+      # The offset gives a change a minute to reach all nodes.
+      - alert: TributaryDirectoryBehind
+        expr: |
+          max by (instance) (last_over_time(tributary_directory_version[1m]))
+            < scalar(max(last_over_time(tributary_directory_version[1m] offset 1m)))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses outdated tenants and keys."
+          description: "The node refuses new keys, and still accepts revoked ones."
+          runbook: docs/operations.md#tributarydirectorybehind
+
+  - name: tributary-rollouts
+    interval: 15s
+    rules:
+      - alert: TributaryReleaseFailed
+        expr: min by (node) (last_over_time(tributary_rollout_failed_releases[1m])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A release has failed on {{ $labels.node }}."
+          description: "The release is not tried again, so the rollout has stopped."
+          runbook: docs/operations.md#tributaryreleasefailed
+
+      - alert: TributaryRolloutStuck
+        expr: min by (node) (last_over_time(tributary_rollout_has_turn[1m])) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.node }} has had its turn to upgrade for ten minutes."
+          description: "The node has reported neither success nor failure, and other nodes wait for it."
+          runbook: docs/operations.md#tributaryrolloutstuck
+
+      - alert: TributaryVersionsDiffer
+        expr: |
+          count(count by (version) (last_over_time(tributary_build_info[1m]))) > 1
+            unless on () max_over_time(tributary_rollout_has_turn[10m]) == 1
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Nodes have run different versions for two hours."
+          description: "An upgrade was begun and not completed."
+          runbook: docs/operations.md#tributaryversionsdiffer
+
+  - name: tributary-rules
+    interval: 15s
+    rules:
+      - alert: TributaryRulesFailing
+        expr: max by (tenant, file, group) (last_over_time(tributary_rules_failing[1m])) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Rules of the group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
+          description: "These rules in {{ $labels.file }} record nothing, and their alerts do not change."
+          runbook: docs/operations.md#tributaryrulesfailing
+
+      # Evaluations wait for about a minute while an edge is late.
+      - alert: TributaryRuleGroupBehind
+        expr: max by (tenant, file, group) (last_over_time(tributary_rule_group_behind_seconds[1m])) > 180
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} of the tenant {{ $labels.tenant }} is more than three minutes behind."
+          description: "The alerts and recorded series of this group in {{ $labels.file }} come late."
+          runbook: docs/operations.md#tributaryrulegroupbehind
+
+      - alert: TributaryRuleEvaluationsMissed
+        expr: sum(increase(tributary_rule_group_iterations_missed_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Evaluations of rules keep being skipped."
+          description: "Recorded series have gaps, and short faults may cause no alert."
+          runbook: docs/operations.md#tributaryruleevaluationsmissed
+
+  - name: tributary-notifications
+    interval: 15s
+    rules:
+      - alert: TributaryNotificationsFailing
+        expr: sum by (alertmanager) (increase(tributary_notifications_errors_total[3m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Alerts cannot be sent to {{ $labels.alertmanager }}."
+          description: "Requests to this Alertmanager have been failing for five minutes."
+          runbook: docs/operations.md#tributarynotificationsfailing
+
+      - alert: TributaryNotificationsDropped
+        expr: sum by (alertmanager) (increase(tributary_notifications_dropped_total[10m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Alerts for {{ $labels.alertmanager }} were dropped."
+          description: "This Alertmanager has not received some alerts of the last ten minutes."
+          runbook: docs/operations.md#tributarynotificationsdropped

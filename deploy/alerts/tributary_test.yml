@@ -1,0 +1,188 @@
+# Run with: promtool test rules deploy/alerts/tributary_test.yml
+rule_files:
+  - tributary.yml
+evaluation_interval: 15s
+
+tests:
+  - name: an edge is behind only if all cores say so, and a region only if all its edges are
+    interval: 15s
+    input_series:
+      - series: 'tributary_cluster_edge_lag_seconds{instance="core-1:8888", edge="edge-1", region="eu"}'
+        values: 15+15x60
+      - series: 'tributary_cluster_edge_lag_seconds{instance="core-2:8888", edge="edge-1", region="eu"}'
+        values: 15+15x60
+      - series: 'tributary_cluster_edge_lag_seconds{instance="core-1:8888", edge="edge-2", region="eu"}'
+        values: 15x23 30+15x36
+      - series: 'tributary_cluster_edge_lag_seconds{instance="core-2:8888", edge="edge-2", region="eu"}'
+        values: 15+15x60
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      # Only core-2 sees edge-2 behind.
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{edge="edge-1", region="eu", severity="warning"}', value: 1 }
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionBehind", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionBehind", alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{region="eu", severity="critical"}', value: 1 }
+
+  - name: a core that is away causes one alert, and a restart causes none
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_up{instance="core-1:8888", core="core-3"}'
+        values: 1x3 0x3 1x11 0x40
+      - series: 'tributary_core_up{instance="core-2:8888", core="core-3"}'
+        values: 1x3 0x3 1x11 0x40
+      - series: 'tributary_core_up{instance="core-1:8888", core="core-2"}'
+        values: 1x60
+      - series: 'tributary_core_up{instance="core-3:8888", core="core-2"}'
+        values: 1x18 0
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreDown", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreDown", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{core="core-3", severity="critical"}', value: 1 }
+      # The last sample of core-3 says that core-2 does not answer.
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+
+  - name: a broken link between two cores causes one alert
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_up{instance="core-1:8888", core="core-2"}'
+        values: 0x40
+      - series: 'tributary_core_up{instance="core-2:8888", core="core-1"}'
+        values: 0x40
+      - series: 'tributary_core_up{instance="core-3:8888", core="core-1"}'
+        values: 1x40
+      - series: 'tributary_core_up{instance="core-3:8888", core="core-2"}'
+        values: 1x40
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreLinkBroken", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{severity="warning"}', value: 1 }
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreDown", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+
+  - name: only the core with the wrong clock is named
+    interval: 15s
+    input_series:
+      - series: 'tributary_core_clock_offset_seconds{instance="core-1:8888", core="core-3"}'
+        values: -45x20
+      - series: 'tributary_core_clock_offset_seconds{instance="core-2:8888", core="core-3"}'
+        values: -45x20
+      - series: 'tributary_core_clock_offset_seconds{instance="core-3:8888", core="core-1"}'
+        values: 45x20
+      - series: 'tributary_core_clock_offset_seconds{instance="core-2:8888", core="core-1"}'
+        values: 0x20
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreClockWrong", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCoreClockWrong", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{core="core-3", severity="warning"}', value: 1 }
+
+  - name: shards may lack a replica while cores take their turns
+    interval: 15s
+    input_series:
+      - series: 'tributary_raft_shards_under_replicated{instance="core-1:8888"}'
+        values: 30x80
+      - series: 'tributary_raft_shards_under_replicated{instance="core-2:8888"}'
+        values: 34x80
+      - series: 'tributary_rollout_has_turn{instance="core-1:8888", node="core/core-3"}'
+        values: 1x32 0x47
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsUnderReplicated", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsUnderReplicated", alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{severity="warning"}', value: 1 }
+
+  - name: shards have no leader only if no core knows one
+    interval: 15s
+    input_series:
+      - series: 'tributary_raft_shards_without_leader{instance="core-1:8888"}'
+        values: 64x40
+      - series: 'tributary_raft_shards_without_leader{instance="core-2:8888"}'
+        values: 0x19 5x20
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsWithoutLeader", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsWithoutLeader", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{severity="critical"}', value: 1 }
+
+  - name: a disk is nearly full below both 4 GiB and a tenth of its size
+    interval: 15s
+    input_series:
+      - series: 'tributary_store_disk_free_bytes{instance="core-1:8888"}'
+        values: 3e9x20
+      - series: 'tributary_store_disk_size_bytes{instance="core-1:8888"}'
+        values: 100e9x20
+      - series: 'tributary_store_disk_free_bytes{instance="core-2:8888"}'
+        values: 50e9x20
+      - series: 'tributary_store_disk_size_bytes{instance="core-2:8888"}'
+        values: 2000e9x20
+      - series: 'tributary_store_disk_free_bytes{instance="edge-1:8888"}'
+        values: 3e9x20
+      - series: 'tributary_store_disk_size_bytes{instance="edge-1:8888"}'
+        values: 10e9x20
+    promql_expr_test:
+      # The disk of core-2 is large, and that of edge-1 is small.
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDiskNearlyFull", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{instance="core-1:8888", severity="critical"}', value: 1 }
+
+  - name: a certificate is judged by its own lifetime
+    interval: 15s
+    input_series:
+      - series: 'tributary_link_certificate_remaining_seconds{instance="edge-1:8888"}'
+        values: 3600-15x220
+      - series: 'tributary_link_certificate_remaining_seconds{instance="edge-2:8888"}'
+        values: 3600-15x119 3600-15x100
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCertificateNotRenewed", alertstate="firing"})
+        eval_time: 44m
+        exp_samples: []
+      # The other edge has renewed its certificate after half an hour.
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryCertificateNotRenewed", alertstate="firing"})
+        eval_time: 52m
+        exp_samples:
+          - { labels: '{instance="edge-1:8888", severity="critical"}', value: 1 }
+
+  - name: a node may follow a changing directory with a delay, but may not stay behind
+    interval: 15s
+    input_series:
+      - series: 'tributary_directory_version{instance="core-1:8888"}'
+        values: 3+1x40
+      - series: 'tributary_directory_version{instance="edge-1:8888"}'
+        values: 1+1x40
+      - series: 'tributary_directory_version{instance="edge-2:8888"}'
+        values: 3x40
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDirectoryBehind", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDirectoryBehind", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{instance="edge-2:8888", severity="warning"}', value: 1 }

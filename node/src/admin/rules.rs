@@ -1,0 +1,88 @@
+//! What `tributary ctl rule` and `tributary ctl slo` ask.
+
+use tonic::Status;
+use tributary_proto::admin::{
+    BackfillRequest, BackfillStatus, ListRulesAnswer, RuleGap, RuleGroupStatus,
+};
+use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules, RulesError};
+use tributary_spanmetrics::Tenant;
+
+use super::changes::refusal;
+
+pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesAnswer {
+    ListRulesAnswer {
+        groups: rules.groups(tenant).into_iter().map(group_status).collect(),
+        backfills: rules
+            .backfills(tenant)
+            .into_iter()
+            .map(|backfill| backfill_status(tenant, backfill))
+            .collect(),
+    }
+}
+
+pub(super) async fn start_backfill(
+    rules: &Rules,
+    tenant: &Tenant,
+    request: BackfillRequest,
+) -> Result<BackfillStatus, Status> {
+    let BackfillRequest { file, group, rule, from_ms, to_ms, .. } = request;
+    let backfill = rules.backfill(tenant, RuleFilter { file, group, rule }, from_ms, to_ms).await;
+    Ok(backfill_status(tenant, backfill.map_err(status)?))
+}
+
+pub(super) fn status(error: RulesError) -> Status {
+    match error {
+        // The message of a status is a header, whose size is limited.
+        RulesError::InvalidFiles(_) | RulesError::Invalid(_) => {
+            Status::invalid_argument(String::from_iter(error.to_string().chars().take(2000)))
+        }
+        RulesError::NotFound(reason) => Status::not_found(reason),
+        RulesError::Change(error) => refusal(error),
+    }
+}
+
+fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatus {
+    let group = &scheduled.group;
+    let rules = || group.rules.iter().filter_map(|rule| Some((rule, state.of(rule)?)));
+    let alerts = |wanted| {
+        rules()
+            .flat_map(|(_, state)| &state.alerts)
+            .filter(|alert| alert.state() == Some(wanted))
+            .count() as u32
+    };
+    RuleGroupStatus {
+        file: scheduled.file.clone(),
+        name: group.name.clone(),
+        interval_ms: group.interval_ms,
+        rules: group.rules.len() as u32,
+        evaluated_ms: state.evaluated_ms,
+        seconds: state.seconds,
+        firing: alerts("firing"),
+        pending: alerts("pending"),
+        errors: rules()
+            .filter_map(|(rule, state)| Some(format!("{}: {}", rule.name, state.error.as_ref()?)))
+            .collect(),
+        gaps: state
+            .gaps
+            .iter()
+            .cloned()
+            .map(|Gap { from_ms, to_ms, reason }| RuleGap { from_ms, to_ms, reason })
+            .collect(),
+    }
+}
+
+fn backfill_status(tenant: &Tenant, backfill: Backfill) -> BackfillStatus {
+    let Backfill {
+        filter: RuleFilter { file, group, rule },
+        from_ms,
+        to_ms,
+        ordered_ms,
+        permille,
+        is_finished,
+        errors,
+        ..
+    } = backfill;
+    let request =
+        Some(BackfillRequest { tenant: tenant.to_string(), file, group, rule, from_ms, to_ms });
+    BackfillStatus { request, ordered_ms, permille, is_finished, errors }
+}

@@ -1,0 +1,9 @@
+//! The core's part in evaluating rules: the way to the Alertmanagers, and rule files on disk.
+
+mod alertmanagers;
+mod client;
+mod files;
+
+pub(crate) use alertmanagers::Alertmanagers;
+pub(crate) use client::alerts_url;
+pub(crate) use files::{ConfiguredFiles, read_file, read_matching};

@@ -1,0 +1,91 @@
+//! The fields of a rule file with their lines, before they are checked.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_saphyr::{Spanned, UserMessageFormatter};
+
+pub(super) type Text = Spanned<String>;
+pub(super) type TextMap = BTreeMap<String, Spanned<Option<String>>>;
+
+/// Declares a mapping whose fields are all optional. It collects unknown fields, so that one mistake does not hide the others.
+macro_rules! mapping {
+    ($name:ident { $($field:ident $key:literal: $type:ty,)+ }) => {
+        #[derive(Default)]
+        pub(super) struct $name {
+            $(pub(super) $field: Option<$type>,)+
+            pub(super) unknown: Vec<Text>,
+        }
+
+        impl $name {
+            pub(super) const FIELDS: &[&str] = &[$($key),+];
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                deserializer.deserialize_map($name::default())
+            }
+        }
+
+        impl<'de> Visitor<'de> for $name {
+            type Value = Self;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "the fields {}", Self::FIELDS.join(", "))
+            }
+
+            fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+                while let Some(key) = map.next_key::<Text>()? {
+                    match key.value.as_str() {
+                        $($key => self.$field = map.next_value()?,)+
+                        _ => {
+                            map.next_value::<IgnoredAny>()?;
+                            self.unknown.push(key);
+                        }
+                    }
+                }
+                Ok(self)
+            }
+        }
+    };
+}
+
+mapping!(FileFields {
+    groups "groups": Vec<Spanned<GroupFields>>,
+});
+
+mapping!(GroupFields {
+    name "name": Text,
+    interval "interval": Text,
+    query_offset "query_offset": Text,
+    limit "limit": Text,
+    labels "labels": TextMap,
+    rules "rules": Vec<Spanned<RuleFields>>,
+});
+
+mapping!(RuleFields {
+    record "record": Text,
+    alert "alert": Text,
+    expr "expr": Text,
+    pending "for": Text,
+    keep_firing "keep_firing_for": Text,
+    labels "labels": TextMap,
+    annotations "annotations": TextMap,
+});
+
+/// The error has the path and the line of the first mistake.
+pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let mut path = String::new();
+    let read = serde_saphyr::with_deserializer_from_str(text, |reader| {
+        serde_path_to_error::deserialize(reader).map_err(|error| {
+            path =
+                error.path().to_string().replace(".value", "").trim_matches(['.', '?']).to_owned();
+            error.into_inner()
+        })
+    });
+    read.map_err(|error| {
+        let message = error.without_snippet().render_with_formatter(&UserMessageFormatter);
+        if path.is_empty() { message } else { format!("{path}: {message}") }
+    })
+}

@@ -1,0 +1,69 @@
+//! What the cluster keeps of a rule group between two timestamps.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::alert::Alert;
+use crate::definition::Rule;
+
+/// The number of gaps above which the oldest two become one.
+const MAX_GAPS: usize = 16;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct GroupState {
+    /// The last timestamp that was evaluated.
+    pub evaluated_ms: Option<i64>,
+    /// How long that took.
+    pub seconds: f32,
+    pub gaps: Vec<Gap>,
+    pub(crate) rules: BTreeMap<u64, RuleState>,
+    /// Since when some shards could not be read.
+    pub(crate) lacks_shards_since_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RuleState {
+    pub alerts: Vec<Alert>,
+    pub error: Option<String>,
+    /// The edges without whose data the rule was evaluated.
+    pub late_edges: Vec<String>,
+    pub seconds: f32,
+}
+
+/// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are included.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub from_ms: i64,
+    pub to_ms: i64,
+    /// It continues the sentence "… because".
+    pub reason: String,
+}
+
+impl GroupState {
+    /// `None` if the rule has not been evaluated yet.
+    pub fn of(&self, rule: &Rule) -> Option<&RuleState> {
+        self.rules.get(&rule.id)
+    }
+
+    pub(crate) fn lacks_data(&self) -> bool {
+        self.lacks_shards_since_ms.is_some()
+            || self.rules.values().any(|rule| !rule.late_edges.is_empty())
+    }
+
+    pub(crate) fn add_gap(&mut self, gap: Gap, interval_ms: i64) {
+        let continued = |known: &&mut Gap| {
+            known.reason == gap.reason && gap.from_ms <= known.to_ms + 2 * interval_ms
+        };
+        match self.gaps.iter_mut().rfind(continued) {
+            Some(known) => known.to_ms = gap.to_ms,
+            None => self.gaps.push(gap),
+        }
+        if self.gaps.len() > MAX_GAPS {
+            let (oldest, next) = (self.gaps.remove(0), &mut self.gaps[0]);
+            (next.from_ms, next.to_ms) =
+                (oldest.from_ms.min(next.from_ms), oldest.to_ms.max(next.to_ms));
+            next.reason = "of several faults".into();
+        }
+    }
+}

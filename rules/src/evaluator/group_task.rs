@@ -1,0 +1,381 @@
+//! Evaluates one rule group, timestamp after timestamp.
+//!
+//! It works in **runs**. A run evaluates all timestamps that are ready, mostly one. Then it stores their samples, saves the state, and
+//! notifies. So after a pause only the state at the end is notified.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+use tributary_raft::DocumentChanges;
+
+use super::context::{Context, POLL_INTERVAL, Position};
+use super::metrics::GroupMetrics;
+use super::notification::take_due;
+use super::readiness::{Absent, PATIENCE_MS};
+use super::role::{Deposed, lock};
+use crate::cluster::backfill::{Backfill, RuleFilter};
+use crate::cluster::backfill_key;
+use crate::cluster::catalogue::ScheduledGroup;
+use crate::cluster::document::pack;
+use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
+
+/// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second to reach their shards.
+const SETTLE_MS: i64 = 2_000;
+/// A run ends after this time, or with this many timestamps, which limits the memory of its samples.
+const RUN_TIME: Duration = Duration::from_secs(5);
+const RUN_TIMESTAMPS: usize = 20;
+/// How far back a rule group catches up. A backfill records what is older, so that alerts are current again soon.
+const CATCH_UP_MS: i64 = 3_600_000;
+/// A rule group leaves out timestamps once so many in a row took longer than its interval.
+const SLOW_EVALUATIONS: u32 = 3;
+/// The size of a rule group's state after compression, in bytes.
+const MAX_STATE_BYTES: usize = 2 << 20;
+/// For how long stored results are still read from memory. After it, a replica has them, or knows that it lags.
+const REPLICATION_TIME: Duration = Duration::from_secs(10);
+/// The longest sleep. After it the clock is read again, which may have been set.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+
+pub(super) struct GroupTask {
+    context: Arc<Context>,
+    scheduled: Arc<ScheduledGroup>,
+    evaluation: GroupEvaluation,
+    /// The samples of this run.
+    results: Results,
+    /// Those of the runs before, with the time at which they were stored.
+    recent: Vec<(Instant, Arc<Results>)>,
+    absent: Absent,
+    slow_evaluations: u32,
+    /// Documents that are saved with the next state.
+    unsaved: DocumentChanges,
+    /// When the task began. A new rule group begins with the timestamp before.
+    began_ms: i64,
+}
+
+impl GroupTask {
+    pub(super) async fn run(
+        context: Arc<Context>,
+        scheduled: Arc<ScheduledGroup>,
+    ) -> Result<(), Deposed> {
+        let evaluation = GroupEvaluation::new(context.rules.saved_state(&scheduled));
+        let (results, recent, absent, unsaved) = Default::default();
+        let began_ms = context.now_ms();
+        let mut task = GroupTask {
+            began_ms,
+            context,
+            scheduled,
+            evaluation,
+            results,
+            recent,
+            absent,
+            slow_evaluations: 0,
+            unsaved,
+        };
+        task.publish(false);
+        task.find_series().await;
+        let (mut changes, mut positions) =
+            (task.context.catalogue.subscribe(), task.context.positions.subscribe());
+        loop {
+            let Some(scheduled) = changes.borrow_and_update().get(&task.scheduled.key).cloned()
+            else {
+                break;
+            };
+            task.scheduled = scheduled;
+            positions.mark_unchanged();
+            if task.run_once().await? {
+                continue;
+            }
+            let until_due_ms = task.due_ms(task.next_ms()) + SETTLE_MS - task.context.now_ms();
+            let is_due = until_due_ms <= 0;
+            let pause = if is_due {
+                POLL_INTERVAL
+            } else {
+                Duration::from_millis(until_due_ms as u64).min(MAX_SLEEP)
+            };
+            let waits_for_inputs = is_due && !task.scheduled.inputs.is_empty();
+            let woken = async {
+                tokio::select! {
+                    biased;
+                    _ = changes.changed() => {}
+                    _ = positions.changed(), if waits_for_inputs => {}
+                }
+            };
+            let _ = timeout(pause, woken).await;
+        }
+        task.remove().await
+    }
+
+    /// Finds the series of the last timestamp of an earlier evaluator, by evaluating that again.
+    async fn find_series(&mut self) {
+        let state = self.evaluation.state.clone();
+        let Some(time_ms) = state.evaluated_ms else { return };
+        let querier = self.context.querier(&self.scheduled.tenant, &Absent::default());
+        let held = MissingData { holds_alerts: true, ..MissingData::default() };
+        let missing =
+            (0..self.scheduled.group.rules.len()).map(|index| (index, held.clone())).collect();
+        let external = &self.context.rules.options.external;
+        let inputs = Inputs {
+            group: &self.scheduled.group,
+            time_ms,
+            querier: &querier,
+            external,
+            missing: &missing,
+        };
+        self.evaluation.evaluate(&inputs, &mut Results::default()).await;
+        self.evaluation.state = state;
+    }
+
+    /// Returns false if no timestamp was ready.
+    async fn run_once(&mut self) -> Result<bool, Deposed> {
+        self.skip_old_timestamps();
+        let Some(mut absent) = self.ready(self.next_ms()).await else { return Ok(false) };
+        let (began, first_ms) = (Instant::now(), self.next_ms());
+        let mut has_caught_up = false;
+        for _ in 0..RUN_TIMESTAMPS {
+            self.evaluate(absent).await;
+            let next = self.ready(self.next_ms()).await;
+            has_caught_up = next.is_none();
+            let Some(next) = next.filter(|_| began.elapsed() < RUN_TIME) else { break };
+            absent = next;
+        }
+        let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
+        self.store(first_ms, last_ms).await?;
+        let is_too_slow = self.skip_if_too_slow();
+        let mut states = std::mem::take(&mut self.unsaved);
+        states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
+        self.context.role.save(states).await?;
+        let now_ms = self.context.now_ms();
+        let is_current = is_too_slow
+            || now_ms - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
+            || (has_caught_up && self.follows_current_inputs());
+        self.publish(is_current);
+        if is_current {
+            let cluster = self.context.rules.cluster.node.state();
+            let is_tenant =
+                |name: &str| cluster.directory.tenants.keys().any(|tenant| tenant.as_str() == name);
+            let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
+            self.context.notifier.notify(&self.context.role, due);
+        }
+        Ok(true)
+    }
+
+    /// Whether the rule group is behind only because others are, for example by their `query_offset`.
+    fn follows_current_inputs(&self) -> bool {
+        let (inputs, positions) = (&self.scheduled.inputs, self.context.positions.borrow());
+        !inputs.is_empty()
+            && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
+    }
+
+    /// A new rule group begins at once, and so does one whose state is from a clock that was far ahead.
+    fn next_ms(&self) -> i64 {
+        let group = &self.scheduled.group;
+        let now_ms = self.context.now_ms() - group.query_offset_ms;
+        match self
+            .evaluation
+            .state
+            .evaluated_ms
+            .filter(|evaluated_ms| *evaluated_ms < now_ms + CATCH_UP_MS)
+        {
+            Some(evaluated_ms) => group.timestamp_at(evaluated_ms) + group.interval_ms,
+            None => group.timestamp_at(now_ms.min(self.began_ms - group.query_offset_ms)),
+        }
+    }
+
+    fn due_ms(&self, time_ms: i64) -> i64 {
+        time_ms + self.scheduled.group.query_offset_ms
+    }
+
+    /// Returns what a timestamp has to do without, or `None` if it has to wait.
+    async fn ready(&self, time_ms: i64) -> Option<Absent> {
+        let (context, due_ms) = (&self.context, self.due_ms(time_ms));
+        if context.now_ms() < due_ms + SETTLE_MS {
+            return None;
+        }
+        // After the cluster was down, edges need some time to deliver. That does not hold for one that was late before.
+        let since_ms =
+            if self.evaluation.state.lacks_data() { due_ms } else { due_ms.max(self.began_ms) };
+        let (reads_spans, freshness) =
+            (self.scheduled.reads_spans.contains(&true), context.freshness().await);
+        let mut absent = Absent::at(time_ms, reads_spans, &freshness, context.now_ms() - since_ms)?;
+        let positions = context.positions.borrow();
+        for input in &self.scheduled.inputs {
+            let input = positions.get(input).filter(|input| input.until_ms >= time_ms)?;
+            absent.inherit(&input.absent, time_ms);
+        }
+        Some(absent)
+    }
+
+    async fn evaluate(&mut self, absent: Absent) {
+        let (time_ms, scheduled, context) =
+            (self.next_ms(), self.scheduled.clone(), self.context.clone());
+        let (group, before) = (&*scheduled.group, self.evaluation.state.clone());
+        let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
+        let querier = Querier {
+            recent: self.recent_results(),
+            ..context.querier(&scheduled.tenant, &absent)
+        };
+        let external = &context.rules.options.external;
+        let missing: BTreeMap<_, _> = absent.by_rule(&scheduled, time_ms, since_ms);
+        let inputs = Inputs { group, time_ms, querier: &querier, external, missing: &missing };
+        self.evaluation.evaluate(&inputs, &mut self.results).await;
+
+        let state = &mut self.evaluation.state;
+        state.lacks_shards_since_ms = since_ms;
+        let is_slow = f64::from(state.seconds) * 1000.0 > group.interval_ms as f64;
+        self.slow_evaluations = if is_slow { self.slow_evaluations + 1 } else { 0 };
+        context.metrics.evaluations.add(group.rules.len() as u64);
+        let mut reason = absent.reason();
+        for rule in &group.rules {
+            let Some(error) = state.of(rule).and_then(|state| state.error.as_ref()) else {
+                continue;
+            };
+            context.metrics.failures.add(1);
+            if before.of(rule).is_none_or(|before| before.error.is_none()) {
+                warn!(tenant = %scheduled.tenant, file = scheduled.file, group = group.name, rule = rule.name, error, "a rule fails");
+            }
+            reason = reason.or(rule.alerting.is_none().then(|| "a rule failed".into()));
+        }
+        reason.into_iter().for_each(|reason| self.add_gap(time_ms, time_ms, reason));
+        self.absent = absent;
+    }
+
+    /// The latest results of this rule group, and of those that it reads.
+    fn recent_results(&self) -> Vec<Arc<Results>> {
+        let positions = self.context.positions.borrow();
+        let groups = self.scheduled.inputs.iter().chain([&self.scheduled.key]);
+        groups
+            .filter_map(|key| positions.get(key))
+            .flat_map(|position| position.recent.clone())
+            .collect()
+    }
+
+    /// Stores the samples of a run. If the shards do not take them, alerts go on all the same.
+    async fn store(&mut self, first_ms: i64, last_ms: i64) -> Result<(), Deposed> {
+        let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
+        if let Err(error) =
+            self.context.role.store(tenant, self.results.iter(), first_ms - 1).await?
+        {
+            if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
+                && !self.absent.lacks_shards
+            {
+                warn!(%tenant, file, group = group.name, error, "the results of rules could not be stored");
+            }
+            for rule in self.evaluation.state.rules.values_mut() {
+                rule.error
+                    .get_or_insert_with(|| format!("some results could not be stored: {error}"));
+            }
+            self.add_gap(first_ms, last_ms, "the shards did not take the results".into());
+        }
+        self.recent.retain(|(stored, _)| stored.elapsed() < REPLICATION_TIME);
+        self.recent.push((Instant::now(), Arc::new(std::mem::take(&mut self.results))));
+        Ok(())
+    }
+
+    /// Leaves timestamps that are very old to a backfill.
+    fn skip_old_timestamps(&mut self) {
+        let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
+        let (from_ms, ordered_ms) = (self.next_ms(), self.context.now_ms());
+        let to_ms = group.timestamp_at(ordered_ms - group.query_offset_ms - CATCH_UP_MS)
+            - 2 * group.interval_ms;
+        // The margin keeps a rule group that catches up slowly from ordering one backfill after the other.
+        if to_ms < from_ms + CATCH_UP_MS {
+            return;
+        }
+        self.evaluation.state.evaluated_ms = Some(to_ms);
+        self.add_gap(from_ms, to_ms, "no core evaluated the rules".into());
+        let filter =
+            RuleFilter { file: file.clone(), group: group.name.clone(), rule: String::new() };
+        let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
+        if group.has_recording_rules() {
+            self.unsaved.insert(backfill_key(tenant, &backfill), Some(pack(&backfill)));
+        }
+    }
+
+    /// Leaves out all timestamps that are due but the latest, if the rule group would fall further behind with each.
+    fn skip_if_too_slow(&mut self) -> bool {
+        let (group, from_ms) = (self.scheduled.group.clone(), self.next_ms());
+        let to_ms =
+            group.timestamp_at(self.context.now_ms() - group.query_offset_ms) - group.interval_ms;
+        let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
+        if is_too_slow && from_ms <= to_ms {
+            self.evaluation.state.evaluated_ms = Some(to_ms);
+            self.context.metrics.missed.add(((to_ms - from_ms) / group.interval_ms + 1) as u64);
+            self.add_gap(from_ms, to_ms, "the rule group takes longer than its interval".into());
+        }
+        is_too_slow
+    }
+
+    fn add_gap(&mut self, from_ms: i64, to_ms: i64, reason: String) {
+        if self.scheduled.group.has_recording_rules() {
+            self.evaluation
+                .state
+                .add_gap(Gap { from_ms, to_ms, reason }, self.scheduled.group.interval_ms);
+        }
+    }
+
+    /// The state for the cluster. If it is too large, the rules with the most alerts lose them.
+    fn packed_state(&mut self) -> Arc<str> {
+        let (scheduled, state) = (&self.scheduled, &mut self.evaluation.state);
+        if !state.gaps.is_empty() {
+            let backfills = self.context.rules.backfills(&scheduled.tenant);
+            state.gaps.retain(|gap| {
+                !backfills.iter().any(|backfill| backfill.has_filled(scheduled, gap))
+            });
+        }
+        loop {
+            let packed = pack(state);
+            let largest = state
+                .rules
+                .values_mut()
+                .filter(|rule| !rule.alerts.is_empty())
+                .max_by_key(|rule| rule.alerts.len());
+            let Some(largest) = largest.filter(|_| packed.len() > MAX_STATE_BYTES) else {
+                return packed;
+            };
+            largest.alerts.clear();
+            largest.error = Some("the alerts of the rule group are too large: aggregate them, or shorten their annotations".into());
+        }
+    }
+
+    /// Tells the metrics and the rule groups that wait for this one how far it is.
+    fn publish(&self, is_current: bool) {
+        let (scheduled, state) = (self.scheduled.clone(), &self.evaluation.state);
+        let (key, failing) = (
+            scheduled.key.clone(),
+            state.rules.values().filter(|rule| rule.error.is_some()).count(),
+        );
+        let metrics = GroupMetrics {
+            scheduled,
+            due_ms: self.due_ms(self.next_ms()),
+            failing,
+            seconds: state.seconds,
+        };
+        lock(&self.context.metrics.groups).insert(key.clone(), metrics);
+        let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
+        let position = Position {
+            until_ms: self.next_ms() - 1,
+            absent: self.absent.clone(),
+            is_current,
+            recent,
+        };
+        self.context.positions.send_modify(|positions| drop(positions.insert(key, position)));
+    }
+
+    /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers resolve its alerts when they expire.
+    async fn remove(mut self) -> Result<(), Deposed> {
+        let (key, time_ms) =
+            (self.scheduled.key.clone(), self.next_ms().min(self.context.now_ms()));
+        lock(&self.context.metrics.groups).remove(&key);
+        self.context.positions.send_modify(|positions| drop(positions.remove(&key)));
+        self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);
+        // A rule group that was renamed or moved goes on with the same series.
+        let catalogue = self.context.rules.catalogue();
+        let groups = catalogue.groups.iter().filter(|other| other.tenant == self.scheduled.tenant);
+        let rules = Vec::from_iter(groups.flat_map(|other| &other.group.rules));
+        self.results.retain(|series| !rules.iter().any(|rule| rule.may_write(series)));
+        self.store(time_ms, time_ms).await?;
+        self.context.role.save([(key, None)].into()).await
+    }
+}

@@ -1,0 +1,134 @@
+//! The evaluator: the core that leads the Raft group of the cluster's state claims the role, and runs a task for each rule group.
+
+mod backfill_task;
+mod context;
+mod group_task;
+mod metrics;
+mod notification;
+mod readiness;
+mod role;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tracing::{error, info};
+use tributary_proto::Shutdown;
+use tributary_query::span_series::SpanSeries;
+
+use self::context::Context;
+use self::group_task::GroupTask;
+pub use self::metrics::RuleMetrics;
+pub use self::notification::{Notification, Notifier};
+pub use self::role::Role;
+use self::role::{Deposed, lock};
+use crate::cluster::Rules;
+use crate::cluster::document::{Key, Kind};
+
+/// How often a core looks whether it leads, and whether the rules have changed.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+pub struct EvaluatorService {
+    pub rules: Arc<Rules>,
+    /// Reads all shards of the cluster.
+    pub source: SpanSeries,
+    pub notifier: Arc<dyn Notifier>,
+    pub metrics: Arc<RuleMetrics>,
+}
+
+/// The tasks of a role. They are cancelled with it, at any point: a later evaluator repeats what was not saved.
+struct Tasks {
+    context: Arc<Context>,
+    running: BTreeMap<Key, JoinHandle<Result<(), Deposed>>>,
+}
+
+impl EvaluatorService {
+    pub async fn run(self, shutdown: Shutdown) {
+        tokio::select! {
+            biased;
+            () = shutdown.requested() => {}
+            () = Box::pin(self.evaluate_while_leading()) => {}
+        }
+    }
+
+    async fn evaluate_while_leading(self) {
+        let EvaluatorService { rules, source, notifier, metrics } = self;
+        let cluster = &rules.cluster;
+        loop {
+            if cluster.groups.leads_state()
+                && let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await
+            {
+                info!("this core evaluates the rules");
+                metrics.is_evaluator.set(1);
+                let context = Context::new(
+                    rules.clone(),
+                    role.clone(),
+                    source.clone(),
+                    notifier.clone(),
+                    metrics.clone(),
+                );
+                let mut tasks = Tasks { context: Arc::new(context), running: BTreeMap::new() };
+                while cluster.groups.leads_state() && !role.has_ended() {
+                    tasks.follow_catalogue();
+                    sleep(LOOK_EVERY).await;
+                }
+                info!("this core no longer evaluates the rules");
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+impl Tasks {
+    /// Starts the tasks that are missing. That of a deleted rule group ends by itself.
+    fn follow_catalogue(&mut self) {
+        let (context, catalogue) = (self.context.clone(), self.context.rules.catalogue());
+        context.catalogue.send_if_modified(|known| {
+            !Arc::ptr_eq(&std::mem::replace(known, catalogue.clone()), &catalogue)
+        });
+        self.running.retain(|key, task| match task.now_or_never() {
+            None => true,
+            Some(ended) => {
+                ended.inspect_err(|panic| error!(%key, %panic, "a task of the rules has failed, and starts again; please report this bug")).ok();
+                false
+            }
+        });
+        for scheduled in &catalogue.groups {
+            self.start(scheduled.key.clone(), || {
+                GroupTask::run(context.clone(), scheduled.clone())
+            });
+        }
+        // These rule groups were deleted while no core evaluated them.
+        let book = context.rules.cluster.node.state().rules.clone();
+        for key in
+            Kind::Group.all(&book.states).map(|(tenant, name, _)| Kind::Group.key(&tenant, name))
+        {
+            let role = context.role.clone();
+            self.start(key.clone(), || async move { role.save([(key, None)].into()).await });
+        }
+        self.start("backfills".into(), || async move {
+            context.role.fence_shards().await;
+            backfill_task::run(context).await
+        });
+    }
+
+    fn start<F: Future<Output = Result<(), Deposed>> + Send + 'static>(
+        &mut self,
+        key: Key,
+        task: impl FnOnce() -> F,
+    ) {
+        self.running.entry(key).or_insert_with(|| tokio::spawn(Box::pin(task())));
+    }
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.context.role.end();
+        self.running.values().for_each(JoinHandle::abort);
+        self.context.metrics.is_evaluator.set(0);
+        lock(&self.context.metrics.groups).clear();
+    }
+}

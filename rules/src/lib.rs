@@ -1,0 +1,41 @@
+//! Recording rules, alerts and SLOs. One core of a cluster evaluates them, and each timestamp once.
+//!
+//! ```text
+//! rule files, SLOs ─▶ catalogue ─▶ for each rule group and timestamp:
+//!                                  wait for the data ▸ evaluate ▸ write samples ▸ save the state ▸ notify
+//!                                                                      │               │
+//!                                                                   shards     the cluster's state ─▶ API of each core
+//! ```
+//!
+//! The state of a rule group is saved after its samples, and notifications follow the state. So a new evaluator goes on from the saved
+//! state: it may write some samples again, which changes nothing, and it leaves none out.
+//!
+//! The modules are layers, and each imports only from those below it:
+//!
+//! ```text
+//! evaluator      the role of the evaluator, the tasks of rule groups, backfills
+//! cluster        what any core knows and changes: files, the catalogue, saved states
+//! slo            objectives, their rules and their budgets
+//! unit_test      the tests that people write for promtool
+//! evaluation     what one timestamp does to a rule group
+//! definition     rule files
+//! template       Go templates with the functions of Prometheus
+//! ```
+
+mod cluster;
+mod definition;
+mod duration;
+mod evaluation;
+mod evaluator;
+pub mod slo;
+mod template;
+pub mod unit_test;
+
+pub use cluster::backfill::{Backfill, RuleFilter};
+pub use cluster::catalogue::{BUILT_IN, ScheduledGroup};
+pub use cluster::{FileChange, GroupStatus, Options, Rules, RulesError};
+pub use definition::{Alerting, InvalidFile, Rule, RuleGroup, parse_file};
+pub use duration::{format_duration, parse_duration};
+pub use evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState, WrapQuery};
+pub use evaluator::{EvaluatorService, Notification, Notifier, Role, RuleMetrics};
+pub use template::{External, Template, query_link};

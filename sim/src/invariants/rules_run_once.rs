@@ -1,0 +1,96 @@
+//! Whichever cores have evaluated the rules, every timestamp is recorded with its value, `for` has counted on, and no alert is sent as
+//! firing after it was sent as resolved.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tributary_query::source::{Selection, SeriesSource};
+use tributary_query::{Limits, parse_selector};
+use tributary_rules::{Notification, Notifier, Role};
+use tributary_spanmetrics::Tenant;
+
+use super::{Violation, violated};
+use crate::clock::now_ms;
+
+const NAME: &str = "rules are evaluated once";
+
+/// The first rule group reads the second one. The alert's condition holds for the first 14 of every 20 seconds.
+pub(crate) const RULES: &str = "groups:
+- { name: second, interval: 2s, rules: [{ record: copy, expr: clock }, { alert: Tide, expr: copy % 20 < 14, for: 6s }] }
+- { name: first, interval: 2s, rules: [{ record: clock, expr: vector(time()) }] }";
+const INTERVAL_MS: i64 = 2_000;
+const PERIOD_MS: i64 = 20_000;
+const FIRING_MS: std::ops::Range<i64> = 6_000..14_000;
+
+/// The notifications in the order of their arrival, each with whether its alert was resolved.
+#[derive(Clone, Default)]
+pub(crate) struct Delivered(Arc<Mutex<Vec<(Notification, bool)>>>);
+
+impl Notifier for Delivered {
+    fn notify(&self, role: &Role, notifications: Vec<Notification>) {
+        let (role, delivered) = (role.clone(), self.clone());
+        let with_phase = |sent: Notification| (sent.clone(), sent.ends_ms <= now_ms());
+        let notifications = Vec::from_iter(notifications.into_iter().map(with_phase));
+        tokio::spawn(async move {
+            if !notifications.is_empty() && role.is_held().await {
+                delivered.0.lock().expect("nothing panics while it is held").extend(notifications);
+            }
+        });
+    }
+}
+
+/// Checks the time from `from_ms` to `to_ms`, in which the rules have run for some time already.
+pub(crate) async fn rules_run_once(
+    source: impl SeriesSource,
+    delivered: Delivered,
+    (from_ms, to_ms): (i64, i64),
+) -> Result<(), Violation> {
+    let timestamps =
+        (from_ms / INTERVAL_MS + 1..=to_ms / INTERVAL_MS).map(|step| step * INTERVAL_MS);
+    let clock = timestamps.clone().map(|time_ms| (time_ms, (time_ms / 1000) as f64));
+    let firing = timestamps
+        .filter(|time_ms| FIRING_MS.contains(&(time_ms % PERIOD_MS)))
+        .map(|time_ms| (time_ms, 1.0));
+    for (selector, expected) in
+        [("copy", Vec::from_iter(clock)), ("ALERTS{alertstate='firing'}", firing.collect())]
+    {
+        let matchers = parse_selector(selector, &Limits::default()).expect("valid");
+        let found = match source
+            .select(&Selection { tenant: Tenant::system(), matchers, start: from_ms, end: to_ms })
+            .await
+        {
+            Ok(found) => found.series,
+            Err(error) => return violated(NAME, format!("{selector} cannot be read: {error}")),
+        };
+        let points = found
+            .iter()
+            .flat_map(|series| series.times.iter().copied().zip(series.values.iter().copied()));
+        let points = Vec::from_iter(points.filter(|(_, value)| !value.is_nan()));
+        if let Some(at) = (0..=expected.len()).find(|at| points.get(*at) != expected.get(*at)) {
+            return violated(
+                NAME,
+                format!("{selector} has {:?} instead of {:?}", points.get(at), expected.get(at)),
+            );
+        }
+    }
+    let mut resolved = BTreeMap::new();
+    for (Notification { starts_ms, ends_ms, .. }, is_resolved) in
+        delivered.0.lock().expect("nothing panics while it is held").iter()
+    {
+        let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
+        let has_its_times = starts_ms % PERIOD_MS == FIRING_MS.start
+            && (!is_resolved || ends_ms - starts_ms == FIRING_MS.end - FIRING_MS.start);
+        if *starts_ms > from_ms && (!has_its_times || was_resolved && !is_resolved) {
+            return violated(
+                NAME,
+                format!(
+                    "an alert from {starts_ms} to {ends_ms} was sent; resolved before: {was_resolved}"
+                ),
+            );
+        }
+    }
+    match resolved.last_key_value() {
+        Some((starts_ms, _)) if *starts_ms > to_ms - PERIOD_MS => Ok(()),
+        last => violated(NAME, format!("the last alert that was sent is {last:?}, at {to_ms}")),
+    }
+}
