@@ -33,7 +33,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install dist terraform machines panels test conformance e2e crash clients faults changes access dashboards chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-samples bench-storage fmt lint
+.PHONY: help dev cluster build install dist terraform machines panels test conformance e2e crash clients faults changes access dashboards rules chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-samples bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -98,6 +98,9 @@ access: $(BINARY) ## SDKs, Collectors, Prometheus and promtool over TLS, while t
 
 dashboards: $(BINARY) ## the same dashboard queries to Tributary and to Prometheus; root: MINUTES=60 ARGS="--dashboard FILE"
 	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(or $(MINUTES),60) $(ARGS)
+
+rules: $(BINARY) ## rules and alerts with a real Alertmanager, one script of testing/rules; root: ARGS="failover"
+	@.ci/setup rules; $(WITH_ENV); testing/rules/$(or $(ARGS),first-alert)
 
 CHAOS := "$$CARGO_TARGET_DIR/release/tributary-chaos"
 

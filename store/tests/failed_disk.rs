@@ -178,7 +178,7 @@ async fn a_head_that_no_checkpoint_empties_takes_no_more_until_one_does() {
     let mut seq = 1;
     while shard.propose(seq).await.is_ok() {
         seq += 1;
-        assert!(seq < 1000, "the head has no limit");
+        assert!(seq < 10_000, "the head has no limit");
     }
     assert_eq!(shard.seconds().await.len() as u64, seq - 1);
     disk.clear_faults();

@@ -47,7 +47,14 @@ mod tests {
 
     /// Counts the delays of 1,000 syncs. `before` and `after` are the numbers of waiting requests.
     fn delays(delay: &mut SyncDelay, (before, after): (usize, usize), silence: Duration) -> usize {
-        (0..1000).filter_map(|_| delay.is_due(before).then(|| delay.ended(after, silence))).count()
+        let mut waits = 0;
+        for _ in 0..1000 {
+            if delay.is_due(before) {
+                delay.ended(after, silence);
+                waits += 1;
+            }
+        }
+        waits
     }
 
     #[test]

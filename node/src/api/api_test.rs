@@ -248,9 +248,11 @@ async fn large_answers_are_compressed_if_the_client_accepts_it() {
 }
 
 #[tokio::test]
-async fn lists_of_rules_and_alerts_are_empty() {
+async fn without_rule_files_there_are_only_the_rules_of_objectives() {
     let world = World::start().await;
-    assert_eq!(world.data("/api/v1/rules?type=alert").await, json!({"groups": []}));
+    let groups = &world.data("/api/v1/rules?type=alert").await["groups"];
+    let files = Vec::from_iter(groups.as_array().unwrap().iter().map(|group| &group["file"]));
+    assert_eq!(files, ["built-in/slo"]);
     assert_eq!(world.data("/api/v1/notifications").await, json!([]));
     let jobs = &world.data("/api/v1/scrape_pools").await["scrapePools"];
     assert_eq!(jobs, &json!(["gone"]));

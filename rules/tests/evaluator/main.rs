@@ -165,7 +165,7 @@ async fn late_edge_resolves_no_alert_and_a_backfill_repairs_the_values() {
 
     world
         .rules
-        .backfill(&Tenant::default(), RuleFilter::default(), START_MS, START_MS + 800_000)
+        .backfill(&Tenant::default(), RuleFilter::default(), START_MS + 10_000, START_MS + 800_000)
         .await
         .expect("ordered");
     world.until(910).await;
