@@ -33,7 +33,7 @@ SIM := CARGO_TARGET_DIR="$$SIM_TARGET_DIR" RUSTFLAGS="$$SIM_RUSTFLAGS" cargo
 FUZZ := CARGO_TARGET_DIR="$$FUZZ_TARGET_DIR" RUSTFLAGS="$$FUZZ_RUSTFLAGS" CC="$$FUZZ_CC" CFLAGS="$$FUZZ_CFLAGS" \
     env -u ZSTD_SYS_USE_PKG_CONFIG cargo
 
-.PHONY: help dev cluster build install dist terraform machines panels test conformance e2e crash clients faults changes access dashboards rules chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-samples bench-storage fmt lint
+.PHONY: help dev cluster build install dist terraform machines panels test conformance e2e crash clients faults changes access dashboards rules web web-test page chaos chaos-plants abuse sim histories fuzz bench bench-peers bench-access bench-queries bench-samples bench-storage fmt lint
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
@@ -78,6 +78,18 @@ conformance: ## PromQL against Prometheus's results: PROMQL_GOLDEN_DIR and PROMQ
 
 e2e: build ## the real binary, end to end: ARGS="answers demo" picks themes, ARGS=--list names them
 	@.ci/setup e2e; $(WITH_ENV); testing/e2e/run $(ARGS)
+
+web: ## build web/dist, which is committed, from web/src; needs Node.js
+	@.ci/setup web; cd web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
+
+web-test: $(BINARY) ## types and formatting of the page, that web/dist is current, and its tests in Chromium
+	@.ci/setup web-test; $(WITH_ENV); export TRIBUTARY_BIN=$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}; \
+	    copy=$$(mktemp -d); trap 'rm -r "$$copy"' EXIT; tar -C web --exclude node_modules -c . | tar -C "$$copy" -x; cd "$$copy"; \
+	    npm ci --ignore-scripts --no-audit --no-fund; npm run check; npm run build; \
+	    diff -rq dist "$(CURDIR)/web/dist" || { echo "web/dist is not current: run 'make web', and commit it"; exit 1; }; npm test
+
+page: $(BINARY) ## the page with HotROD and Jaeger, planted incidents and load, one script of testing/page: ARGS="causes"
+	@.ci/setup web-test; $(WITH_ENV); [ -e web/node_modules ] || $(MAKE) web; testing/page/$(or $(ARGS),causes)
 
 crash: build ## kill -9 under load and count: ROUNDS=30, ARGS="--seed N"
 	@.ci/setup crash; $(WITH_ENV); testing/e2e/crash --rounds $(or $(ROUNDS),30) $(ARGS)

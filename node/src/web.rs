@@ -1,86 +1,69 @@
-//! The web page at `/`: a single HTML file that queries the API on the same port.
+//! The web page. Its files are built by `make web`, committed, and embedded here.
 //!
-//! The server inserts nothing but the OTLP/HTTP port, which the page shows in an example command, and the names of span
-//! metrics. The page inserts data only as text, and its Content-Security-Policy allows only the scripts and styles of the
-//! file.
+//! The server inserts nothing but a nonce. Whoever sends spans chooses their names, so the page inserts data only as text, and its
+//! Content-Security-Policy allows only these files.
 
 use axum::Router;
-use axum::extract::RawQuery;
-use axum::http::header;
-use axum::response::{IntoResponse, Redirect};
+use axum::extract::Path;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use serde_json::json;
-use tributary_spanmetrics::Naming;
-
-/// Values that are inserted into the page.
-#[derive(Clone, Debug)]
-pub struct PageSettings {
-    pub otlp_http_port: u16,
-    /// The names of span metrics and their labels.
-    pub naming: Naming,
-}
+use tower_http::compression::CompressionLayer;
+use xxhash_rust::xxh3::xxh3_64;
 
 const HTML: &str = include_str!("../../web/index.html");
+/// The name, the type and the content of each file.
+const ASSETS: [(&str, &str, &str); 4] = [
+    ("page.js", "text/javascript", include_str!("../../web/dist/page.js")),
+    ("page.css", "text/css", include_str!("../../web/dist/page.css")),
+    ("editor.js", "text/javascript", include_str!("../../web/dist/editor.js")),
+    ("licenses.txt", "text/plain", include_str!("../../web/dist/licenses.txt")),
+];
+/// The paths of the views. All are on one level, so that relative links work behind a proxy that adds a prefix.
+const VIEWS: [&str; 6] = ["/", "/service", "/alerts", "/query", "/graph", "/cluster"];
 
-pub fn router(settings: PageSettings) -> Router {
-    let html = HTML
-        .replace("{{OTLP_HTTP_PORT}}", &settings.otlp_http_port.to_string())
-        .replace("{{NAMES}}", &names(&settings.naming));
-    Router::new()
-        .route("/", get(move || async move { respond(&html, rand::random()) }))
-        .route("/graph", get(graph))
+pub fn router() -> Router {
+    let views = VIEWS.iter().fold(Router::new(), |router, path| router.route(path, get(page)));
+    views.route("/assets/{name}", get(asset)).layer(CompressionLayer::new())
 }
 
-/// Opens the page with the query of a link that has Prometheus's form, as those in alerts do.
-async fn graph(RawQuery(parameters): RawQuery) -> Redirect {
-    let parameters = parameters.unwrap_or_default();
-    let query = parameters.split('&').find_map(|parameter| parameter.strip_prefix("g0.expr="));
-    Redirect::to(&format!("./#q={}", query.unwrap_or_default()))
+/// Whether a path is one of the page, which has no data and needs no key.
+pub(crate) fn is_own(path: &str) -> bool {
+    VIEWS.contains(&path) || path.starts_with("/assets/")
 }
 
-/// For the queries of the page.
-fn names(naming: &Naming) -> String {
-    let Naming { calls, latency, unit_ns, service, span_name, kind, status } = naming;
-    let unit_ms = *unit_ns as f64 / 1e6;
-    json!({
-        "calls": calls, "latency": format!("{latency}_bucket"), "unit_ms": unit_ms,
-        "service": service, "span_name": span_name, "kind": kind, "status": status,
-    })
-    .to_string()
-}
-
-/// `nonce` must be random for each response, so that it cannot be guessed.
-fn respond(html: &str, nonce: u128) -> impl IntoResponse + use<> {
-    let nonce = format!("{nonce:032x}");
+async fn page() -> impl IntoResponse {
+    // It is random for each response, so that it cannot be guessed.
+    let nonce = format!("{:032x}", rand::random::<u128>());
     let policy = format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \
          connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'"
     );
     let headers = [
-        (header::CONTENT_TYPE, "text/html; charset=utf-8".to_owned()),
         (header::CONTENT_SECURITY_POLICY, policy),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".to_owned()),
-        (header::REFERRER_POLICY, "no-referrer".to_owned()),
-        (header::CACHE_CONTROL, "no-cache".to_owned()),
+        (header::REFERRER_POLICY, "no-referrer".into()),
     ];
-    (headers, html.replace("{{NONCE}}", &nonce))
+    (headers, respond("text/html", HTML.replace("{{NONCE}}", &nonce)))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn page_loads_nothing_else_and_has_no_placeholder_left() {
-        assert!(HTML.len() < 56_000, "{} bytes", HTML.len());
-        for foreign in ["src=\"http", "href=\"http", "@import", "innerHTML", "insertAdjacentHTML"] {
-            assert!(!HTML.contains(foreign), "{foreign}");
-        }
-        let response = respond(&HTML.replace("{{OTLP_HTTP_PORT}}", "4318"), 7).into_response();
-        let policy = response.headers()[header::CONTENT_SECURITY_POLICY].to_str().unwrap();
-        assert!(policy.contains("'nonce-00000000000000000000000000000007'"), "{policy}");
-        assert!(HTML.matches("nonce=\"{{NONCE}}\"").count() >= 2);
-        assert_eq!(HTML.matches("{{").count(), HTML.matches("{{NONCE}}").count() + 2);
+/// The names stay the same from release to release, so browsers have to ask whether their copy is current.
+async fn asset(Path(name): Path<String>, request: HeaderMap) -> Response {
+    let Some((_, kind, content)) = ASSETS.into_iter().find(|(known, ..)| *known == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let tag = format!("W/\"{:x}\"", xxh3_64(content.as_bytes()));
+    if request.get(header::IF_NONE_MATCH).is_some_and(|known| *known == *tag) {
+        return (StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response();
     }
+    ([(header::ETAG, tag)], respond(kind, content)).into_response()
+}
+
+fn respond(kind: &str, body: impl IntoResponse) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, format!("{kind}; charset=utf-8")),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
+        (header::CACHE_CONTROL, "no-cache".into()),
+    ];
+    (headers, body).into_response()
 }

@@ -39,6 +39,6 @@ pub use error::{Error, ErrorType};
 pub use memory::MemoryCheck;
 pub use options::{OnLarge, Options};
 pub use parse::{Limits, parse_selector};
-pub use plan::selectors;
+pub use plan::{function_names, selectors};
 pub use steps::Steps;
 pub use syntax::{format_query, syntax_tree};

@@ -26,13 +26,12 @@ def walk(report, directory):
 
 
 def empty_page(report, server):
-    with report.check("GET / is one page of its own, and says how to send a span"):
+    with report.check("GET / is one page of its own"):
         reply = http_request(server.port(API), "GET", "/")
         page = reply.body.decode()
         assert reply.status == 200 and reply.headers["content-type"].startswith("text/html"), reply
         for foreign in ('src="http', "src='http", '<link rel="stylesheet" href="http', "@import"):
             assert foreign not in page, f"the page loads something from elsewhere: {foreign}"
-        assert "otel-cli" in page or "/v1/traces" in page, "no line that sends a span"
 
 
 def restart(report, server):

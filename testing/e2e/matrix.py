@@ -14,9 +14,9 @@ ALL, OBSERVERS, OPERATOR = INVALID | VALID, {"observer", "operator"}, {"operator
 
 # The kinds of keys that each route of the query API lets in. All others need an operator key that is not read-only.
 API = [
-    (ALL, "/ /graph /health /-/healthy /-/ready"),
-    (VALID, "format_query parse_query notifications status/buildinfo status/flags status/walreplay"),
-    ({"read"}, "query query_range query_exemplars labels label/job/values series metadata rules alerts alertmanagers slos "
+    (ALL, "/ /assets/page.js /health /-/healthy /-/ready"),
+    (VALID, "format_query parse_query notifications status/buildinfo status/flags status/page status/walreplay"),
+    ({"read"}, "query query_range query_exemplars labels label/job/values series metadata rules alerts alertmanagers slos services causes "
                "status/tsdb status/regions /federate"),
     ({"write"}, "write"),
     ({"delete"}, "admin/tsdb/delete_series"),
@@ -33,8 +33,9 @@ def api_routes():
     for file in (file for file in sources if not file.endswith("_test.rs")):
         with open(file) as text:
             for path, handlers in re.findall(r'\.route\(\s*"(.*?)",\s*(.*)', text.read().split("#[cfg(test)]\nmod tests")[0]):
-                found |= {(method.upper(), path.replace("{name}", "job")) for method in re.findall(r"\b(get|post|put)\(", handlers)}
-    return sorted(found - {("GET", "/health/status")})
+                found |= {(method.upper(), path.replace("/assets/{name}", "/assets/page.js").replace("{name}", "job")) for method in re.findall(r"\b(get|post|put)\(", handlers)}
+    # The first is on another port, and only `tributary dev` has the second.
+    return sorted(found - {("GET", "/health/status"), ("POST", "/-/reload")})
 
 
 def http_routes(core, edge):

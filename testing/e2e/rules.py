@@ -12,7 +12,6 @@ import subprocess
 import threading
 import time
 import urllib.parse
-import urllib.request
 
 import lib
 import otlp
@@ -84,9 +83,9 @@ def check_alert(report, server, file, managers, plain, secure):
 
     with report.check("the alert's link opens the page with its query"):
         link = urllib.parse.urlsplit(basic["generatorURL"])
-        assert lib.http_request(link.port, "GET", f"{link.path}?{link.query}").status // 100 == 3, link
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(link.geturl()) as page:
-            assert urllib.parse.unquote_plus(page.url).endswith("/#q=level > 5") and page.headers.get_content_type() == "text/html", page.url
+        page = lib.http_request(link.port, "GET", f"{link.path}?{link.query}")
+        assert page.status == 200 and page.headers["content-type"].startswith("text/html"), page
+        assert urllib.parse.parse_qs(link.query)["g0.expr"] == ["level > 5"], link
 
     with report.check("the API lists alerts, Alertmanagers and rules, with the filters and pages of Prometheus"):
         [alert] = [alert for alert in server.api("alerts")["data"]["alerts"] if alert["labels"]["alertname"] == "High"]

@@ -34,7 +34,7 @@ pub(super) async fn change_directory(
     let (version, began) = (cluster.node.state().directory.version, Instant::now());
     loop {
         let status = cluster.status().await;
-        let edges = EdgeDirectory(cluster.clone()).list_from(&status).into_iter();
+        let edges = EdgeDirectory::of(cluster.clone()).list_from(&status).into_iter();
         let edges = edges.map(|edge| (edge.name, edge.directory_version, edge.is_connected));
         let cores = status.cores.iter().map(|core| {
             (format!("core/{}", core.name), core.directory_version, core.problem.is_empty())

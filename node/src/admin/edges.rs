@@ -11,12 +11,20 @@ use serde_json::json;
 use tributary_proto::admin::{EdgeStatus, StatusAnswer};
 use tributary_raft::{Cluster, EdgeMember};
 
-pub(crate) struct EdgeDirectory(pub(crate) Cluster);
+pub(crate) struct EdgeDirectory {
+    pub(crate) cluster: Cluster,
+    /// Edges of this process that are listed too.
+    pub(crate) own: Vec<EdgeStatus>,
+}
 
 impl EdgeDirectory {
+    pub(crate) fn of(cluster: Cluster) -> Self {
+        EdgeDirectory { cluster, own: Vec::new() }
+    }
+
     /// All edges, sorted by name.
     pub(crate) async fn list(&self) -> Vec<EdgeStatus> {
-        self.list_from(&self.0.status().await)
+        self.list_from(&self.cluster.status().await)
     }
 
     /// The time up to which each region is complete.
@@ -35,14 +43,16 @@ impl EdgeDirectory {
 
     /// `status` has the latest report of each edge.
     pub(super) fn list_from(&self, status: &StatusAnswer) -> Vec<EdgeStatus> {
-        let (reports, state) = (&status.edges, self.0.node.state());
+        let (reports, state) = (&status.edges, self.cluster.node.state());
         let mut complete_to_ms = HashMap::<String, i64>::new();
-        for view in self.0.store.views() {
+        for view in self.cluster.store.views() {
             for (producer, watermark_ms) in &*view.completeness().live {
                 let lowest = complete_to_ms.entry(producer.edge.to_string()).or_insert(i64::MAX);
                 *lowest = (*lowest).min(*watermark_ms);
             }
         }
+        let complete_to_ms =
+            |id: &str| complete_to_ms.get(id).copied().filter(|to_ms| *to_ms > i64::MIN);
         let status = |(id, member): (&String, &EdgeMember)| {
             let report =
                 reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
@@ -50,13 +60,18 @@ impl EdgeDirectory {
                 name: member.name.clone(),
                 region: member.region.clone(),
                 id: id.clone(),
-                complete_to_ms: complete_to_ms.get(id).copied().filter(|to_ms| *to_ms > i64::MIN),
+                complete_to_ms: complete_to_ms(id),
                 is_behind: report.directory_version < state.directory.version,
                 ..report
             }
         };
         let mut edges: Vec<_> =
             state.edges.iter().filter(|(_, member)| !member.is_core()).map(status).collect();
+        edges.extend(
+            self.own
+                .iter()
+                .map(|own| EdgeStatus { complete_to_ms: complete_to_ms(&own.id), ..own.clone() }),
+        );
         // An edge has an id only once it has reached a core over the link.
         for (name, enrolment) in
             state.enrolments.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))

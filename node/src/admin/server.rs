@@ -20,6 +20,7 @@ use super::edges::EdgeDirectory;
 use super::enrolment::EnrolmentService;
 use super::tenants::TenantAdmin;
 use super::{keys, rollout, rules, tokens};
+use crate::api::Api;
 use crate::clock::SystemClock;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
@@ -28,6 +29,7 @@ use crate::identity::NodeIdentity;
 const MAX_ENROLMENT_BYTES: usize = 4 << 10;
 
 pub(crate) struct AdminService {
+    pub(crate) api: Api,
     pub(crate) cluster: Cluster,
     pub(crate) edges: Arc<EdgeDirectory>,
     pub(crate) tenants: TenantAdmin,
@@ -243,6 +245,17 @@ impl Admin for AdminService {
         let tenant = request.into_inner().tenant;
         let yaml = self.rules.objectives_text(&self.tenants.find_in_use(&tenant)?);
         Ok(Response::new(ObjectivesFile { tenant, yaml }))
+    }
+
+    async fn explain(
+        &self,
+        request: Request<ExplainRequest>,
+    ) -> Result<Response<Explanation>, Status> {
+        let ExplainRequest { tenant, parameters } = request.into_inner();
+        let explained =
+            self.api.explain(self.tenants.find_in_use(&tenant)?, parameters.into_iter().collect());
+        let explanation = explained.await.map_err(Status::failed_precondition)?;
+        Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
     }
 
     async fn list_tokens(

@@ -9,7 +9,7 @@ use tributary_query::{Error as QueryError, ErrorType};
 #[derive(Debug)]
 pub(super) struct ApiError {
     pub(super) kind: ApiErrorKind,
-    message: String,
+    pub(super) message: String,
 }
 
 /// The kind of an error. It is added to the extensions of the response, so that `guard` can count it.

@@ -11,12 +11,14 @@
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as in Prometheus.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
 //! * `status/tsdb` returns the number of series, and how much memory and disk space the store uses.
+//! * `services` and `causes` say what has changed, and why. Pages share their answers.
 //! * `admin/…` has operations on the store. Browsers can only use them from this port's own web page.
 //!
 //! `tributary_query` evaluates the queries. The web page at `/` is in `web`.
 
 mod admin;
 mod cardinality;
+mod changes;
 mod delete;
 mod discover;
 mod envelope;
@@ -34,6 +36,7 @@ mod query;
 mod regions;
 mod router;
 mod rules;
+mod shared_answers;
 mod slos;
 mod state;
 mod status;
@@ -47,6 +50,6 @@ mod units;
 mod api_test;
 
 pub use metrics::ApiMetrics;
-pub use options::Options;
+pub use options::{Options, PageSettings};
 pub use router::{demands, router};
 pub use state::{Api, Storage};

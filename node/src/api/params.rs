@@ -12,7 +12,7 @@ use super::units;
 type Pairs = Vec<(String, String)>;
 
 #[derive(Debug, Default)]
-pub(super) struct Parameters(Pairs);
+pub(super) struct Parameters(pub(super) Pairs);
 
 impl Parameters {
     /// The first parameter with this name. `None` if it is missing or empty.

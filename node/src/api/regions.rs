@@ -1,41 +1,88 @@
 //! `status/regions`: up to when the data of each of a tenant's regions is complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
 use serde_json::json;
 use tributary_proto::DAY_MS;
-use tributary_query::source::Selection;
-use tributary_spanmetrics::Labels;
+use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
+use tributary_spanmetrics::{METRIC_NAME, Tenant};
+use tributary_store::{MatchOp, Matcher};
 
 use super::envelope::success;
 use super::error::ApiError;
 use super::tenant_api::TenantApi;
 
-/// A region is a tenant's if the tenant has had data in it within this time.
+/// A region is a tenant's if the tenant has had spans in it within this time.
 const LOOKBACK_MS: i64 = DAY_MS;
+/// How long that is remembered. It takes long to find all groups of a region, but not to find none.
+const REMEMBERED_MS: i64 = 3_600_000;
+
+/// When each tenant was last found to have spans in a region.
+pub(super) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;
 
 pub(super) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
-    let (all, own) = ((api.options().regions)(), Mutex::new(BTreeMap::new()));
-    let visit = |labels: &Labels| {
-        let region = labels.get("region").and_then(|region| all.get_key_value(region));
-        own.lock().expect("not poisoned: no holder panics").extend(region);
+    let work = async {
+        let mut own = own_regions(&api, |_| true).await?;
+        let complete_to_ms = complete_to_ms(&api, &own).await?;
+        own.remove("");
+        let regions =
+            own.iter().map(|(region, to_ms)| json!({ "region": region, "complete_to_ms": to_ms }));
+        let regions = Vec::from_iter(regions);
+        Ok::<_, SourceError>(
+            json!({ "now_ms": api.now_ms(), "complete_to_ms": complete_to_ms, "regions": regions }),
+        )
     };
-    let end = api.now_ms();
+    success(api.admit(api.engine().options().timeout, work).await?, &[], &[])
+}
+
+/// Up to when each of the tenant's regions is complete. Edges without a region have the empty one.
+pub(super) async fn own_regions(
+    api: &TenantApi,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<BTreeMap<String, i64>, SourceError> {
+    let mut own = BTreeMap::new();
+    for (region, to_ms) in (api.options().regions)() {
+        if is_wanted(&region) && is_own(api, &region).await? {
+            own.insert(region, to_ms);
+        }
+    }
+    Ok(own)
+}
+
+/// Up to when all these regions are complete. Without any, the spans come through cores, which are never behind.
+pub(super) async fn complete_to_ms(
+    api: &TenantApi,
+    regions: &BTreeMap<String, i64>,
+) -> Result<i64, SourceError> {
+    if let Some(to_ms) = regions.values().min() {
+        return Ok(*to_ms);
+    }
+    let edges = api.storage().source.freshness().await?.edges;
+    let is_current = |to_ms: &i64| *to_ms > api.now_ms() - MAX_HOLD_MS;
+    let current = edges.iter().map(|edge| edge.watermark_ms).filter(is_current);
+    Ok(current.min().unwrap_or(api.now_ms() - MAX_HOLD_MS))
+}
+
+async fn is_own(api: &TenantApi, region: &str) -> Result<bool, SourceError> {
+    let known = || api.known_regions().lock().expect("nothing panics while it is held");
+    let (key, end) = ((api.tenant().clone(), region.to_owned()), api.now_ms());
+    if known().get(&key).is_some_and(|found_ms| *found_ms > end - REMEMBERED_MS) {
+        return Ok(true);
+    }
+    let matchers = [(METRIC_NAME, &*api.storage().naming.calls), ("region", region)]
+        .map(|(name, value)| Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern"));
     let selection = Selection {
-        tenant: api.tenant().clone(),
-        matchers: Vec::new(),
+        tenant: key.0.clone(),
+        matchers: matchers.into(),
         start: end - LOOKBACK_MS,
         end,
     };
-    let warnings =
-        api.admit(api.engine().options().timeout, api.source().labels(&selection, &visit)).await?;
-    let own = own.into_inner().expect("not poisoned: no holder panics").into_iter();
-    let regions: Vec<_> = own
-        .map(
-            |(region, to_ms): (&String, &i64)| json!({ "region": region, "complete_to_ms": to_ms }),
-        )
-        .collect();
-    success(json!({ "regions": regions }), &warnings, &[])
+    let is_found = AtomicBool::new(false);
+    api.source().labels(&selection, &|_| is_found.store(true, Ordering::Relaxed)).await?;
+    let is_found = is_found.into_inner();
+    known().extend(is_found.then_some((key, end)));
+    Ok(is_found)
 }

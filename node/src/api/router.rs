@@ -15,10 +15,11 @@ use tracing::error;
 use tributary_access::{Permission, Scope};
 
 use super::error::{ApiError, ApiErrorKind};
+use super::shared_answers::{SharedAnswers, share};
 use super::state::Api;
 use super::{
-    admin, discover, exemplars, federate, metadata, query, regions, rules, slos, status, syntax,
-    targets, tsdb,
+    admin, changes, discover, exemplars, federate, metadata, query, regions, rules, slos, status,
+    syntax, targets, tsdb,
 };
 use crate::memory::CountedQuery;
 
@@ -42,6 +43,9 @@ pub fn router(api: Api) -> Router {
         .route("/api/v1/rules", get(rules::rules))
         .route("/api/v1/alerts", get(rules::alerts))
         .route("/api/v1/slos", get(slos::budgets))
+        .route("/api/v1/services", get(changes::services))
+        .route("/api/v1/causes", get(changes::causes))
+        .route("/api/v1/status/page", get(status::page))
         .route("/api/v1/status/buildinfo", get(status::build_info))
         .route("/api/v1/status/config", get(status::config))
         .route("/api/v1/status/flags", get(status::flags))
@@ -60,18 +64,20 @@ pub fn router(api: Api) -> Router {
         .layer(from_fn_with_state(api.clone(), guard))
         // Answers are very repetitive, so a higher level would hardly save more.
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
+        .layer(from_fn_with_state(SharedAnswers::default(), share))
         .with_state(api)
 }
 
 /// What each path of the API's port demands. A path that is not listed needs an operator key with all rights.
 pub fn demands(path: &str) -> Option<Permission> {
     Some(match path.strip_prefix("/api/v1/").unwrap_or(path) {
-        "/" | "/graph" | "/health" | "/-/healthy" | "/-/ready" => return None,
-        "format_query" | "parse_query" | "status/buildinfo" | "status/flags"
+        _ if crate::web::is_own(path) => return None,
+        "/health" | "/-/healthy" | "/-/ready" => return None,
+        "format_query" | "parse_query" | "status/buildinfo" | "status/flags" | "status/page"
         | "status/walreplay" | "notifications" => Permission::AnyKey,
         "query" | "query_range" | "query_exemplars" | "labels" | "series" | "metadata"
-        | "rules" | "alerts" | "alertmanagers" | "slos" | "status/tsdb" | "status/regions"
-        | "/federate" => Permission::Data(Scope::Read),
+        | "rules" | "alerts" | "alertmanagers" | "slos" | "services" | "causes" | "status/tsdb"
+        | "status/regions" | "/federate" => Permission::Data(Scope::Read),
         name if name.starts_with("label/") => Permission::Data(Scope::Read),
         "write" => Permission::Data(Scope::Write),
         "admin/tsdb/delete_series" => Permission::Data(Scope::Delete),

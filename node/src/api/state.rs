@@ -15,6 +15,7 @@ use tributary_store::{ScrubHandle, StoreHandle};
 use super::limiter::QueryLimiter;
 use super::metrics::ApiMetrics;
 use super::options::Options;
+use super::regions::KnownRegions;
 use crate::probe;
 
 /// The API's shared state. Clones refer to the same state.
@@ -43,6 +44,7 @@ struct Shared {
     clock: Arc<dyn Clock>,
     limiter: QueryLimiter,
     metrics: Arc<ApiMetrics>,
+    known_regions: KnownRegions,
     started_ms: i64,
 }
 
@@ -68,6 +70,7 @@ impl Api {
             clock,
             limiter,
             metrics,
+            known_regions: KnownRegions::default(),
             started_ms,
         }))
     }
@@ -98,6 +101,10 @@ impl Api {
 
     pub(super) fn targets(&self) -> &probe::Handle {
         &self.0.targets
+    }
+
+    pub(super) fn known_regions(&self) -> &KnownRegions {
+        &self.0.known_regions
     }
 
     pub(super) fn started_ms(&self) -> i64 {

@@ -5,9 +5,11 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
+use tributary_spanmetrics::Naming;
 
 use super::envelope::success;
 use super::error::ApiError;
+use super::options::PageSettings;
 use super::state::Api;
 use crate::http::rfc3339;
 
@@ -57,6 +59,24 @@ pub(super) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
         "reloadConfigSuccess": true,
         "lastConfigTime": started,
         "storageRetention": (api.options().retention)(),
+    });
+    success(data, &[], &[])
+}
+
+/// What the web page has to know of the server.
+pub(super) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
+    let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+        &api.storage().naming;
+    let PageSettings { otlp_http_port, otlp_grpc_port, trace_url } = &api.options().page;
+    let data = json!({
+        "otlpHttpPort": otlp_http_port,
+        "otlpGrpcPort": otlp_grpc_port,
+        "traceUrl": trace_url,
+        "names": {
+            "calls": calls, "latency": latency, "unitMs": *unit_ns as f64 / 1e6,
+            "service": service, "spanName": span_name, "kind": kind, "status": status,
+        },
+        "functions": tributary_query::function_names(),
     });
     success(data, &[], &[])
 }

@@ -20,6 +20,10 @@ pub(super) struct TenantApi {
 }
 
 impl TenantApi {
+    pub(super) fn new(api: Api, caller: Caller) -> Self {
+        TenantApi { api, caller }
+    }
+
     pub(super) fn tenant(&self) -> &Tenant {
         &self.caller.tenant
     }
@@ -72,6 +76,6 @@ impl FromRequestParts<Api> for TenantApi {
         let caller = caller.ok_or_else(|| {
             ApiError::new(ApiErrorKind::Internal, "the key of the request was not checked")
         })?;
-        Ok(TenantApi { api: api.clone(), caller })
+        Ok(TenantApi::new(api.clone(), caller))
     }
 }

@@ -23,6 +23,7 @@ mod link;
 mod listen;
 mod log;
 mod machine;
+mod page;
 mod query;
 mod read;
 mod receivers;
@@ -46,6 +47,7 @@ pub use link::{CongestionControl, Link};
 pub use listen::{Listen, ListenAddress, Tls};
 pub use log::{Format, InvalidFormat, Level, Log};
 pub use machine::Machine;
+pub use page::Page;
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
 pub use retention::{Retention, TenantRetention};
@@ -82,6 +84,8 @@ section! {
         pub query: Query = Query::default(),
         /// Rules and alerts. Give all cores the same section, since any of them may evaluate the rules.
         pub rules: Rules = Rules::default(),
+        /// The web page.
+        pub page: Page = Page::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
         /// The timers that all cores share. Like retention, they count when a cluster is founded; `tributary ctl settings set`
@@ -134,6 +138,7 @@ impl Config {
         checks.section("store", |checks| self.store.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("rules", |checks| self.rules.check(checks));
+        checks.section("page", |checks| self.page.check(checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));
         checks.into_invalid_values()

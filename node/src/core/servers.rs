@@ -60,14 +60,16 @@ impl Core {
         });
         self.process.probe_targets.push(target);
         let (prober, probes) = self.process.prober(own_edge.clone());
-        let api = self.query_api(probes.clone(), rules.clone());
+        // In a cluster, the edges of cores are neither awaited nor listed.
+        let own = if self.is_dev { self.process.own_edges.clone() } else { Vec::new() };
+        let edges = Arc::new(EdgeDirectory { cluster: self.cluster.clone(), own });
+        let api = self.query_api(probes.clone(), rules.clone(), edges.clone());
         self.observe_probes(&probes);
-        let edges = Arc::new(EdgeDirectory(self.cluster.clone()));
-        let mut api = self.api_router(api, own_edge).merge(edges_router(edges.clone()));
+        self.serve_admin(listeners.admin, api.clone(), rules);
+        let mut api = self.api_router(api, own_edge).merge(edges_router(edges));
         if self.is_dev {
             api = api.merge(files.router());
         }
-        self.serve_admin(listeners.admin, edges, rules);
 
         let process = &mut self.process;
         process.serve("the API", listeners.api, api, api::demands);
@@ -78,12 +80,7 @@ impl Core {
         Ok(())
     }
 
-    fn serve_admin(
-        &mut self,
-        listeners: Vec<TcpListener>,
-        edges: Arc<EdgeDirectory>,
-        rules: Arc<Rules>,
-    ) {
+    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, rules: Arc<Rules>) {
         let (cluster, process) = (self.cluster.clone(), &mut self.process);
         let Protection { keys, tls } =
             process.identity.as_ref().map_or_else(Protection::default, |identity| {
@@ -94,9 +91,18 @@ impl Core {
                 )
             });
         let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
+        let edges = Arc::new(EdgeDirectory::of(cluster.clone()));
         let archive = Arc::new(Archive::of_this_program());
-        let service =
-            AdminService { cluster, edges, tenants, rules, identity, archive, is_dev: self.is_dev };
+        let service = AdminService {
+            api,
+            cluster,
+            edges,
+            tenants,
+            rules,
+            identity,
+            archive,
+            is_dev: self.is_dev,
+        };
         let router =
             Guard { keys, ..process.guard.clone() }.protect(service.router(), admin::demands);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
@@ -105,7 +111,12 @@ impl Core {
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
-    fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>) -> Api {
+    fn query_api(
+        &self,
+        probes: probe::Handle,
+        rules: Arc<Rules>,
+        edges: Arc<EdgeDirectory>,
+    ) -> Api {
         let config = &self.process.options.config;
         let source = self.all_series();
         let storage = api::Storage {
@@ -117,9 +128,14 @@ impl Core {
             rules,
         };
         let node = self.cluster.node.clone();
-        let edges = EdgeDirectory(self.cluster.clone());
+        let ports = &self.process.ports;
         let options = api::Options {
             regions: Arc::new(move || edges.regions()),
+            page: api::PageSettings {
+                otlp_http_port: ports.otlp_http.port,
+                otlp_grpc_port: ports.otlp_grpc.port,
+                trace_url: config.page.trace_url.clone(),
+            },
             alertmanagers: config
                 .rules
                 .alertmanagers
@@ -169,10 +185,8 @@ impl Core {
         let remote_write = RemoteWrite::new(own_edge, self.cluster.node.access.clone());
         let metrics = remote_write.metrics().clone();
         process.registry.add(&[], move || metrics.collect());
-        let naming = process.options.config.names.naming();
-        let settings = web::PageSettings { otlp_http_port: process.ports.otlp_http.port, naming };
         api::router(api)
-            .merge(web::router(settings))
+            .merge(web::router())
             // A Prometheus serves its own metrics on the port of its API.
             .merge(self_metrics::metrics_route(process.registry.clone()))
             .merge(cluster_router(self.cluster.clone()))

@@ -3,6 +3,7 @@
 mod client;
 mod cores;
 mod edges;
+mod explain;
 mod keys;
 mod progress;
 mod rule_checks;
@@ -44,6 +45,8 @@ pub enum Command {
     /// Shows and changes the objectives of services
     #[command(subcommand)]
     Slo(slos::SloCommand),
+    /// Names the labels that hold the additional failures, slow requests or traffic of a service
+    Explain(explain::ExplainArgs),
     /// Lists and revokes the tokens by which nodes enrol
     #[command(subcommand)]
     Token(tokens::TokenCommand),
@@ -65,6 +68,7 @@ pub async fn run(command: Command) -> Result<()> {
         Command::Key(command) => keys::run(command).await,
         Command::Rule(command) => rules::run(command).await,
         Command::Slo(command) => slos::run(command).await,
+        Command::Explain(args) => explain::run(args).await,
         Command::Token(command) => tokens::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Node(command) => cores::run(command).await,

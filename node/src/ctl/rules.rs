@@ -283,7 +283,7 @@ fn backfill_to_json(status: &BackfillStatus) -> Value {
     })
 }
 
-fn time_ms(text: &str) -> Result<i64, String> {
+pub(super) fn time_ms(text: &str) -> Result<i64, String> {
     let time_ms =
         rfc3339::parse(text).or_else(|| Some(SystemClock.now_ms() - parse_duration(text).ok()?));
     time_ms

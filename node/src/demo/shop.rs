@@ -9,6 +9,8 @@ use rand::{Rng, SeedableRng};
 
 pub(super) struct Shop {
     random: StdRng,
+    /// From when on `payment` has its new version.
+    pub(super) incident_ns: u64,
 }
 
 struct Operation {
@@ -27,20 +29,20 @@ const ENTRIES: [(usize, u32); 3] = [(0, 10), (1, 5), (2, 2)];
 
 /// An operation calls only later ones in this list, so that calls do not form cycles.
 const OPERATIONS: [Operation; 14] = [
-    op("frontend", "GET /product", 3.0, 0.002, &[13, 3, 4]),
-    op("frontend", "POST /cart", 4.0, 0.004, &[5]),
-    op("frontend", "POST /checkout", 5.0, 0.01, &[6]),
-    op("recommendation", "Recommendation/List", 35.0, 0.005, &[13]),
-    op("ads", "Ads/Get", 9.0, 0.03, &[]),
-    op("cart", "Cart/AddItem", 5.0, 0.002, &[13]),
-    op("checkout", "Checkout/PlaceOrder", 12.0, 0.008, &[7, 8, 9, 10, 11]),
-    op("cart", "Cart/Get", 4.0, 0.001, &[]),
+    op("frontend", "GET /product", 3.0, 0.0001, &[13, 3, 4]),
+    op("frontend", "POST /cart", 4.0, 0.0002, &[5]),
+    op("frontend", "POST /checkout", 5.0, 0.0003, &[6]),
+    op("recommendation", "Recommendation/List", 35.0, 0.0002, &[13]),
+    op("ads", "Ads/Get", 9.0, 0.0005, &[]),
+    op("cart", "Cart/AddItem", 5.0, 0.0001, &[13]),
+    op("checkout", "Checkout/PlaceOrder", 12.0, 0.0003, &[7, 8, 9, 10, 11]),
+    op("cart", "Cart/Get", 4.0, 0.0001, &[]),
     op("currency", "Currency/Convert", 1.0, 0.0, &[]),
-    op("shipping", "Shipping/Quote", 18.0, 0.004, &[]),
-    op("payment", "Payment/Charge", 90.0, 0.04, &[12]),
-    op("email", "Email/Confirm", 140.0, 0.01, &[]),
-    op("payment", "Payment/ScoreFraud", 60.0, 0.002, &[]),
-    op("catalog", "Catalog/GetProduct", 6.0, 0.001, &[]),
+    op("shipping", "Shipping/Quote", 18.0, 0.0002, &[]),
+    op("payment", "Payment/Charge", 90.0, 0.0005, &[12]),
+    op("email", "Email/Confirm", 140.0, 0.0003, &[]),
+    op("payment", "Payment/ScoreFraud", 60.0, 0.0001, &[]),
+    op("catalog", "Catalog/GetProduct", 6.0, 0.0001, &[]),
 ];
 
 const fn op(
@@ -54,7 +56,11 @@ const fn op(
 }
 
 /// One in this many calls takes twenty times as long.
-const SLOW_ONE_IN: u32 = 80;
+const SLOW_ONE_IN: u32 = 1000;
+/// The operation that the new version breaks, how much longer it then takes, and how often it fails.
+const BROKEN: &str = "Payment/Charge";
+const BROKEN_SLOWER: f64 = 8.0;
+const BROKEN_ERROR_RATIO: f64 = 0.2;
 /// `SPAN_KIND_SERVER` in OTLP.
 const SERVER: i32 = 2;
 /// `STATUS_CODE_ERROR` in OTLP.
@@ -62,7 +68,7 @@ const ERROR: i32 = 2;
 
 impl Shop {
     pub(super) fn new(seed: u64) -> Self {
-        Shop { random: StdRng::seed_from_u64(seed) }
+        Shop { random: StdRng::seed_from_u64(seed), incident_ns: u64::MAX }
     }
 
     /// The spans of a visit that ends at `end_ns`.
@@ -92,11 +98,17 @@ impl Shop {
     ) -> u64 {
         let operation = &OPERATIONS[operation];
         let id: [u8; 8] = self.random.r#gen();
-        let mut duration_ns = self.own_time_ns(operation.median_ms);
+        let is_new = operation.service == "payment" && end_ns >= self.incident_ns;
+        let (median_ms, error_ratio) = if is_new && operation.name == BROKEN {
+            (operation.median_ms * BROKEN_SLOWER, BROKEN_ERROR_RATIO)
+        } else {
+            (operation.median_ms, operation.error_ratio)
+        };
+        let mut duration_ns = self.own_time_ns(median_ms);
         for &called in operation.calls {
             duration_ns += self.call(called, trace, &id, end_ns.saturating_sub(duration_ns), spans);
         }
-        let failed = self.random.gen_bool(operation.error_ratio);
+        let failed = self.random.gen_bool(error_ratio);
         let status =
             failed.then(|| Status { code: ERROR, message: "random error of the demo".into() });
         let span = Span {
@@ -110,7 +122,7 @@ impl Shop {
             status,
             ..Span::default()
         };
-        spans.push(of_service(operation.service, span));
+        spans.push(of_service(operation.service, if is_new { "2.4.0" } else { "2.3.0" }, span));
         duration_ns
     }
 
@@ -124,10 +136,12 @@ impl Shop {
     }
 }
 
-fn of_service(service: &str, span: Span) -> ResourceSpans {
-    let value = AnyValue { value: Some(Value::StringValue(service.into())) };
-    let attributes =
-        vec![KeyValue { key: "service.name".into(), value: Some(value), ..KeyValue::default() }];
+fn of_service(service: &str, version: &str, span: Span) -> ResourceSpans {
+    let attribute = |(key, value): (&str, &str)| {
+        let value = Some(AnyValue { value: Some(Value::StringValue(value.into())) });
+        KeyValue { key: key.into(), value, ..KeyValue::default() }
+    };
+    let attributes = [("service.name", service), (super::VERSION, version)].map(attribute).into();
     let resource = Some(Resource { attributes, ..Resource::default() });
     let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
     ResourceSpans { resource, scope_spans, ..ResourceSpans::default() }
@@ -141,7 +155,7 @@ mod tests {
 
     #[test]
     fn visits_reach_all_ten_services_and_some_fail() {
-        let mut shop = Shop::new(7);
+        let mut shop = Shop { incident_ns: 0, ..Shop::new(7) };
         let visits: Vec<_> = (0..2000).flat_map(|_| shop.visit(1 << 60)).collect();
         let spans = || visits.iter().flat_map(|r| &r.scope_spans).flat_map(|s| &s.spans);
         let names: BTreeSet<_> = spans().map(|span| span.name.as_str()).collect();

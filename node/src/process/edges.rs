@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rand::Rng;
 use tributary_edge::receivers::{self, Listeners, Receivers};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
+use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{BootId, EdgeId, Shards};
 use tributary_spanmetrics::Labels;
 
@@ -33,6 +34,13 @@ impl Process {
             Edge::open(options, boot_identity(), files, self.clock.clone(), shards).await?;
         self.edge_stage.spawn("an edge", |shutdown| edge.run(shutdown));
         self.scraped_edges.add(&handle);
+        self.own_edges.push(EdgeStatus {
+            name: name.into(),
+            id: handle.id().to_string(),
+            region: handle.config().external.get("region").unwrap_or_default().into(),
+            is_connected: true,
+            ..EdgeStatus::default()
+        });
         let observed = handle.clone();
         self.registry.add(&[("edge", name)], move || observed.collect());
         self.watch_edge(&format!("edge:{name}"), handle.metrics().clone(), journal_limit);
@@ -79,7 +87,8 @@ impl Process {
         let (grpc, grpc_address) = listen_anywhere().await?;
         let (http, http_address) = listen_anywhere().await?;
         self.receive(Listeners { grpc: vec![grpc], http: vec![http] }, edge, Protection::default());
-        let traffic = demo::Traffic::new(seed, region, grpc_address, self.clock.clone())?;
+        let (clock, files) = (self.clock.clone(), self.folder.disk.clone());
+        let traffic = demo::Traffic::open(seed, region, grpc_address, clock, files).await?;
         self.input_stage.spawn("the demo", |shutdown| traffic.run(shutdown));
         Ok(Target::receiver("tributary-edge", http_address).with_label("region", region))
     }

@@ -11,6 +11,7 @@ use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
 use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Clock;
+use tributary_proto::admin::EdgeStatus;
 use tributary_spanmetrics::Tenant;
 
 use super::data_folder::DataFolder;
@@ -45,6 +46,7 @@ pub(crate) struct Process {
     /// What the prober checks besides the page of the process's own metrics.
     pub(crate) probe_targets: Vec<Target>,
     pub(crate) scraped_edges: scrape::Edges,
+    pub(crate) own_edges: Vec<EdgeStatus>,
     /// The receivers, the API, and all other tasks that receive requests or data.
     pub(crate) input_stage: Stage,
     pub(crate) edge_stage: Stage,
@@ -98,6 +100,7 @@ impl Process {
             health: Health::new(clock.clone()),
             clock,
             registry: Registry::default(),
+            own_edges: Vec::new(),
             probe_targets: Vec::new(),
             scraped_edges: scrape::Edges::default(),
             input_stage,

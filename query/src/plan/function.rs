@@ -30,30 +30,32 @@ pub(crate) enum RangeFunction {
     Timestamp,
 }
 
+const OF_RANGES: [(&str, RangeFunction); 20] = [
+    ("rate", RangeFunction::Rate),
+    ("increase", RangeFunction::Increase),
+    ("delta", RangeFunction::Delta),
+    ("irate", RangeFunction::InstantRate),
+    ("idelta", RangeFunction::InstantDelta),
+    ("changes", RangeFunction::Changes),
+    ("resets", RangeFunction::Resets),
+    ("deriv", RangeFunction::Derivative),
+    ("predict_linear", RangeFunction::PredictLinear),
+    ("avg_over_time", RangeFunction::Average),
+    ("sum_over_time", RangeFunction::Sum),
+    ("min_over_time", RangeFunction::Min),
+    ("max_over_time", RangeFunction::Max),
+    ("count_over_time", RangeFunction::Count),
+    ("last_over_time", RangeFunction::Last),
+    ("present_over_time", RangeFunction::Present),
+    ("absent_over_time", RangeFunction::Present),
+    ("stddev_over_time", RangeFunction::StandardDeviation),
+    ("stdvar_over_time", RangeFunction::Variance),
+    ("quantile_over_time", RangeFunction::Quantile),
+];
+
 impl RangeFunction {
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "rate" => RangeFunction::Rate,
-            "increase" => RangeFunction::Increase,
-            "delta" => RangeFunction::Delta,
-            "irate" => RangeFunction::InstantRate,
-            "idelta" => RangeFunction::InstantDelta,
-            "changes" => RangeFunction::Changes,
-            "resets" => RangeFunction::Resets,
-            "deriv" => RangeFunction::Derivative,
-            "predict_linear" => RangeFunction::PredictLinear,
-            "avg_over_time" => RangeFunction::Average,
-            "sum_over_time" => RangeFunction::Sum,
-            "min_over_time" => RangeFunction::Min,
-            "max_over_time" => RangeFunction::Max,
-            "count_over_time" => RangeFunction::Count,
-            "last_over_time" => RangeFunction::Last,
-            "present_over_time" | "absent_over_time" => RangeFunction::Present,
-            "stddev_over_time" => RangeFunction::StandardDeviation,
-            "stdvar_over_time" => RangeFunction::Variance,
-            "quantile_over_time" => RangeFunction::Quantile,
-            _ => return None,
-        })
+        OF_RANGES.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 
     /// Whether the function expects a counter, for which a lower value than the one before means a
@@ -162,6 +164,19 @@ const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 fn date(seconds: f64) -> Date {
     let in_cycle = Duration::seconds((seconds as i64).rem_euclid(CYCLE_SECONDS));
     (OffsetDateTime::UNIX_EPOCH + in_cycle).date()
+}
+
+/// The functions and aggregations that the compiler knows by their names.
+const OTHERS: &str = "time pi vector scalar histogram_quantile histogram_fraction sort sort_desc timestamp round clamp_min clamp_max clamp \
+    absent label_replace label_join sum avg min max count group topk bottomk quantile stddev stdvar count_values";
+
+/// The names of all functions and aggregations that the engine has, in alphabetical order.
+pub fn function_names() -> Vec<&'static str> {
+    let of_values = FUNCTIONS.iter().map(|(name, _)| *name).filter(|name| *name != "one");
+    let mut names =
+        Vec::from_iter(of_values.chain(OF_RANGES.map(|(name, _)| name)).chain(OTHERS.split(' ')));
+    names.sort_unstable();
+    names
 }
 
 #[cfg(test)]

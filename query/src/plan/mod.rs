@@ -22,6 +22,7 @@ mod relabel;
 mod selector;
 
 pub(crate) use compile::compile;
+pub use function::function_names;
 pub(crate) use function::{RangeFunction, ValueFunction};
 pub(crate) use op::{
     Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, ScalarFunction, SetOp,

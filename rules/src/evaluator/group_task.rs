@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 use tributary_raft::DocumentChanges;
 
@@ -33,8 +33,8 @@ const CATCH_UP_MS: i64 = 3_600_000;
 const SLOW_EVALUATIONS: u32 = 3;
 /// The size of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
-/// For how long stored results are still read from memory. After it, a replica has them, or knows that it lags.
-const REPLICATION_TIME: Duration = Duration::from_secs(10);
+/// For how long stored results are still read from memory. After it, a replica has them, or knows that it lags and answers no queries.
+const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep. After it the clock is read again, which may have been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
@@ -74,6 +74,12 @@ impl GroupTask {
             unsaved,
         };
         task.publish(false);
+        let goes_on = task.evaluation.state.evaluated_ms.is_some()
+            && !task.context.rules.cluster.node.is_alone();
+        if goes_on && !task.scheduled.inputs.is_empty() {
+            // The last results of the evaluator before are in no memory of this core.
+            sleep(REPLICATION_TIME).await;
+        }
         task.find_series().await;
         let (mut changes, mut positions) =
             (task.context.catalogue.subscribe(), task.context.positions.subscribe());

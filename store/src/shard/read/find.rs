@@ -15,7 +15,7 @@ use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, Day, one};
 use crate::index::{Condition, Search};
-use crate::matcher::Matcher;
+use crate::matcher::{MatchOp, Matcher};
 use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
@@ -51,8 +51,13 @@ impl View {
         let carries = |matcher: &Matcher, field: &str| {
             Field::of_name(field).is_some_and(|field| naming.carries(matcher.name(), field))
         };
-        let found =
-            self.find(tenant, SeriesKind::Groups, &matchers, carries, (from_ms, to_ms)).await?;
+        let is_service = |matcher: &&&Matcher| {
+            matcher.name() == naming.service && matcher.op() == MatchOp::Equal
+        };
+        let service = matchers.iter().find(is_service).map_or("", |matcher| matcher.value());
+        let found = self
+            .find(tenant, SeriesKind::Groups, &matchers, service, carries, (from_ms, to_ms))
+            .await?;
         let groups = found.into_iter().filter_map(|definition| match definition {
             Definition::Group(id, group) => Some((id, group)),
             Definition::Series(..) => None,
@@ -81,7 +86,7 @@ impl View {
     ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
         let found =
-            self.find(tenant, SeriesKind::Series, matchers, carries, (from_ms, to_ms)).await?;
+            self.find(tenant, SeriesKind::Series, matchers, "", carries, (from_ms, to_ms)).await?;
         let series = found.into_iter().filter_map(|definition| match definition {
             Definition::Series(id, labels) => Some((id, labels)),
             Definition::Group(..) => None,
@@ -146,11 +151,13 @@ impl View {
         })
     }
 
+    /// `service` is a text that all wanted groups have.
     async fn find(
         &self,
         tenant: &Tenant,
         of: SeriesKind,
         matchers: &[&Matcher],
+        service: &str,
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
         (from_ms, to_ms): (i64, i64),
     ) -> disk::Result<Vec<Definition>> {
@@ -172,11 +179,11 @@ impl View {
                 continue;
             }
             found.push(match entry.series_ref {
-                SeriesRef::Group(_) => entry.definition(),
+                SeriesRef::Group(_) if entry.contains(service) => entry.definition(),
                 SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
                     Definition::Series(id, labels.clone())
                 }
-                SeriesRef::Series(_) => continue,
+                SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
             });
             in_head.push(entry.series_ref.id());
         }

@@ -39,6 +39,11 @@ impl IndexEntry<'_> {
         read.expect(CHECKED)
     }
 
+    /// Whether a text occurs in the definition. That is much quicker to test than to decode it.
+    pub(crate) fn contains(&self, text: &str) -> bool {
+        text.is_empty() || self.definition.windows(text.len()).any(|part| part == text.as_bytes())
+    }
+
     /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
     pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
         // Most series fail at their metric name, which comes first. Comparing its bytes is much faster than decoding.

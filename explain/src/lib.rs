@@ -1,0 +1,22 @@
+//! Finds what has changed in the requests of services, and the labels that hold the change.
+//!
+//! ```text
+//! counts by service and step ─▶ History ─▶ Change: what, since when ──────────────────▶ overview
+//!                                             └─▶ counts by group, of two periods ─ scan ─▶ Cause
+//! ```
+//!
+//! Every span is a request here, and all numbers are exact counts. `docs/decisions/0041-changes-and-their-causes.md` gives the reasons
+//! for the tests and their thresholds.
+
+mod causes;
+mod change;
+mod history;
+mod overview;
+mod reader;
+mod scan;
+mod statistics;
+
+pub use causes::{Cause, Explanation, explain};
+pub use change::{Change, ChangeKind};
+pub use overview::{Overview, Service, overview};
+pub use reader::{Period, Reader};

@@ -1,0 +1,59 @@
+//! Tests for counts that vary by chance.
+
+use std::ops::Range;
+
+/// A number of events, such as failures, with the number of requests or steps in which they were counted.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Share {
+    pub(crate) count: f64,
+    pub(crate) of: f64,
+}
+
+impl Share {
+    pub(crate) fn in_steps(counts: &[f64], of: &[f64], steps: Range<usize>) -> Self {
+        Share { count: counts[steps.clone()].iter().sum(), of: of[steps].iter().sum() }
+    }
+
+    pub(crate) fn value(self) -> f64 {
+        if self.of > 0.0 { self.count / self.of } else { 0.0 }
+    }
+
+    /// How clearly this share is more than `factor` times another one, as a log-likelihood ratio. Both counts may vary by chance.
+    pub(crate) fn exceeds(self, other: Share, factor: f64) -> f64 {
+        let together = self.count + other.count;
+        let expected = together * factor * self.of / (factor * self.of + other.of);
+        if self.count > expected && expected > 0.0 {
+            surprise(self.count, expected) + surprise(other.count, together - expected)
+        } else {
+            0.0
+        }
+    }
+}
+
+/// The log-likelihood ratio of a Poisson count against its expected value.
+pub(crate) fn surprise(count: f64, expected: f64) -> f64 {
+    if count > 0.0 { count * (count / expected).ln() - (count - expected) } else { expected }
+}
+
+/// The consecutive steps whose counts most look like `factor` times the expected ones, or more extreme. Empty if there are none.
+pub(crate) fn unusual_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
+    let rough = best_steps(counts, expected, factor);
+    // The real factor finds the ends more exactly.
+    let real = Share::in_steps(counts, expected, rough.clone()).value().clamp(0.01, 1000.0);
+    if rough.is_empty() { rough } else { best_steps(counts, expected, real) }
+}
+
+/// Page's cumulative sum.
+fn best_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
+    let (mut best, mut best_sum, mut start, mut sum) = (0..0, 0.0, 0, 0.0);
+    for (step, (count, expected)) in counts.iter().zip(expected).enumerate() {
+        if sum <= 0.0 {
+            (start, sum) = (step, 0.0);
+        }
+        sum += count * factor.ln() - (factor - 1.0) * expected;
+        if sum > best_sum {
+            (best, best_sum) = (start..step + 1, sum);
+        }
+    }
+    best
+}

@@ -1,0 +1,126 @@
+//! `services` and `causes`: what has changed in the requests of a tenant's services, and which labels hold the change.
+
+use axum::response::Response;
+use tributary_access::Caller;
+use tributary_explain::{Explanation, Period, Reader};
+use tributary_proto::DAY_MS;
+use tributary_query::{Error as QueryError, parse_selector};
+use tributary_spanmetrics::{METRIC_NAME, Tenant};
+use tributary_store::{MatchOp, Matcher};
+
+use super::envelope::success;
+use super::error::ApiError;
+use super::params::Parameters;
+use super::regions::{complete_to_ms, own_regions};
+use super::state::Api;
+use super::tenant_api::TenantApi;
+use super::units;
+
+const DEFAULT_RANGE_MS: i64 = 3_600_000;
+/// The longest range, and the largest offset.
+const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
+
+pub(super) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let (period, matchers) = (period(&api, &parameters)?, matchers(&api, &parameters)?);
+    let work = async {
+        let reader = reader(&api, matchers).await?;
+        Ok::<_, QueryError>((
+            tributary_explain::overview(&reader, period).await?,
+            reader.into_warnings(),
+        ))
+    };
+    let (overview, warnings) = api.admit(api.engine().options().timeout, Box::pin(work)).await?;
+    success(overview, &warnings, &[])
+}
+
+pub(super) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let (explanation, warnings) = explain(&api, &parameters).await?;
+    success(explanation, &warnings, &[])
+}
+
+impl Api {
+    /// Answers `tributary ctl explain`, whose parameters are those of `causes`.
+    pub(crate) async fn explain(
+        &self,
+        tenant: Tenant,
+        parameters: Vec<(String, String)>,
+    ) -> Result<Explanation, String> {
+        let api = TenantApi::new(self.clone(), Caller { tenant, is_operator: true });
+        Ok(explain(&api, &Parameters(parameters)).await.map_err(|error| error.message)?.0)
+    }
+}
+
+/// Returns the warnings too.
+async fn explain(
+    api: &TenantApi,
+    parameters: &Parameters,
+) -> Result<(Explanation, Vec<String>), ApiError> {
+    let (period, mut matchers) = (period(api, parameters)?, matchers(api, parameters)?);
+    let service = parameters.all("service").next();
+    let service = service
+        .ok_or_else(|| ApiError::bad_parameter("service", "the name of a service is expected"))?;
+    matchers.push(
+        Matcher::new(&api.storage().naming.service, MatchOp::Equal, service)
+            .expect("it is no pattern"),
+    );
+    let offset_ms =
+        parameters.get("offset").map(|text| units::duration_ms("offset", text)).transpose()?;
+    if offset_ms.is_some_and(|offset_ms| !(period.length_ms()..=MAX_RANGE_MS).contains(&offset_ms))
+    {
+        return Err(ApiError::bad_parameter(
+            "offset",
+            "it has to be at least as long as the range, and at most 100 years",
+        ));
+    }
+    let work = async {
+        let reader = reader(api, matchers).await?;
+        Ok::<_, QueryError>((
+            tributary_explain::explain(&reader, period, offset_ms).await?,
+            reader.into_warnings(),
+        ))
+    };
+    api.admit(api.engine().options().timeout, Box::pin(work)).await
+}
+
+fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
+    let end_ms =
+        parameters.time("end")?.unwrap_or(api.now_ms()).clamp(0, api.now_ms() + MAX_RANGE_MS);
+    let start_ms =
+        parameters.time("start")?.unwrap_or(end_ms - DEFAULT_RANGE_MS).max(end_ms - MAX_RANGE_MS);
+    if start_ms >= end_ms {
+        return Err(ApiError::bad_parameter("end", "it has to be after the start"));
+    }
+    Ok(Period { start_ms, end_ms })
+}
+
+fn matchers(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
+    let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
+    // PromQL demands a matcher that empty values do not satisfy.
+    let selector = format!("spans{text}");
+    let mut matchers = parse_selector(&selector, &api.engine().options().limits)
+        .map_err(|error| ApiError::bad_parameter("match", error))?;
+    matchers.retain(|matcher| matcher.name() != METRIC_NAME);
+    if !text.starts_with('{') || matchers.iter().any(|matcher| matcher.name() == "le") {
+        return Err(ApiError::bad_parameter(
+            "match",
+            "labels of spans are expected, such as {region=\"eu-1\"}",
+        ));
+    }
+    Ok(matchers)
+}
+
+/// A region that the matchers leave out may be behind.
+async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, QueryError> {
+    let is_selected = |region: &str| {
+        matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))
+    };
+    let complete_to_ms = complete_to_ms(api, &own_regions(api, is_selected).await?).await?;
+    Ok(Reader {
+        source: api.source(),
+        tenant: api.tenant(),
+        naming: &api.storage().naming,
+        matchers,
+        complete_to_ms,
+        warnings: Default::default(),
+    })
+}

@@ -1,0 +1,28 @@
+//! The section `page`.
+
+use super::checks::Checks;
+use super::yaml::section;
+
+section! {
+    /// The web page.
+    pub struct Page {
+        /// Where a click on an exemplar leads, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Further places:
+        /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/page.md has the addresses of other viewers.
+        pub trace_url: String = String::new(),
+    }
+}
+
+impl Page {
+    pub(super) fn check(&self, checks: &mut Checks) {
+        let url = &self.trace_url;
+        let is_valid =
+            (url.starts_with("http://") || url.starts_with("https://")) && url.contains("{trace}");
+        if !url.is_empty() && !is_valid {
+            checks.invalid(
+                "trace_url",
+                url,
+                "a URL that begins with http:// or https://, and has the place {trace}",
+            );
+        }
+    }
+}

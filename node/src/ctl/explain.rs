@@ -1,0 +1,62 @@
+//! `tributary ctl explain`.
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::Value;
+use tributary_proto::admin::ExplainRequest;
+
+use super::client::{Output, print_json};
+use super::rules::{TenantArgs, time_ms};
+use crate::http::rfc3339;
+
+#[derive(Args)]
+pub struct ExplainArgs {
+    service: String,
+    /// How long ago to begin, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    from: Option<i64>,
+    /// Where to end [default: now]
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    to: Option<i64>,
+    /// Only the spans with these labels, such as '{region="eu-1"}'
+    #[arg(long = "match", value_name = "LABELS")]
+    labels: Option<String>,
+    /// Compares the whole range with the one that is so much earlier, such as 1d
+    #[arg(long, value_name = "DURATION")]
+    offset: Option<String>,
+    #[command(flatten)]
+    of: TenantArgs,
+}
+
+pub(super) async fn run(args: ExplainArgs) -> Result<()> {
+    let ExplainArgs { service, from, to, labels, offset, of: TenantArgs { tenant, admin } } = args;
+    let [start, end] = [from, to].map(|time_ms| time_ms.map(rfc3339::format));
+    let given = [
+        ("service", Some(service.clone())),
+        ("start", start),
+        ("end", end),
+        ("match", labels),
+        ("offset", offset),
+    ];
+    let parameters =
+        given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
+    let request = ExplainRequest { tenant, parameters };
+    let answer: Value =
+        serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
+    match (admin.output, answer["causes"].as_array().map_or(&[][..], Vec::as_slice)) {
+        (Output::Json, _) => print_json(&answer),
+        (Output::Table, []) if answer["requests"] == 0.0 => {
+            println!("{service} has no spans in this range.");
+        }
+        (Output::Table, []) => {
+            println!("Nothing in the requests of {service} differs from the usual.");
+        }
+        (Output::Table, causes) => {
+            for cause in causes {
+                let since = rfc3339::format(cause["start"].as_i64().unwrap_or_default());
+                println!("From {since}: {}", cause["text"].as_str().unwrap_or_default());
+            }
+        }
+    }
+    Ok(())
+}

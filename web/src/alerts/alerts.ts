@@ -1,0 +1,42 @@
+import { type Labels, api } from "../core/api";
+import { useLoad } from "../core/load";
+
+export interface Rule {
+  name: string;
+  query: string;
+  health: string;
+  lastError?: string;
+  isSilent?: boolean;
+  alerts?: Omit<Alert, "rule">[];
+}
+
+export interface Alert {
+  rule: Rule;
+  state: "firing" | "pending";
+  labels: Labels;
+  annotations: Labels;
+  activeAt: string;
+  value: string;
+}
+
+/** The watchdog always fires, to show that notifications arrive. */
+const WATCHDOG = "TributaryWatchdog";
+
+export function useAlerts() {
+  return useLoad("alerts", async (signal) => {
+    const { data } = await api<{ groups: { rules: Rule[] }[] }>("rules", { type: "alert" }, { signal });
+    const rules = data.groups.flatMap((group) => group.rules).filter((rule) => rule.name !== WATCHDOG);
+    const alerts = rules.flatMap((rule) => (rule.alerts ?? []).map((alert): Alert => ({ ...alert, rule })));
+    alerts.sort(
+      (a, b) => Number(isCritical(b)) - Number(isCritical(a)) || Date.parse(b.activeAt) - Date.parse(a.activeAt),
+    );
+    return {
+      rules,
+      firing: alerts.filter((alert) => alert.state === "firing"),
+      pending: alerts.filter((alert) => alert.state === "pending"),
+      failed: rules.filter((rule) => rule.health === "err"),
+    };
+  });
+}
+
+export const isCritical = (alert: Alert) => alert.labels.severity === "critical";

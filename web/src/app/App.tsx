@@ -1,0 +1,61 @@
+import type { FunctionComponent } from "preact";
+import { useEffect, useRef } from "preact/hooks";
+import { AlertsView } from "../alerts/AlertsView";
+import { ClusterView } from "../cluster/ClusterView";
+import { changeKey, hasKey, keyRefusal } from "../core/api";
+import { clock } from "../core/format";
+import { completeness, now, statusError } from "../core/status";
+import { parameters, view } from "../core/url";
+import { QueryView } from "../query/QueryView";
+import { ServiceView } from "../service/ServiceView";
+import { StartView } from "../start/StartView";
+import { Header } from "./Header";
+import { KeyForm } from "./KeyForm";
+import { LateRegions } from "./LateRegions";
+
+const VIEWS: Record<string, [title: string, FunctionComponent]> = {
+  "": ["Services", StartView],
+  service: ["Service", ServiceView],
+  alerts: ["Alerts", AlertsView],
+  query: ["Query", QueryView],
+  graph: ["Query", QueryView],
+  cluster: ["Cluster", ClusterView],
+};
+
+export function App() {
+  const [viewTitle, View] = VIEWS[view.value] ?? VIEWS[""];
+  const title = (View === ServiceView && parameters.value.name) || viewTitle;
+  const isReady = completeness.value !== undefined && !keyRefusal.value;
+  const main = useRef<HTMLElement>(null);
+  const previousTitle = useRef(title);
+
+  useEffect(() => {
+    document.title = `${title} · Tributary`;
+    if (previousTitle.current === title) return;
+    previousTitle.current = title;
+    main.current!.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [title]);
+
+  return (
+    <>
+      <Header isReady={isReady} />
+      <main ref={main} tabIndex={-1}>
+        {!(isReady && View === ServiceView) && <h1 class="unseen">{title}</h1>}
+        {statusError.value && (
+          <p class="message bad" role="alert">
+            {statusError.value} {isReady && `The page shows the state of ${clock(now.value, true)}.`}
+          </p>
+        )}
+        {keyRefusal.value && <KeyForm />}
+        {isReady && <LateRegions />}
+        {isReady && <View key={title} />}
+      </main>
+      <footer>
+        {isReady && <span>Updated {clock(now.value, true)}</span>}
+        <a href="assets/licenses.txt">Licences</a>
+        {hasKey && <button onClick={() => changeKey()}>Forget key</button>}
+      </footer>
+    </>
+  );
+}

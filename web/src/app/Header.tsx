@@ -1,0 +1,58 @@
+import { completeness } from "../core/status";
+import { period, toIso } from "../core/time";
+import { href, hrefWith, region, update, view } from "../core/url";
+import { CopyButton } from "../ui/Copy";
+import { RangePicker } from "./RangePicker";
+
+const TABS = { Services: ["", "service"], Alerts: ["alerts"], Query: ["query", "graph"], Cluster: ["cluster"] };
+
+export function Header({ isReady }: { isReady: boolean }) {
+  return (
+    <header>
+      <a class="brand" href={href("")} aria-label="Tributary">
+        <svg viewBox="0 0 24 24" aria-hidden="true">
+          <path d="M2 4c9 0 6 8 14 8M2 20c9 0 6-8 14-8M2 12h20" />
+        </svg>
+        <span>Tributary</span>
+      </a>
+      <nav aria-label="Views">
+        {Object.entries(TABS).map(([title, views]) => (
+          <a href={href(views[0])} aria-current={views.includes(view.value) ? "page" : undefined}>
+            {title}
+          </a>
+        ))}
+      </nav>
+      {isReady && (
+        <div class="tools">
+          <RegionPicker />
+          <RangePicker />
+          <CopyButton caption="Copy link" text={lastingLink()} />
+        </div>
+      )}
+    </header>
+  );
+}
+
+function RegionPicker() {
+  const names = new Set(completeness.value!.regions.map(({ region }) => region));
+  if (region.value) names.add(region.value);
+  if (!names.size) return null;
+  return (
+    <select
+      aria-label="Region"
+      value={region.value ?? ""}
+      onChange={(event) => update({ region: event.currentTarget.value || undefined })}
+    >
+      <option value="">All regions</option>
+      {[...names].map((name) => (
+        <option value={name}>{name}</option>
+      ))}
+    </select>
+  );
+}
+
+/** The present URL with fixed times, so that it shows the same tomorrow. */
+function lastingLink(): string {
+  const { start, end } = period.value;
+  return new URL(hrefWith({ from: toIso(start * 1000), to: toIso(end * 1000) }), location.href).href;
+}

@@ -1,0 +1,71 @@
+import { plural } from "../core/format";
+import { useLoad } from "../core/load";
+import { Card, Problem } from "../ui/Card";
+import { Copyable } from "../ui/Copy";
+import { EdgeGraphs } from "./EdgeGraphs";
+import { LargestServices } from "./LargestServices";
+import { findProblems } from "./problems";
+import { type ClusterState, loadState } from "./state";
+import { Cores, EdgeTable, Regions, Targets } from "./tables";
+import "./cluster.css";
+
+export function ClusterView() {
+  const { data: state, error } = useLoad("cluster", (signal) => loadState({ signal }));
+  if (error?.status === 403) {
+    return (
+      <div class="cluster-pair">
+        <Regions />
+        <LargestServices isOperator={false} />
+      </div>
+    );
+  }
+  if (!state) return error ? <Problem error={error} /> : <p class="muted">Asking the cores…</p>;
+  return (
+    <>
+      <Problem error={error} />
+      <Verdict {...state} />
+      <Card title="Edges" note="they count spans, and keep the counts until the cores have them">
+        {state.edges.length > 0 && <EdgeTable edges={state.edges} />}
+        <EdgeGraphs />
+      </Card>
+      <Cores {...state} />
+      <div class="cluster-pair">
+        <LargestServices isOperator />
+        <Targets targets={state.targets} />
+      </div>
+    </>
+  );
+}
+
+function Verdict(state: ClusterState) {
+  const { cores, shards, edges, version } = state;
+  const problems = findProblems(state);
+  const zones = new Set(cores.map((core) => core.zone)).size;
+  const parts = [
+    plural(cores.length, "core") + (cores.length > 1 ? ` in ${plural(zones, "zone")}` : ""),
+    plural(shards.length, "shard"),
+    plural(edges.length, "edge"),
+    `version ${version}`,
+  ];
+  return (
+    <Card
+      title={problems.length ? `The cluster has ${plural(problems.length, "problem")}` : "The cluster is well"}
+      note={parts.join(" · ")}
+    >
+      {problems.map(({ level, text, detail, steps }) => (
+        <div class={`cluster-problem ${level}`}>
+          <strong>{text}</strong>
+          {detail && <p>{detail}</p>}
+          <div class="cluster-steps">
+            {steps.map(([advice, command]) => (
+              <div>
+                <span class="note">{advice}:</span>
+                <Copyable text={command} label={command} />
+              </div>
+            ))}
+          </div>
+        </div>
+      ))}
+    </Card>
+  );
+}

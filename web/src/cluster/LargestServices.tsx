@@ -1,0 +1,41 @@
+import { hasKey, instant } from "../core/api";
+import { count, percent } from "../core/format";
+import { useLoad } from "../core/load";
+import { regionMatchers, selector } from "../core/promql";
+import { settings } from "../core/status";
+import { period } from "../core/time";
+import { serviceHref } from "../core/url";
+import { Card, Problem } from "../ui/Card";
+import { Table } from "../ui/Table";
+
+const MAX_SERVICES = 10;
+
+export function LargestServices({ isOperator }: { isOperator: boolean }) {
+  const { calls, service } = settings.names;
+  const query = `count by (${service}) (${selector(calls, regionMatchers())})`;
+  const { data, error, isStale } = useLoad(query, (signal) => instant(query, period.value.end * 1000, { signal }));
+  const total = data?.reduce((sum, row) => sum + row.value, 0) ?? 0;
+  const rows = data?.map(({ labels, value }) => ({ name: labels[service] ?? "", value })) ?? [];
+  rows.sort((a, b) => b.value - a.value || a.name.localeCompare(b.name));
+  const none =
+    isOperator && hasKey
+      ? "An operator key reads no spans. A tenant's key shows its services."
+      : "No service has groups.";
+  return (
+    <Card title="Services with the most groups" note="a group is one set of labels" isStale={isStale}>
+      <Problem error={error} />
+      {data?.length === 0 && <p class="muted">{none}</p>}
+      {total > 0 && (
+        <Table
+          label="Groups by service"
+          rows={rows.slice(0, MAX_SERVICES)}
+          columns={[
+            ["Service", ({ name }) => <a href={serviceHref(name)}>{name || "(no name)"}</a>],
+            ["Groups", (row) => count(row.value), "number"],
+            [`Share of ${count(total)}`, (row) => percent(row.value / total), "number"],
+          ]}
+        />
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,129 @@
+import { isBehind } from "../core/completeness";
+import { ago, bytes, count, millis, plural } from "../core/format";
+import { completeness } from "../core/status";
+import { Card } from "../ui/Card";
+import { Table } from "../ui/Table";
+import { type ClusterState, type Core, type Edge, type Shard, type Target, coreName, edgeName } from "./state";
+
+const badge = (level: string, text: string) => <span class={`badge ${level}`}>{text}</span>;
+const completeTo = ({ complete_to_ms: time }: { complete_to_ms: number | null }) =>
+  time === null ? "no data yet" : <span class={isBehind(time) ? "bad" : ""}>{ago(time)}</span>;
+
+export function EdgeTable({ edges }: { edges: Edge[] }) {
+  const rank = (edge: Edge) => (edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0);
+  return (
+    <Table
+      label="All edges"
+      rows={edges.toSorted((a, b) => rank(a) - rank(b))}
+      columns={[
+        ["Edge", edgeName],
+        ["Region", (edge) => edge.region || "–"],
+        ["State", (edge) => (edge.connected ? badge("good", "connected") : badge("bad", "away"))],
+        ["Reports to", (edge) => edge.core || "–", "wide-only"],
+        ["Complete to", completeTo, "number"],
+        ["Backlog", (edge) => (edge.connected && edge.reported_ms ? bytes(edge.waiting_bytes) : "–"), "number"],
+      ]}
+    />
+  );
+}
+
+export function Cores({ cores, shards }: ClusterState) {
+  const state = ({ problem, leaving }: Core) =>
+    leaving ? badge("warn", leaving) : problem ? badge("bad", "away") : badge("good", "up");
+  const roundTrip = (core: Core) => millis(Math.max(...Object.values(core.round_trips_ms)));
+  const note =
+    cores.length > 1 ? "each shard has replicas on up to three of them; one leads it" : "one core, without replicas";
+  return (
+    <Card title="Cores" note={note}>
+      <Table
+        label="All cores"
+        rows={cores.toSorted((a, b) => a.zone.localeCompare(b.zone))}
+        columns={[
+          ["Core", coreName],
+          ["Zone", (core) => core.zone || "–"],
+          ["State", state],
+          ["Release", (core) => core.release || "–", "wide-only"],
+          ["Longest round trip", roundTrip, "number wide-only"],
+          ["Replicas", (core) => core.shards, "number"],
+          ["Leads", (core) => core.leads, "number"],
+        ]}
+      />
+      <details>
+        <summary>
+          {plural(shards.length, "shard")} with {bytes(shards.reduce((sum, shard) => sum + shard.bytes, 0))}
+        </summary>
+        <ShardTable shards={shards} />
+      </details>
+    </Card>
+  );
+}
+
+function ShardTable({ shards }: { shards: Shard[] }) {
+  const state = ({ failure, leader, shortage, moving }: Shard) => {
+    if (failure || !leader) return badge("bad", failure ? "failed" : "no leader");
+    return shortage || moving ? badge("warn", shortage ? "lacks a replica" : "moving") : badge("good", "current");
+  };
+  const replicas = (shard: Shard) =>
+    shard.replicas.map(({ name, failure, current, entries }) => {
+      if (failure) return `${name} (failed)`;
+      return current || entries >= shard.entries ? name : `${name} (${count(shard.entries - entries)} behind)`;
+    });
+  return (
+    <Table
+      label="All shards"
+      rows={shards}
+      columns={[
+        ["Shard", (shard) => shard.shard],
+        ["State", state],
+        ["Leader", (shard) => shard.leader ?? "–"],
+        ["Replicas", (shard) => replicas(shard).join(", ")],
+        ["Size", (shard) => bytes(shard.bytes), "number"],
+        ["Complete to", completeTo, "number"],
+      ]}
+    />
+  );
+}
+
+export function Targets({ targets }: { targets: Target[] }) {
+  const job = ({ labels: { job, instance: _, ...others } }: Target) => (
+    <>
+      {job} <span class="note">{Object.values(others).join(", ")}</span>
+    </>
+  );
+  const ifChecked = (text: (target: Target) => string) => (target: Target) =>
+    target.health === "unknown" ? "–" : text(target);
+  return (
+    <Card title="Targets" note="the ports that this node checks">
+      <Table
+        label="All targets"
+        rows={targets}
+        columns={[
+          ["Job", job],
+          ["Instance", (target) => target.labels.instance],
+          ["Health", ({ health }) => badge({ up: "good", down: "bad", unknown: "muted" }[health], health)],
+          ["Last check", ifChecked((target) => ago(Date.parse(target.lastScrape))), "number wide-only"],
+          ["Duration", ifChecked((target) => millis(target.lastScrapeDuration * 1000)), "number wide-only"],
+        ]}
+      />
+    </Card>
+  );
+}
+
+/** What a tenant may know of the cluster. */
+export function Regions() {
+  const { regions } = completeness.value!;
+  return (
+    <Card title="Regions" note="cores, shards and edges need an operator key">
+      {regions.length > 0 && (
+        <Table
+          label="All regions"
+          rows={regions}
+          columns={[
+            ["Region", (row) => row.region],
+            ["Complete to", completeTo, "number"],
+          ]}
+        />
+      )}
+    </Card>
+  );
+}

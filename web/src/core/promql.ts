@@ -1,0 +1,38 @@
+// Whoever sends spans chooses their names, so every name enters a query through these functions.
+import type { Labels } from "./api";
+import { MINUTE, SECOND, range, toDuration } from "./time";
+import { region } from "./url";
+
+/** The server limits the size of a regular expression, so longer values are compared by their beginning. */
+const MAX_PATTERN_CHARACTERS = 100;
+
+/** PromQL has the same escape sequences as JSON. */
+export const quote = (text: string) => JSON.stringify(text);
+export const labelName = (name: string) => (/^[a-z_]\w*$/i.test(name) ? name : quote(name));
+export const escapeRegex = (text: string) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+
+export const equal = (labels: Labels) =>
+  Object.entries(labels).map(([name, value]) => `${labelName(name)}=${quote(value)}`);
+export const contains = (label: string, text: string) =>
+  `${labelName(label)}=~${quote(`(?i).*${escapeRegex(text)}.*`)}`;
+
+export function anyOf(label: string, values: string[]): string {
+  const patterns = values.map((value) => {
+    const start = [...value].slice(0, MAX_PATTERN_CHARACTERS).join("");
+    return escapeRegex(start) + (start === value ? "" : ".*");
+  });
+  return `${labelName(label)}=~${quote([...new Set(patterns)].sort().join("|"))}`;
+}
+
+export const selector = (metric: string, matchers: string[]) =>
+  metric + (matchers.length ? `{${matchers.join(", ")}}` : "");
+export const regionMatchers = () => (region.value === undefined ? [] : equal({ region: region.value }));
+
+/** The range for `rate()`: a step, or several short ones, and the window before, which the first difference needs. */
+export function rateRange(): string {
+  const { step } = range.value;
+  return toDuration(Math.max(step, Math.min(3 * step, MINUTE)) + 10 * SECOND);
+}
+
+/** The parameter `match` that selects the chosen region. */
+export const regionMatch = () => (region.value === undefined ? undefined : selector("", regionMatchers()));

@@ -1,0 +1,52 @@
+// The URL holds all that is on the screen. Links are relative, so that a proxy may add a path prefix.
+import { computed, signal } from "@preact/signals";
+import { type Parameters, toSearch } from "./api";
+
+const VIEWS = ["", "service", "alerts", "query", "graph", "cluster"];
+const SHARED_PARAMETERS = ["from", "to", "region", "tz"];
+
+const url = signal(new URL(location.href));
+
+/** The last part of the path, which is empty for the start. */
+export const view = computed(() => url.value.pathname.split("/").at(-1)!);
+export const parameters = computed<Record<string, string | undefined>>(() =>
+  Object.fromEntries(url.value.searchParams),
+);
+export const region = computed(() => parameters.value.region);
+
+/** A link to a view, with the present time range and region. */
+export function href(target: string, own: Parameters = {}): string {
+  const shared = Object.fromEntries(SHARED_PARAMETERS.map((name) => [name, parameters.value[name]]));
+  const search = toSearch({ ...own, ...shared, ...own });
+  return (target || "./") + (search.size ? `?${search}` : "");
+}
+
+/** A link to the present view with some parameters changed. `undefined` removes one. */
+export const hrefWith = (changes: Parameters) => href(view.value, { ...parameters.value, ...changes });
+
+export const serviceHref = (name: string) => href("service", { name });
+
+export function queryHref(...queries: string[]): string {
+  return href("query", Object.fromEntries(queries.map((query, i) => [`g${i}.expr`, query])));
+}
+
+export function update(changes: Parameters, { replace = false } = {}) {
+  go(hrefWith(changes), replace);
+}
+
+export function go(target: string, replace = false) {
+  history[replace ? "replaceState" : "pushState"](null, "", target);
+  url.value = new URL(location.href);
+}
+
+/** Makes ordinary links between the views work without loading the page again. */
+export function followLinks() {
+  addEventListener("popstate", () => (url.value = new URL(location.href)));
+  addEventListener("click", (event) => {
+    const link = (event.target as Element).closest("a");
+    if (!link || link.target || event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey) return;
+    if (!VIEWS.some((name) => link.origin + link.pathname === new URL(name || "./", location.href).href)) return;
+    event.preventDefault();
+    go(link.href);
+  });
+}

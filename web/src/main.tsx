@@ -1,0 +1,11 @@
+import "./style.css";
+import { render } from "preact";
+import { App } from "./app/App";
+import "./app/app.css";
+import { keepRefreshing } from "./core/status";
+import { followLinks } from "./core/url";
+
+followLinks();
+keepRefreshing();
+document.addEventListener("visibilitychange", keepRefreshing);
+render(<App />, document.getElementById("app")!);

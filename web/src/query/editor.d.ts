@@ -1,0 +1,2 @@
+// The bundle `editor.js` lies beside `page.js`.
+export * from "../editor/index";

@@ -1,0 +1,72 @@
+import { type Labels, type RequestOptions, api } from "../core/api";
+import { seriesName } from "../core/format";
+import { regionMatchers } from "../core/promql";
+import { settings } from "../core/status";
+import { period } from "../core/time";
+import { region } from "../core/url";
+import { type Chart, loadChart, mergeCharts } from "../graph/chart";
+
+type Sample = [seconds: number, value: string];
+type Series = { metric: Labels; value?: Sample; values?: Sample[] };
+type Instant =
+  { resultType: "vector" | "matrix"; result: Series[] } | { resultType: "scalar" | "string"; result: Sample };
+
+export interface Row {
+  name: string;
+  samples: Sample[];
+}
+
+/** What all queries have returned: either a chart, or the rows of a table. */
+export interface Results {
+  chart?: Chart;
+  rows?: Row[];
+  warnings: string[];
+  /** The errors by the text of their query. The other queries are shown nevertheless. */
+  errors: Map<string, string>;
+  tookMs: number;
+}
+
+export const letterOf = (index: number) => String.fromCharCode(65 + (index % 26));
+export const isNarrowed = (query: string) => regionMatchers().every((matcher) => query.includes(matcher));
+
+export async function loadResults(queries: string[], asTable: boolean, options: RequestOptions): Promise<Results> {
+  const began = performance.now();
+  const errors = new Map<string, string>();
+  async function loadEach<T>(
+    load: (query: string, name: (labels: Labels) => string, options: RequestOptions) => Promise<T>,
+  ) {
+    const answers = queries.map((query, i) => {
+      const name = (labels: Labels) => (queries.length > 1 ? `${letterOf(i)}: ` : "") + seriesName(labels);
+      return load(query, name, options).catch((error) => void errors.set(query, plainMessage(error)));
+    });
+    return (await Promise.all(answers)).filter((answer) => answer !== undefined);
+  }
+  const tables = asTable ? await loadEach(loadRows) : [];
+  const charts = asTable ? [] : await loadEach(loadLines);
+  return {
+    chart: charts.length ? mergeCharts(charts) : undefined,
+    rows: tables.length ? tables.flatMap((table) => table.rows) : undefined,
+    warnings: [...new Set([...tables, ...charts].flatMap((part) => part.warnings))],
+    errors,
+    tookMs: performance.now() - began,
+  };
+}
+
+export const plainMessage = (error: Error) => error.message.replace('invalid parameter "query": ', "");
+
+function loadLines(query: string, name: (labels: Labels) => string, options: RequestOptions) {
+  const ofSpans = [settings.names.calls, settings.names.latency].some((metric) => query.includes(metric));
+  const regions = region.value && isNarrowed(query) ? [region.value] : undefined;
+  return loadChart(query, { ...options, name, ofSpans, regions });
+}
+
+async function loadRows(query: string, name: (labels: Labels) => string, options: RequestOptions) {
+  const { data, warnings = [], infos = [] } = await api<Instant>("query", { query, time: period.value.end }, options);
+  const isSeries = data.resultType === "vector" || data.resultType === "matrix";
+  const series = isSeries ? data.result : [{ metric: { __name__: data.resultType }, value: data.result as Sample }];
+  const rows = (series as Series[]).map(({ metric, value, values }) => ({
+    name: name(metric),
+    samples: values ?? [value!],
+  }));
+  return { rows, warnings: [...warnings, ...infos] };
+}

@@ -1,0 +1,81 @@
+// The spans that the graphs of a service show. The URL has a parameter `is.LABEL` for each label that narrows them.
+import { type Labels, api } from "../core/api";
+import { completeTo } from "../core/completeness";
+import { useLoad } from "../core/load";
+import { equal, regionMatchers, selector } from "../core/promql";
+import { settings } from "../core/status";
+import { HOUR, MINUTE, floorTo, range } from "../core/time";
+import { hrefWith, parameters, region } from "../core/url";
+
+export interface Scope {
+  service: string;
+  matchers: string[];
+  /** The regions that the graphs sum over. */
+  regions: string[];
+  /** The labels by which the graphs can be split. */
+  dimensions: string[];
+  hasManyOperations: boolean;
+}
+
+export const VERSION = "service_version";
+const PREFIX = "is.";
+const MANY_OPERATIONS = 30;
+
+export function filters(): Labels {
+  const entries = Object.entries(parameters.value).filter(([name]) => name.startsWith(PREFIX));
+  return Object.fromEntries(entries.map(([name, value]) => [name.slice(PREFIX.length), value!]));
+}
+
+/** A link that replaces all filters. */
+export function filterHref(labels: Labels): string {
+  const removed = Object.keys(filters()).map((name) => [PREFIX + name, undefined]);
+  const added = Object.entries(labels).map(([name, value]) => [PREFIX + name, value]);
+  return hrefWith({ ...Object.fromEntries([...removed, ...added]), page: undefined, trace: undefined });
+}
+
+export const serviceMatchers = (service: string) => equal({ [settings.names.service]: service });
+
+export function useScope(service: string): { scope?: Scope; error?: Error } {
+  const { calls, spanName } = settings.names;
+  const { data, error } = useLoad(service, async (signal) => {
+    // A region that has been behind for the whole range still belongs to the service.
+    const start = floorTo(Math.min(range.value.start, completeTo() - MINUTE), HOUR) / 1000;
+    const end = (floorTo(range.value.end, MINUTE) + MINUTE) / 1000;
+    const common = { "match[]": selector(calls, serviceMatchers(service)), start, end };
+    const list = async (path: string, limit?: number) =>
+      (await api<string[]>(path, { ...common, limit }, { signal })).data;
+    return Promise.all([
+      list("labels"),
+      list("label/region/values"),
+      list(`label/${spanName}/values`, MANY_OPERATIONS),
+    ]);
+  });
+  if (!data) return { error };
+  const [labels, regions, operations] = data;
+  const chosenRegion = filters().region ?? region.value;
+  const scope = {
+    service,
+    matchers: [...serviceMatchers(service), ...regionMatchers(), ...equal(filters())],
+    regions: chosenRegion === undefined ? regions : [chosenRegion],
+    dimensions: labels.filter((label) => label !== "__name__" && label !== settings.names.service),
+    hasManyOperations: operations.length === MANY_OPERATIONS && !(spanName in filters()),
+  };
+  return { scope, error };
+}
+
+/** The everyday word for a label. */
+export function labelTitle(label: string): string {
+  const { spanName, kind, status } = settings.names;
+  return (
+    new Map([
+      [spanName, "operation"],
+      [kind, "kind"],
+      [status, "status"],
+      [VERSION, "version"],
+    ]).get(label) ?? label
+  );
+}
+
+export function valueTitle(value = ""): string {
+  return value.replace(/^(?:SPAN_KIND|STATUS_CODE)_(\w+)$/, (_, name) => name.toLowerCase()) || "(none)";
+}

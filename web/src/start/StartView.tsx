@@ -1,0 +1,120 @@
+import { useState } from "preact/hooks";
+import { AlertList } from "../alerts/AlertList";
+import { type Alert, useAlerts } from "../alerts/alerts";
+import { type Budget, isExhausted, useBudgets } from "../alerts/budgets";
+import { isBehind } from "../core/completeness";
+import { clock, plural } from "../core/format";
+import { to } from "../core/time";
+import { href, region, serviceHref } from "../core/url";
+import { FirstMinutes } from "../first-minutes/FirstMinutes";
+import { Card, Problem, Warnings } from "../ui/Card";
+import { ServiceTable } from "./ServiceTable";
+import { type Overview, describeChange, describeOffset, isOngoing, toneOf, useOverview } from "./services";
+import "./start.css";
+
+const MAX_ALERTS = 5;
+const FINDINGS_AT_ONCE = 10;
+
+export function StartView() {
+  const { data: overview, error, isStale } = useOverview();
+  const alerts = useAlerts();
+  const budgets = useBudgets();
+  const { firing = [], failed = [] } = alerts.data ?? {};
+  const exhausted = budgets.data?.budgets.filter(isExhausted) ?? [];
+  const isEmpty = overview?.services.length === 0;
+  const isFirstUse = isEmpty && to.value === "now" && !region.value;
+
+  return (
+    <>
+      <Problem error={error ?? alerts.error ?? budgets.error} />
+      {!overview && !error && <p class="muted">Loading the services…</p>}
+      <Warnings texts={overview?.warnings} />
+      {overview && alerts.data && !isEmpty && !error && !alerts.error && !budgets.error && !isStale && (
+        <Verdict overview={overview} firing={firing.length} failedRules={failed.length} exhausted={exhausted.length} />
+      )}
+      {(firing.length > 0 || exhausted.length > 0) && <Firing alerts={firing} exhausted={exhausted} />}
+      {overview && <Findings overview={overview} isStale={isStale} />}
+      {overview && !isEmpty && (
+        <ServiceTable overview={overview} budgets={budgets.data?.budgets ?? []} isStale={isStale} />
+      )}
+      {isFirstUse ? <FirstMinutes /> : isEmpty && <p class="message">There are no spans in this range.</p>}
+    </>
+  );
+}
+
+interface VerdictProps {
+  overview: Overview;
+  firing: number;
+  failedRules: number;
+  exhausted: number;
+}
+
+function Verdict({ overview, firing, failedRules, exhausted }: VerdictProps) {
+  const { services, offset, completeTo } = overview;
+  const unusual = services.filter(({ changes }) => changes.some(isOngoing)).length;
+  const problems = [
+    firing && `${plural(firing, "alert")} firing${to.value === "now" ? "" : " now"}`,
+    unusual && plural(unusual, "unusual service"),
+    exhausted && `${plural(exhausted, "error budget")} used up`,
+    failedRules && plural(failedRules, "failing rule"),
+  ].filter(Boolean);
+  const isPartial = completeTo !== null && completeTo < overview.end && isBehind(completeTo);
+  const calm = isPartial ? `All was well until ${clock(completeTo)}` : "All is well";
+  return (
+    <p class="verdict">
+      <strong role="status">
+        <i class={`dot ${firing ? "bad" : problems.length || isPartial ? "warn" : "good"}`} />
+        {problems.join(", ") || calm}
+      </strong>
+      <span class="muted">
+        {plural(services.length, "service")}, compared with {describeOffset(offset)}
+      </span>
+    </p>
+  );
+}
+
+function Firing({ alerts, exhausted }: { alerts: Alert[]; exhausted: Budget[] }) {
+  const names = [...new Set(exhausted.map(({ service }) => service))];
+  const all = <a href={href("alerts")}>{alerts.length > MAX_ALERTS ? `All ${alerts.length} alerts` : "Details"}</a>;
+  return (
+    <Card title="Alerts and budgets" note={to.value !== "now" && "Alerts are those of now."} tools={all}>
+      <AlertList alerts={alerts.slice(0, MAX_ALERTS)} />
+      {names.length > 0 && (
+        <p class="note">
+          Error budget used up:{" "}
+          {names.slice(0, MAX_ALERTS).map((name, i) => [i > 0 && ", ", <a href={serviceHref(name)}>{name}</a>])}
+          {names.length > MAX_ALERTS && ` and ${names.length - MAX_ALERTS} more`}
+        </p>
+      )}
+    </Card>
+  );
+}
+
+function Findings({ overview, isStale }: { overview: Overview; isStale: boolean }) {
+  const [shown, setShown] = useState(FINDINGS_AT_ONCE);
+  const services = overview.services.filter(({ changes }) => changes.length);
+  if (!services.length) return null;
+  return (
+    <Card title={`Different from ${describeOffset(overview.offset)}`} isStale={isStale}>
+      <ul class="rows">
+        {services.slice(0, shown).map((row) => (
+          <li key={row.service} class="finding">
+            <a class="row-link" href={serviceHref(row.service)}>
+              <strong>
+                <i class={`dot ${toneOf(row)}`} />
+                {row.service || "(no name)"}
+                <span class="unseen">: </span>
+              </strong>
+              <div>
+                {row.changes.map((change) => (
+                  <div class={isOngoing(change) ? "" : "muted"}>{describeChange(change)}</div>
+                ))}
+              </div>
+            </a>
+          </li>
+        ))}
+      </ul>
+      {services.length > shown && <button onClick={() => setShown(shown + FINDINGS_AT_ONCE)}>Show more</button>}
+    </Card>
+  );
+}

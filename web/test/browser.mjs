@@ -1,0 +1,75 @@
+// Opens the page in Chromium. A test fails if the page logs an error or violates its Content-Security-Policy.
+import assert from "node:assert/strict";
+import { after, afterEach } from "node:test";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+import { TIMEOUT_MS } from "./server.mjs";
+
+const executablePath = process.env.CHROMIUM ?? "/usr/bin/chromium";
+const browser = await chromium.launch({ executablePath, args: ["--disable-gpu"] });
+const context = await browser.newContext({
+  viewport: { width: 1400, height: 900 },
+  timezoneId: "Asia/Kolkata",
+  permissions: ["clipboard-read", "clipboard-write"],
+});
+context.setDefaultTimeout(TIMEOUT_MS);
+
+/** The tests of a file share one tab, since a new one takes seconds on a slow machine. */
+export const page = await context.newPage();
+
+const errors = [];
+page.on("pageerror", (error) => errors.push(error.stack));
+page.on("console", (message) => {
+  // The editor lets the server check unfinished queries. Chromium logs violations of the policy as errors.
+  const isCheck = message.location().url.includes("/format_query");
+  if (message.type() === "error" && !isCheck) errors.push(`${message.text()} ${message.location().url}`);
+});
+afterEach(async () => {
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+  assert.deepEqual(errors.splice(0), []);
+});
+after(() => browser.close());
+
+/** Waits until the page has the element, and nothing on it is still loading. */
+export async function loaded(selector) {
+  await page.locator(selector).first().waitFor();
+  await page.waitForFunction(() => !document.querySelector("[aria-busy=true]"));
+}
+
+/** Presses Tab until a matching element has the focus. */
+export async function tabTo(selector) {
+  await loaded(selector);
+  for (let presses = 0; presses < 50; presses++) {
+    await page.keyboard.press("Tab");
+    if (await page.evaluate((selector) => document.activeElement.matches(selector), selector)) return;
+  }
+  assert.fail(`The keyboard does not reach ${selector}.`);
+}
+
+/** Checks the present view with axe-core: light and dark, on a phone and on a desktop. */
+export async function assertAccessible() {
+  await page.evaluate(axe.source);
+  for (const width of [390, 1400]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
+    for (const colorScheme of ["dark", "light"]) {
+      await page.emulateMedia({ colorScheme });
+      // Only colours differ between the schemes.
+      const rules = colorScheme === "dark" ? { runOnly: ["color-contrast", "link-in-text-block"] } : {};
+      const findings = await page.evaluate(async (rules) => {
+        const { violations } = await axe.run({ ...rules, preload: false, resultTypes: ["violations"] });
+        return violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
+      }, rules);
+      assert.ok(!findings.length, `${colorScheme}, ${width} px:\n${findings.join("\n")}`);
+    }
+  }
+}
+
+/** Changes the data in the answers of an API before the page gets them. */
+export function rewrite(path, change) {
+  return page.route(`**/api/v1/${path}`, async (route) => {
+    const json = await (await route.fetch()).json();
+    change(json.data);
+    await route.fulfill({ json });
+  });
+}

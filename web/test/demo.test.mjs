@@ -1,0 +1,173 @@
+// The page with the data of `--demo`, in which `payment` has had a bad version in eu-west-1 for 20 minutes.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { createServer, request } from "node:http";
+import { after, test } from "node:test";
+import { assertAccessible, loaded, page, rewrite, tabTo } from "./browser.mjs";
+import { startServer, until } from "./server.mjs";
+
+const CALLS = "llm_traces_span_metrics_calls_total";
+const RATE = `sum by (region) (rate(${CALLS}[2m]))`;
+const PAYMENT = '.finding a[href*="payment"]';
+
+const search = (parameters) => `?${new URLSearchParams(parameters)}`;
+const parameter = (url, name) => new URL(url).searchParams.get(name);
+
+const server = await startServer({ page: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" } }, "--demo");
+after(() => server.stop());
+await until("the past hour has arrived", async () => {
+  const query = `count(sum by (region) (increase(${CALLS}{service_name="payment"}[1m] offset 1m)) > 0) == 2`;
+  const { data } = await (await fetch(`${server.url}api/v1/query${search({ query })}`)).json();
+  return data?.result.length;
+});
+
+const open = (path = "") => page.goto(server.url + path);
+
+async function assertOpensTrace(action) {
+  await page.context().route("http://traces.test/**", (route) => route.fulfill({ body: "A trace" }));
+  const [viewer] = await Promise.all([page.context().waitForEvent("page"), action()]);
+  await viewer.waitForURL(/^http:\/\/traces\.test\/trace\/[0-9a-f]{32}\?uiFind=[0-9a-f]{16}$/);
+  await viewer.close();
+}
+
+test("three clicks lead from the start to a trace of the incident", async () => {
+  await open();
+  await page.click(PAYMENT);
+  assert.match(await page.innerText("a.cause"), /eu-west-1.*2\.4\.0[^]*\d of [\d,]+ requests/);
+  await page.click("a.cause");
+  await loaded("a.cause[aria-current=true]");
+  await assertOpensTrace(() => page.locator("a.graph-point").last().click());
+});
+
+test("the keyboard alone leads to a trace", async () => {
+  await open();
+  for (const link of [PAYMENT, "a.cause"]) {
+    await tabTo(link);
+    await page.keyboard.press("Enter");
+  }
+  await tabTo(".exemplars a");
+  await assertOpensTrace(() => page.keyboard.press("Enter"));
+});
+
+for (const [view, path, selector] of [
+  ["start", "", PAYMENT],
+  ["service", "service?name=payment", "a.graph-point"],
+  ["alerts", "alerts", ".card"],
+  ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
+  ["cluster", "cluster", "canvas"],
+]) {
+  test(`axe-core finds nothing in the view "${view}"`, async () => {
+    await open(path);
+    await loaded(selector);
+    await assertAccessible();
+  });
+}
+
+test("a copied link has fixed times", async () => {
+  await open("service?name=payment&from=now-15m&region=eu-west-1");
+  await page.getByRole("button", { name: "Copy link" }).click();
+  await page.getByRole("button", { name: "Copied" }).waitFor();
+  const link = await page.evaluate(() => navigator.clipboard.readText());
+  const [from, to] = ["from", "to"].map((name) => Date.parse(parameter(link, name)));
+  assert.equal(Math.round((to - from) / 60_000), 15);
+  assert.ok(Math.abs(Date.now() - to) < 120_000, link);
+  assert.deepEqual([parameter(link, "name"), parameter(link, "region")], ["payment", "eu-west-1"]);
+});
+
+test("links made for Prometheus open their queries, also behind a proxy with a path prefix", async (t) => {
+  const proxy = createServer((incoming, outgoing) => {
+    const [, path] = incoming.url.split(/^\/behind\/proxy\//);
+    if (path === undefined) return outgoing.writeHead(404).end();
+    const { method, headers } = incoming;
+    const forward = (reply) => reply.pipe(outgoing.writeHead(reply.statusCode, reply.headers));
+    incoming.pipe(request(server.url + path, { method, headers }, forward).on("error", () => outgoing.destroy()));
+  });
+  await once(proxy.listen(0, "localhost"), "listening");
+  t.after(() => proxy.close().closeAllConnections());
+  const prefix = `http://localhost:${proxy.address().port}/behind/proxy/`;
+
+  const end = new Date(Date.now() - 600_000).toISOString().slice(0, 19);
+  const times = { "g0.range_input": "30m", "g0.end_input": end.replace("T", " ") };
+  await page.goto(`${prefix}graph${search({ "g0.expr": RATE, "g0.tab": 0, ...times, "g1.expr": "vector(7)" })}`);
+  await page.getByRole("button", { name: 'A: {region="eu-west-1"}' }).waitFor();
+  assert.equal(await page.getByRole("textbox", { name: "Query B" }).innerText(), "vector(7)");
+  assert.equal(parameter(page.url(), "to"), `${end}Z`);
+  assert.equal(Date.parse(`${end}Z`) - Date.parse(parameter(page.url(), "from")), 1_800_000);
+
+  await page.goto(`${prefix}query${search({ "g0.expr": "6 * 7", "g0.tab": "table" })}`);
+  await page.getByRole("cell", { name: "42", exact: true }).waitFor();
+  await page.getByRole("link", { name: "Services" }).click();
+  await page.waitForSelector(PAYMENT);
+  assert.equal(page.url(), prefix);
+  await page.goto("about:blank");
+});
+
+test("the editor completes names, marks errors and formats; the result can be saved", async () => {
+  await open("query");
+  const editor = page.getByRole("textbox", { name: "Query A" });
+  async function typeAnew(text) {
+    await editor.press("Control+a");
+    await page.keyboard.type(text);
+  }
+  async function complete(typed, offered) {
+    await page.keyboard.type(typed);
+    await page.locator(".cm-tooltip-autocomplete:not(.cm-tooltip-autocomplete-disabled)").getByText(offered).click();
+  }
+
+  await typeAnew("1 + info(up)");
+  await page.getByText("Tributary does not have the function info").waitFor();
+  assert.equal(await page.innerText(".cm-lintRange-error"), "info");
+  await typeAnew("rate(up)");
+  await page.getByText(/expected type matrix/).waitFor();
+  assert.equal(await page.innerText(".cm-lintRange-error"), "up");
+
+  await typeAnew("in");
+  await page.getByRole("option", { name: /^increase/ }).waitFor();
+  assert.equal(await page.getByRole("option", { name: /^info/ }).count(), 0);
+
+  await typeAnew("count(");
+  await complete("metrics_calls", CALLS);
+  await complete("{service_n", "service_name");
+  await complete('="paym', "payment");
+  await editor.press("End");
+  await page.keyboard.type(">bool 0");
+  await page.getByRole("button", { name: "Format" }).click();
+  const query = `count(${CALLS}{service_name="payment"}) > bool 0`;
+  await editor.getByText(query).waitFor();
+  await editor.press("Enter");
+  await page.getByRole("link", { name: query }).waitFor();
+  assert.equal(parameter(page.url(), "g0.expr"), query);
+
+  const [download] = await Promise.all([
+    page.waitForEvent("download"),
+    page.getByRole("button", { name: "CSV" }).click(),
+  ]);
+  assert.match(await readFile(await download.path(), "utf8"), /^time,\{\}\r\n[^]*Z,1\r\n/);
+});
+
+test("a region that is behind is named, and sums end instead of dropping", async () => {
+  const lateTo = Date.now() - 7 * 60_000;
+  await rewrite("status/regions", (data) => {
+    data.complete_to_ms = data.regions.find(({ region }) => region === "eu-west-1").complete_to_ms = lateTo;
+  });
+  await rewrite("status/edges", ({ edges }) => {
+    Object.assign(
+      edges.find(({ region }) => region === "eu-west-1"),
+      { connected: false, complete_to_ms: lateTo },
+    );
+  });
+  await open("cluster");
+  await page.getByText(/in eu-west-1 is away, and \d\smin behind/).waitFor();
+  await page.locator("pre", { hasText: "tributary health --strict" }).waitFor();
+
+  await open("service?name=payment");
+  await page.getByText(/eu-west-1 is \d\smin behind: its spans wait at the edge/).waitFor();
+  const graph = page.locator(".graph").first();
+  await graph.locator(".graph-missing").waitFor();
+  await graph.getByRole("button", { name: /^Table/ }).click();
+  assert.equal(await graph.locator("td").first().innerText(), "missing");
+
+  await page.getByRole("combobox", { name: "Region" }).selectOption("us-east-1");
+  await page.waitForFunction(() => !document.querySelector(".late, .graph-missing"));
+});

@@ -1,0 +1,54 @@
+// The page of a server that begins without data. It has the Collector's names, and no viewer for traces.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, test } from "node:test";
+import { assertAccessible, loaded, page } from "./browser.mjs";
+import { sendSpans, startServer } from "./server.mjs";
+
+const SERVICE = `<img src=x onerror=alert(1)>"} or {a="\\&b=#`;
+const OPERATION = `</script><img src=x>'.*(\${1}`;
+
+const server = await startServer({ names: "otel" });
+after(() => server.stop());
+
+test("the page reports a rejected request and the first span, and then shows its service", async () => {
+  await page.goto(server.url);
+  await page.getByText("Waiting for the first span").waitFor();
+  await fetch(server.otlpUrl, { method: "POST", body: "not a span" });
+  await page.getByText("1 request rejected: the Content-Type has to be").waitFor();
+  await assertAccessible();
+
+  execFileSync("sh", ["-c", await page.locator("pre", { hasText: "curl" }).innerText()], { stdio: "pipe" });
+  await page.getByText(/1 span received; the graph follows in \d+ s/).waitFor();
+  await page.locator("table").getByRole("link", { name: "hello" }).waitFor();
+});
+
+test("hostile names stay text, in all views and with the Collector's names", async () => {
+  async function assertShownAsText(locator) {
+    await locator.first().waitFor();
+    await loaded("main");
+    assert.deepEqual(await page.locator("main :is(img, script, [role=alert])").allInnerTexts(), []);
+  }
+  const everyTenSeconds = Array.from({ length: 60 }, (_, i) => Date.now() - (i + 2) * 10_000);
+  await sendSpans(server, SERVICE, OPERATION, everyTenSeconds);
+  const service = page.locator("table").getByRole("link", { name: SERVICE });
+  await page.goto(`${server.url}cluster`);
+  await assertShownAsText(service);
+  await page.getByRole("link", { name: "Services" }).click();
+  await page.getByRole("columnheader", { name: "Requests" }).waitFor();
+  await assertShownAsText(service);
+  await service.click();
+  await assertShownAsText(page.getByRole("heading", { name: SERVICE }));
+  await assertShownAsText(page.locator("table").getByText(OPERATION));
+
+  await page.locator(".exemplars a", { hasText: OPERATION }).first().click();
+  await page.getByText("page.trace_url").waitFor();
+
+  await page
+    .getByRole("link", { name: /^Query of/ })
+    .first()
+    .click();
+  await assertShownAsText(page.getByRole("textbox").getByText("traces_span_metrics_calls_total"));
+  await page.getByText("1 series").waitFor();
+  assert.doesNotMatch(page.url(), /llm_/);
+});
