@@ -112,7 +112,8 @@ dashboards: $(BINARY) ## the same dashboard queries to Tributary and to Promethe
 	@.ci/setup dashboards; $(WITH_ENV); testing/dashboards/run --minutes $(or $(MINUTES),60) $(ARGS)
 
 rules: $(BINARY) ## rules and alerts with a real Alertmanager, one script of testing/rules; root: ARGS="failover"
-	@.ci/setup rules; $(WITH_ENV); testing/rules/$(or $(ARGS),first-alert)
+	@.ci/setup rules; $(WITH_ENV); $(if $(filter load,$(ARGS)),cargo build $(CARGO_FLAGS) --release -p tributary-bench;) \
+	    testing/rules/$(or $(ARGS),first-alert)
 
 CHAOS := "$$CARGO_TARGET_DIR/release/tributary-chaos"
 

@@ -88,9 +88,7 @@ async fn silent_services(
     let days = Period { start_ms: end_ms - 2 * DAY_MS, end_ms };
     let nothing = History { requests: vec![0.0; timeline.steps()], ..History::default() };
     let mut silent = Vec::new();
-    for (labels, mut before) in
-        reader.count(&[reader.calls()], by(&[service]), days, HOUR_MS).await?
-    {
+    for (labels, mut before) in reader.count_other_services(now.keys(), days, HOUR_MS).await? {
         let requests = before.split_off(24);
         let paused_yesterday = requests[0] == 0.0 && before.iter().any(|requests| *requests > 0.0);
         let (name, hours) =

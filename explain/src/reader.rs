@@ -56,10 +56,35 @@ impl Reader<'_> {
         let matcher = |(name, value): &(&str, &str)| {
             Matcher::new(*name, MatchOp::Equal, *value).expect("it is no pattern")
         };
+        self.count_matching(equal.iter().map(matcher).collect(), grouping, period, step_ms).await
+    }
+
+    /// The requests of each service. Those of the `known` services are not read, unless they are too many for a pattern.
+    pub(crate) async fn count_other_services(
+        &self,
+        known: impl Iterator<Item = &String>,
+        period: Period,
+        step_ms: i64,
+    ) -> Result<Counts, SourceError> {
+        let service = &*self.naming.service;
+        let names = Vec::from_iter(known.map(|name| regex::escape(name)));
+        let others = Matcher::new(service, MatchOp::NotRegex, names.join("|"));
+        let calls = Matcher::new(METRIC_NAME, MatchOp::Equal, &self.naming.calls);
+        let matchers = calls.into_iter().chain(others.ok().filter(|_| !names.is_empty()));
+        self.count_matching(matchers.collect(), by(&[service]), period, step_ms).await
+    }
+
+    async fn count_matching(
+        &self,
+        matchers: Vec<Matcher>,
+        grouping: Grouping,
+        period: Period,
+        step_ms: i64,
+    ) -> Result<Counts, SourceError> {
         let steps = Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms };
         let request = AggregateRequest {
             tenant: self.tenant.clone(),
-            matchers: equal.iter().map(matcher).chain(self.matchers.iter().cloned()).collect(),
+            matchers: matchers.into_iter().chain(self.matchers.iter().cloned()).collect(),
             steps,
             offset: 0,
             function: SampleFunction::Count { range_ms: step_ms },
