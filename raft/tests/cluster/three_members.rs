@@ -22,26 +22,33 @@ async fn a_member_that_lacks_purged_entries_gets_a_copy() {
     send(&[&first, &second, &third], 1..=2).await;
     reach(&second, 2).await;
     let disk = second.crash();
-    send(&[&first, &third], 3..=5).await;
-    for node in [&first, &third] {
-        reach(node, 5).await;
-        node.store.checkpoint().await.expect("a sound disk");
-    }
-    // The entries are gone, so that only a copy helps.
+    send(&[&first, &third], 3..=4).await;
+    // The entries have to be gone, so that only a copy helps. A group may put off their purge until a later checkpoint.
     let is_purged =
         |node: &Node| (0..SHARDS).all(|shard| node.groups.first_entry(ShardId(shard)) > 3);
-    until("the purge", || is_purged(&first) && is_purged(&third)).await;
-    let second = cluster.start(2, disk).await;
-    reach(&second, 5).await;
-    // The group goes on behind the copy, also after a crash.
-    send(&[&first, &third], 6..=6).await;
-    reach(&second, 6).await;
-    let second = cluster.start(2, second.crash()).await;
-    send(&[&second, &first, &third], 7..=7).await;
-    for node in [&first, &second, &third] {
-        reach(node, 7).await;
+    let (began, mut seq) = (Instant::now(), 4);
+    while seq == 4 || !is_purged(&first) || !is_purged(&third) {
+        assert!(began.elapsed() < LONG, "waited in vain for the purge");
+        seq += 1;
+        send(&[&first, &third], seq..=seq).await;
+        for node in [&first, &third] {
+            reach(node, seq).await;
+            node.store.checkpoint().await.expect("a sound disk");
+        }
     }
-    settle(&[&first, &second, &third], 7).await;
+    let second = cluster.start(2, disk).await;
+    reach(&second, seq).await;
+    // The group goes on behind the copy, also after a crash.
+    seq += 1;
+    send(&[&first, &third], seq..=seq).await;
+    reach(&second, seq).await;
+    let second = cluster.start(2, second.crash()).await;
+    seq += 1;
+    send(&[&second, &first, &third], seq..=seq).await;
+    for node in [&first, &second, &third] {
+        reach(node, seq).await;
+    }
+    settle(&[&first, &second, &third], seq).await;
     assert!(first.store.exports().await.expect("a sound disk").is_empty());
 }
 
