@@ -1,6 +1,6 @@
 //! The web page. Its files are built by `make web`, committed, and embedded here.
 //!
-//! The server inserts nothing but a nonce. Whoever sends spans chooses their names, so the page inserts data only as text, and its
+//! The server inserts nothing but a nonce. Clients choose the names of their spans, so the page inserts data only as text, and its
 //! Content-Security-Policy allows only these files.
 
 use axum::Router;

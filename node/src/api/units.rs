@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tributary_query::source::TimeMs;
+use tributary_rules::parse_duration;
 
 use super::error::{ApiError, excerpt};
 use crate::http::rfc3339;
@@ -25,7 +26,7 @@ pub(super) fn time(name: &str, text: &str) -> Result<TimeMs, ApiError> {
 pub(super) fn duration_ms(name: &str, text: &str) -> Result<TimeMs, ApiError> {
     let seconds = text.parse::<f64>().ok().map(|seconds| (seconds * 1_000.0).round());
     let plain = seconds.filter(|ms| ms.abs() < MAX_MS).map(|ms| ms as TimeMs);
-    plain.or_else(|| with_units(text)).ok_or_else(|| {
+    plain.or_else(|| parse_duration(text).ok()).ok_or_else(|| {
         let text = excerpt(text, 100);
         ApiError::bad_parameter(name, format!("cannot parse {text:?} to a valid duration"))
     })
@@ -36,33 +37,6 @@ pub(super) fn positive_duration(name: &str, text: &str) -> Result<Duration, ApiE
     let ms = u64::try_from(duration_ms(name, text)?).ok().filter(|ms| *ms > 0);
     ms.map(Duration::from_millis)
         .ok_or_else(|| ApiError::bad_parameter(name, "a positive duration is expected"))
-}
-
-/// The units of PromQL durations, in the order in which a duration may use them.
-const UNITS: [(&str, i64); 7] = [
-    ("y", 365 * 86_400_000),
-    ("w", 7 * 86_400_000),
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1_000),
-    ("ms", 1),
-];
-
-fn with_units(text: &str) -> Option<TimeMs> {
-    let mut units = UNITS.iter();
-    let mut total: TimeMs = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let unit_at = rest.find(|c: char| !c.is_ascii_digit())?;
-        let (number, tail) = rest.split_at(unit_at);
-        let number_at = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, after) = tail.split_at(number_at);
-        let (_, ms) = units.find(|(name, _)| *name == unit)?;
-        total = total.checked_add(number.parse::<i64>().ok()?.checked_mul(*ms)?)?;
-        rest = after;
-    }
-    (!text.is_empty() && (total as f64) < MAX_MS).then_some(total)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-// Whoever sends spans chooses their names, so every name enters a query through these functions.
+// Clients choose the names of their spans, so every name enters a query through these functions.
 import type { Labels } from "./api";
 import { MINUTE, SECOND, range, toDuration } from "./time";
 import { region } from "./url";
