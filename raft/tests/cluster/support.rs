@@ -300,14 +300,13 @@ pub(crate) async fn settle(nodes: &[&Node], seq: u64) {
         let status = nodes[0].cluster.status().await;
         let mut replicas = Vec::new();
         for view in nodes.iter().flat_map(|node| node.store.views()) {
-            replicas.push((
-                view.shard(),
-                has(&view, seq),
-                view.replica_digest().await.expect("a sound disk"),
-            ));
+            // A replica cannot be read while it opens its tables again after an error.
+            let Ok(digest) = view.replica_digest().await else { continue };
+            replicas.push((view.shard(), has(&view, seq), digest));
         }
         replicas.sort();
         if is_complete(&status, nodes.len())
+            && replicas.len() == 3 * usize::from(SHARDS)
             && replicas.chunk_by(PartialEq::eq).all(|equal| equal.len() == 3 && equal[0].1)
         {
             return;
@@ -324,7 +323,11 @@ pub(crate) fn join_edge(id: usize, name: &str) -> MetaCommand {
 
 /// A batch with one span, whose watermark is its number in seconds.
 pub(crate) fn batch(shard: u16, seq: u64) -> ProducerMessage {
-    let (tenant, layout, mut content) = (Tenant::default(), Layout::default(), DeltaSet::default());
+    batch_of(Tenant::default(), shard, seq)
+}
+
+pub(crate) fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
+    let (layout, mut content) = (Layout::default(), DeltaSet::default());
     let mut delta = Delta::empty(&layout);
     delta.observe(&layout, seq);
     let mut groups = (0..).map(|number| Group {
