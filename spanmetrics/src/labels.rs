@@ -87,6 +87,11 @@ impl Labels {
         self.len
     }
 
+    /// The memory that the names and values take, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
     /// Keeps the labels whose names pass `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
         let mut kept = Labels::default();

@@ -33,6 +33,8 @@ const DOUBLINGS: std::ops::Range<u32> = 10..41;
 
 impl Layout {
     pub const MAX_BOUNDS: usize = 1024;
+    /// The narrowest window that an edge can be configured with, and that a shard accepts.
+    pub const MIN_WINDOW_MS: u32 = 1000;
 
     /// A layout with the given bounds. `None` unless they ascend strictly and the window divides a day.
     pub fn explicit(window_ms: u32, bounds_ns: Vec<u64>) -> Option<Self> {

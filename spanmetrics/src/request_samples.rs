@@ -2,12 +2,13 @@
 //!
 //! Labels are encoded once, as batches have them, and are only copied from then on. A series costs a hash, and no allocation.
 
+use std::convert::Infallible;
 use std::ops::Range;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
-use crate::sample::{Point, SampleValue, SeriesId, keep_first_values};
+use crate::sample::{Point, SampleValue, SeriesId};
 use crate::tenant::Tenant;
 
 /// Series in the order of the request. One may occur several times.
@@ -32,8 +33,8 @@ struct SeriesEntry {
 pub(crate) struct SampleRow<'a> {
     pub(crate) tenant: &'a Tenant,
     pub(crate) id: SeriesId,
-    labels: &'a [u8],
-    points: &'a [Point],
+    pub(crate) labels: &'a [u8],
+    pub(crate) points: &'a [Point],
 }
 
 pub struct RequestSamplesBuilder {
@@ -54,6 +55,17 @@ impl RequestSamplesBuilder {
 
     /// Adds a series. Its labels become what [`Labels::from_pairs`] would make of them.
     pub fn add(&mut self, labels: &mut Vec<(&str, &str)>, points: &[Point]) {
+        let Ok(()) = self.add_if(labels, points, |_, _, _| Ok::<_, Infallible>(()));
+    }
+
+    /// Adds a series unless `check` fails. It gets the series' id, its labels as they would be stored, and their size in bytes. A series
+    /// without points is left out, and is not checked.
+    pub fn add_if<E>(
+        &mut self,
+        labels: &mut Vec<(&str, &str)>,
+        points: &[Point],
+        check: impl FnOnce(SeriesId, &[(&str, &str)], usize) -> Result<(), E>,
+    ) -> Result<(), E> {
         if !labels.is_sorted_by(|a, b| a.0 < b.0) {
             // The sort is stable, and the last value of a name counts.
             labels.reverse();
@@ -65,7 +77,7 @@ impl RequestSamplesBuilder {
         let mut w = Writer::onto(std::mem::take(&mut self.samples.labels));
         Labels::encode_pairs(labels.iter().copied(), &mut w);
         self.samples.labels = w.into_bytes();
-        self.end_series(begin, points);
+        self.end_series(begin, points, |id, bytes| check(id, labels, bytes))
     }
 
     pub fn finish(self) -> RequestSamples {
@@ -73,18 +85,26 @@ impl RequestSamplesBuilder {
     }
 
     /// Adds the series whose labels are at the end, from `begin` on. A series without points is left out.
-    fn end_series(&mut self, begin: usize, new: &[Point]) {
+    fn end_series<E>(
+        &mut self,
+        begin: usize,
+        new: &[Point],
+        check: impl FnOnce(SeriesId, usize) -> Result<(), E>,
+    ) -> Result<(), E> {
         let RequestSamples { labels, points, series, .. } = &mut self.samples;
         if new.is_empty() {
-            return labels.truncate(begin);
+            labels.truncate(begin);
+            return Ok(());
         }
         let id = SeriesId(self.ids.hash(&labels[begin..]));
+        check(id, labels.len() - begin).inspect_err(|_| labels.truncate(begin))?;
         series.push(SeriesEntry {
             id,
             labels: begin..labels.len(),
             points: points.len()..points.len() + new.len(),
         });
         points.extend_from_slice(new);
+        Ok(())
     }
 }
 
@@ -106,11 +126,6 @@ impl RequestSamples {
         self.labels.len() + size_of_val(&self.points[..]) + size_of_val(&self.series[..])
     }
 
-    /// The id of each series, with about the bytes that it takes in a batch.
-    pub fn series_bytes(&self) -> impl Iterator<Item = (SeriesId, usize)> {
-        self.rows().map(|row| (row.id, row.bytes()))
-    }
-
     pub fn encode(&self, w: &mut Writer) {
         w.str(self.tenant.as_str());
         w.varint_u64(self.series.len() as u64);
@@ -123,7 +138,7 @@ impl RequestSamples {
         for _ in 0..r.varint()? {
             let begin = builder.samples.labels.len();
             builder.samples.labels.extend_from_slice(read_series(r, &mut points)?);
-            builder.end_series(begin, &points);
+            builder.end_series(begin, &points, |_, _| Ok::<_, DecodeError>(()))?;
         }
         Ok(builder.finish())
     }
@@ -135,40 +150,6 @@ impl RequestSamples {
             labels: &self.labels[labels.clone()],
             points: &self.points[points.clone()],
         })
-    }
-}
-
-impl SampleRow<'_> {
-    fn bytes(&self) -> usize {
-        self.labels.len() + size_of_val(self.points)
-    }
-}
-
-/// Cuts rows into parts of about the same size, and returns the number of each row's part. The order stays, so a series with very
-/// many points spreads over several parts, and its first value for a time still arrives first.
-pub(crate) fn with_parts<'a>(
-    rows: Vec<SampleRow<'a>>,
-    parts: u16,
-) -> impl Iterator<Item = (u16, SampleRow<'a>)> {
-    let (all, mut before) = (rows.iter().map(SampleRow::bytes).sum::<usize>(), 0);
-    rows.into_iter().map(move |row| {
-        let part = before * usize::from(parts) / all;
-        before += row.bytes();
-        (part as u16, row)
-    })
-}
-
-/// Writes the series of a tenant as a [`DeltaSet`](crate::DeltaSet) has them. The rows are sorted by id, and those of one series
-/// in the order of their arrival: of two values for one time, the first stays.
-pub(crate) fn write_rows(rows: &[SampleRow<'_>], w: &mut Writer) {
-    let series = || rows.chunk_by(|a, b| a.id == b.id);
-    w.varint_u64(series().count() as u64);
-    let mut points = Vec::new();
-    for rows in series() {
-        points.clear();
-        points.extend(rows.iter().flat_map(|row| row.points));
-        keep_first_values(&mut points);
-        write_series(rows[0].labels, &points, w);
     }
 }
 
@@ -226,8 +207,8 @@ mod tests {
                 prop_assert_eq!(decoded.as_ref(), Ok(&samples));
                 all.push(samples);
             }
-            let expected = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, part.encode())).collect();
-            prop_assert_eq!(WindowDeltas::default().batches(&all, 3, 1, &GroupTable::new(1)), expected);
+            let expected = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, vec![part.encode()])).collect();
+            prop_assert_eq!(WindowDeltas::default().batches(|_| true, &all, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
         }
     }
 }
