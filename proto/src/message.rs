@@ -55,6 +55,15 @@ pub enum Ack {
 }
 
 impl ProducerMessage {
+    /// The size of the encoded counts, samples or exemplars in the message.
+    pub fn payload_bytes(&self) -> usize {
+        match self {
+            ProducerMessage::Batch(DeltaBatch { payload, .. })
+            | ProducerMessage::Exemplars { payload, .. } => payload.len(),
+            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => 0,
+        }
+    }
+
     pub fn producer(&self) -> ProducerId {
         match self {
             ProducerMessage::Watermark { producer, .. }
