@@ -13,6 +13,7 @@ use tributary_spanmetrics::Tenant;
 use crate::account::Account;
 use crate::authorize::{Caller, Denied, Judge, KeyPolicy, Permission};
 use crate::directory::Directory;
+use crate::fair_slots::Share;
 use crate::secret::{Fingerprint, new_secret};
 
 pub struct Access {
@@ -75,6 +76,11 @@ impl Access {
     /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without others may use everything.
     pub fn is_shared(&self, tenant: &Tenant) -> bool {
         !tenant.is_built_in() || !self.directory.borrow().tenants.keys().all(Tenant::is_built_in)
+    }
+
+    /// The part of shared slots that a tenant may hold.
+    pub fn share(&self, tenant: &Tenant) -> Share {
+        if self.is_shared(tenant) { Share::Fair } else { Share::All }
     }
 
     pub fn account(&self, tenant: &Tenant) -> Arc<Account> {

@@ -39,7 +39,7 @@ pub enum Permission {
 /// A request that is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The tenant whose data the request may use. It has a meaning only for [`Permission::Data`].
+    /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may also use its data.
     pub tenant: Tenant,
     /// Whether the answer may contain the state of the cluster and the names of other tenants.
     pub is_operator: bool,
@@ -115,6 +115,10 @@ impl Judge<'_> {
             (_, Permission::Observe | Permission::Operate) if !is_operator => {
                 return Err(Denied::NoOperator);
             }
+            (KeyPolicy::Ignored, Permission::AnyKey) => {
+                let tenant = named.and_then(|name| Tenant::new(name).ok()).unwrap_or_default();
+                return Ok(Caller { tenant, is_operator });
+            }
             (_, Permission::AnyKey | Permission::Observe | Permission::Operate) => {
                 Tenant::default()
             }
@@ -160,8 +164,9 @@ fn with_key(key: &Key, named: Option<&str>, wanted: Permission) -> Result<Caller
         (Role::Tenants { .. }, Permission::Observe | Permission::Operate) => {
             Err(Denied::NoOperator)
         }
-        (Role::Tenants { .. }, Permission::AnyKey) => {
-            Ok(Caller { tenant: Tenant::default(), is_operator: false })
+        (Role::Tenants { tenants, .. }, Permission::AnyKey) => {
+            let tenant = named.and_then(|name| tenants.get(name)).or(tenants.first());
+            Ok(Caller { tenant: tenant.cloned().unwrap_or_default(), is_operator: false })
         }
         (Role::Tenants { tenants, scopes }, Permission::Data(scope)) => {
             if !scopes.contains(&scope) {

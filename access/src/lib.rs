@@ -8,17 +8,21 @@
 //!
 //! - The [`Directory`] lists the tenants and the hashes of all keys. Each change raises its version.
 //! - [`Access`] holds the newest directory that a process has, and an [`Account`] with the use of each tenant.
+//! - [`FairSlots`] let tenants take turns at what they share, such as the slots for queries.
 //! - A [`KeyPolicy`] says whether a port demands keys. It depends on where the node listens, never on the request.
 
 mod access;
 mod account;
+mod active_series;
 mod authorize;
 #[cfg(test)]
 mod authorize_test;
 mod credentials;
 mod directory;
+mod fair_slots;
 mod key;
 mod rate;
+mod rejections;
 mod secret;
 mod share;
 mod tenant;
@@ -27,8 +31,9 @@ pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
 pub use directory::{Directory, DirectoryChange};
+pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};
 pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_secret};
-pub use share::{QueueShare, TenantSlots, fits_share};
-pub use tenant::{Histogram, Limits, MetricRules, Retention, TenantSpec};
+pub use share::{QueueShare, fits_share};
+pub use tenant::{Histogram, Limits, MetricRules, Retention, SeriesLimits, TenantSpec};

@@ -1,10 +1,6 @@
 //! Keeps one tenant from filling what all tenants share.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
-
-use tokio::sync::Semaphore;
-use tributary_spanmetrics::Tenant;
+use std::collections::VecDeque;
 
 /// Whether a tenant may hold `held` of a resource of which `free` remains beside that. So one tenant gets at most a half, two
 /// get a third each, and some is always left for the next one. Network switches divide their buffers by this rule.
@@ -55,25 +51,6 @@ impl QueueShare {
         while let Some(run) = self.runs.front().filter(|run| run.to <= position) {
             self.held -= run.amount;
             self.runs.pop_front();
-        }
-    }
-}
-
-/// A semaphore for each tenant, whose size follows the tenant's limit.
-#[derive(Debug, Default)]
-pub struct TenantSlots(Mutex<BTreeMap<Tenant, (usize, Arc<Semaphore>)>>);
-
-impl TenantSlots {
-    /// After a change of `slots`, requests that hold or await an old slot end as they are.
-    pub fn of(&self, tenant: &Tenant, slots: usize) -> Arc<Semaphore> {
-        let mut by_tenant = self.0.lock().expect("nothing panics while it is held");
-        match by_tenant.get(tenant) {
-            Some((size, semaphore)) if *size == slots => semaphore.clone(),
-            Some(_) | None => {
-                let semaphore = Arc::new(Semaphore::new(slots));
-                by_tenant.insert(tenant.clone(), (slots, semaphore.clone()));
-                semaphore
-            }
         }
     }
 }

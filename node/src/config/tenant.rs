@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tributary_access::{self as access, MetricRules, TenantSpec};
+use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
 use tributary_spanmetrics::{Rename, SpanFilter, SpanRules, Tenant};
 
 use super::checks::{Checks, InvalidValue};
@@ -30,19 +30,6 @@ pub(crate) struct TenantFile {
     limits: Limits,
     #[serde(skip_serializing_if = "is_default")]
     metrics: Metrics,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Limits {
-    #[serde(skip_serializing_if = "is_default")]
-    spans_per_second: Option<u64>,
-    #[serde(skip_serializing_if = "is_default")]
-    samples_per_second: Option<u64>,
-    #[serde(skip_serializing_if = "is_default")]
-    groups: Option<u64>,
-    #[serde(skip_serializing_if = "is_default")]
-    running_queries: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -81,8 +68,6 @@ impl TenantFile {
     }
 
     pub(crate) fn new(name: &Tenant, spec: TenantSpec) -> Self {
-        let access::Limits { spans_per_second, samples_per_second, groups, running_queries } =
-            spec.limits;
         let MetricRules { dimensions, histogram, spans } = spec.metrics;
         let SpanRules { name_by_conventions, rename, leave_out } = spans;
         let histogram = histogram.map(|histogram| match histogram {
@@ -98,7 +83,7 @@ impl TenantFile {
             name: name.to_string(),
             revision: Some(spec.revision),
             retention: spec.retention.into(),
-            limits: Limits { spans_per_second, samples_per_second, groups, running_queries },
+            limits: spec.limits,
             metrics: Metrics { dimensions, histogram, name_by_conventions, rename, leave_out },
         }
     }
@@ -109,7 +94,6 @@ impl TenantFile {
 
     /// `current_revision` stands in for a revision that the file leaves out.
     pub(crate) fn into_spec(self, current_revision: u64) -> TenantSpec {
-        let Limits { spans_per_second, samples_per_second, groups, running_queries } = self.limits;
         let Metrics { dimensions, histogram, name_by_conventions, rename, leave_out } =
             self.metrics;
         let histogram = histogram.map(|buckets| match buckets.buckets_per_doubling {
@@ -121,12 +105,7 @@ impl TenantFile {
         TenantSpec {
             revision: self.revision.unwrap_or(current_revision),
             retention: self.retention.into(),
-            limits: access::Limits {
-                spans_per_second,
-                samples_per_second,
-                groups,
-                running_queries,
-            },
+            limits: self.limits,
             metrics: MetricRules {
                 dimensions,
                 histogram,
@@ -147,14 +126,8 @@ impl TenantFile {
             checks.invalid("name", quoted(&self.name), wanted);
         }
         usual.with(&self.retention).check("retention", &mut checks);
-        let Limits { spans_per_second, samples_per_second, groups, running_queries } = self.limits;
-        for (field, limit) in [
-            ("limits.spans_per_second", spans_per_second),
-            ("limits.samples_per_second", samples_per_second),
-            ("limits.groups", groups),
-            ("limits.running_queries", running_queries),
-        ] {
-            checks.within(field, limit.unwrap_or(1), 1..=1_000_000_000);
+        for (name, limit) in self.limits.by_name() {
+            checks.within(&format!("limits.{name}"), limit, 1..=1_000_000_000);
         }
         checks.section("metrics", |checks| self.metrics.check(checks));
         checks.into_invalid_values()

@@ -132,7 +132,8 @@ fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
 }
 
 fn to_json(tenant: &TenantStatus) -> serde_json::Value {
-    let (total, highest) = (tenant.total.unwrap_or_default(), tenant.highest.unwrap_or_default());
+    let (total, highest) =
+        (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
     let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| json!({ "total": field(&total), "highest": field(&highest), "limit": limit });
     json!({
         "name": tenant.name,
@@ -150,7 +151,7 @@ fn print_table(tenants: &[TenantStatus]) {
         ["NAME", "KEYS", "SPANS/S", "SAMPLES/S", "GROUPS TODAY", "QUERIES"].map(str::to_owned);
     let row = |tenant: &TenantStatus| {
         let (total, highest) =
-            (tenant.total.unwrap_or_default(), tenant.highest.unwrap_or_default());
+            (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
         let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
             Some(limit) => {
                 format!("{:.0} (busiest node: {:.0} of {limit})", field(&total), field(&highest))

@@ -11,9 +11,8 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
 use futures::stream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use tributary_access::{Caller, TenantSlots};
+use tributary_access::{Caller, FairSlots, Share, Slot};
 use tributary_spanmetrics::Naming;
 
 use super::accept;
@@ -41,22 +40,14 @@ impl Default for Options {
 pub struct Scrape {
     options: Arc<Options>,
     edges: Edges,
-    permits: Arc<Semaphore>,
-    /// A tenant with a key gets half of the permits at most.
-    tenant_permits: Arc<TenantSlots>,
+    slots: FairSlots,
     metrics: Arc<ScrapeMetrics>,
 }
 
 impl Scrape {
     pub fn new(options: Options, edges: Edges) -> Self {
-        let permits = Arc::new(Semaphore::new(options.max_concurrent));
-        Scrape {
-            options: Arc::new(options),
-            edges,
-            permits,
-            tenant_permits: Arc::default(),
-            metrics: Arc::default(),
-        }
+        let slots = FairSlots::new(options.max_concurrent);
+        Scrape { options: Arc::new(options), edges, slots, metrics: Arc::default() }
     }
 
     pub fn metrics(&self) -> &Arc<ScrapeMetrics> {
@@ -77,11 +68,10 @@ async fn metrics(
     headers: HeaderMap,
 ) -> Response {
     scrape.metrics.requests.add(1);
-    let max = scrape.options.max_concurrent.div_ceil(if caller.is_operator { 1 } else { 2 });
-    let permits = [scrape.tenant_permits.of(&caller.tenant, max), scrape.permits.clone()];
-    let [Ok(own), Ok(shared)] = permits.map(Semaphore::try_acquire_owned) else {
+    let share = if caller.is_operator { Share::All } else { Share::Fair };
+    let Some(slot) = scrape.slots.try_acquire(&caller.tenant, share) else {
         scrape.metrics.rejected.add(1);
-        let reason = format!("{max} scrapes are already running: try again later\n");
+        let reason = "too many scrapes are already running: try again later\n";
         return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], reason)
             .into_response();
     };
@@ -93,7 +83,7 @@ async fn metrics(
         gzip: use_gzip.then(GzipStream::new),
         began: Instant::now(),
         metrics: scrape.metrics,
-        _permits: [own, shared],
+        _slot: slot,
     };
     let mut response =
         Body::from_stream(stream::try_unfold(Some(body), ResponseBody::next)).into_response();
@@ -112,7 +102,7 @@ struct ResponseBody {
     gzip: Option<GzipStream>,
     began: Instant,
     metrics: Arc<ScrapeMetrics>,
-    _permits: [OwnedSemaphorePermit; 2],
+    _slot: Slot,
 }
 
 impl ResponseBody {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
-use tributary_access::{DirectoryChange, Limits};
+use tributary_access::DirectoryChange;
 use tributary_proto::admin::TenantUse;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
 use tributary_proto::{Metric, MetricValue};
@@ -138,27 +138,19 @@ impl Cluster {
         }
         let counted = self.counted_groups.lock().expect("nothing panics while it is held");
         for (tenant, spec) in &self.node.access.directory().tenants {
-            let Limits { spans_per_second, samples_per_second, groups, running_queries } =
-                spec.limits;
-            let limits = [
-                ("spans_per_second", spans_per_second),
-                ("samples_per_second", samples_per_second),
-                ("groups", groups),
-                ("running_queries", running_queries),
-            ];
-            metrics.extend(limits.into_iter().filter_map(|(name, limit)| {
-                Some(Metric {
-                    name: "tributary_tenant_limit",
-                    help: "A limit of a tenant.",
-                    labels: vec![("tenant", tenant.to_string()), ("limit", name.into())],
-                    value: MetricValue::Gauge(limit? as f64),
-                })
+            metrics.extend(spec.limits.by_name().map(|(name, limit)| Metric {
+                name: "tributary_tenant_limit",
+                help: "A limit of a tenant.",
+                labels: vec![("tenant", tenant.to_string()), ("limit", name.into())],
+                value: MetricValue::Gauge(limit as f64),
             }));
-            metrics.extend(groups.and(counted.get(tenant.as_str())).map(|groups| Metric {
-                name: "tributary_tenant_groups",
-                help: "Groups that have had spans today, of a tenant with a limit of groups.",
-                labels: vec![("tenant", tenant.to_string())],
-                value: MetricValue::Gauge(*groups as f64),
+            metrics.extend(spec.limits.groups.and(counted.get(tenant.as_str())).map(|groups| {
+                Metric {
+                    name: "tributary_tenant_groups",
+                    help: "Groups that have had spans today, of a tenant with a limit of groups.",
+                    labels: vec![("tenant", tenant.to_string())],
+                    value: MetricValue::Gauge(*groups as f64),
+                }
             }));
         }
         metrics

@@ -1,0 +1,66 @@
+//! The samples, data points and log records of a tenant that a node has rejected, by reason.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// How often each reason is logged. Some SDKs do not print what the answer to their request says.
+const LOG_EVERY: Duration = Duration::from_secs(60);
+/// A reason is reported to the tenant until it has not occurred for this long.
+const RECENT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(crate) struct Rejections(BTreeMap<&'static str, OfReason>);
+
+#[derive(Debug)]
+struct OfReason {
+    total: u64,
+    /// The part of `total` since the last pause of [`RECENT`].
+    recent: u64,
+    last: Instant,
+    log_next: Instant,
+}
+
+impl Rejections {
+    /// Returns whether it is time to log this reason.
+    pub(crate) fn add(&mut self, reason: &'static str, count: u64, now: Instant) -> bool {
+        let new = OfReason { total: 0, recent: 0, last: now, log_next: now };
+        let of = self.0.entry(reason).or_insert(new);
+        of.total += count;
+        of.recent = count + if now - of.last < RECENT { of.recent } else { 0 };
+        of.last = now;
+        let is_due = now >= of.log_next;
+        if is_due {
+            of.log_next = now + LOG_EVERY;
+        }
+        is_due
+    }
+
+    pub(crate) fn totals(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.0.iter().map(|(reason, of)| (*reason, of.total))
+    }
+
+    pub(crate) fn recent(&self, now: Instant) -> BTreeMap<String, u64> {
+        let recent = self.0.iter().filter(|(_, of)| now - of.last < RECENT);
+        recent.map(|(reason, of)| ((*reason).to_owned(), of.recent)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_logged_once_a_minute_and_reported_for_ten() {
+        let (mut rejections, began) = (Rejections::default(), Instant::now());
+        let at = |seconds| began + Duration::from_secs(seconds);
+        let logged = [0, 59, 60, 61].map(|seconds| rejections.add("otlp_logs", 2, at(seconds)));
+        assert_eq!(logged, [true, false, true, false]);
+        assert_eq!(rejections.recent(at(660)), [("otlp_logs".to_owned(), 8)].into());
+        assert!(rejections.recent(at(661)).is_empty());
+        rejections.add("otlp_logs", 1, at(661));
+        assert_eq!(rejections.recent(at(661))["otlp_logs"], 1);
+        assert_eq!(Vec::from_iter(rejections.totals()), [("otlp_logs", 9)]);
+    }
+}
