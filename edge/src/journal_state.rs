@@ -28,12 +28,7 @@ use crate::record::{
     DefinitionsRecord, FlushRecord, FlushScope, GroupDefinition, JournalCheckpoint, LastSeqs,
     ProducerCheckpoint, Record, RequestRecord,
 };
-use crate::windows::OpenWindows;
-
-/// A flush is cut into batches of about this size, so that a log of many replicas can hold each as one entry.
-const BATCH_BYTES: usize = 512 << 10;
-/// The size of an encoded delta without its group, in bytes.
-const DELTA_BYTES: usize = 48;
+use crate::windows::{OpenWindows, Payloads};
 
 #[derive(Debug)]
 pub(crate) struct JournalState {
@@ -69,6 +64,12 @@ struct ProducerState {
 /// The batches of one flush. Shards without a batch only receive the flush's watermark.
 pub(crate) type FlushedBatches = Vec<DeltaBatch>;
 
+/// A flush whose record is not in the journal yet. It is encoded already, since the record states the number of its batches.
+pub(crate) struct PreparedFlush {
+    pub(crate) record: FlushRecord,
+    payloads: Payloads,
+}
+
 impl JournalState {
     pub(crate) fn new(groups: Arc<GroupTable>) -> Self {
         JournalState {
@@ -98,7 +99,7 @@ impl JournalState {
                 self.merge(at, request.header.producer, &deltas);
             }
             Record::Samples { producer, content } => self.merge_samples(at, producer, content),
-            Record::Flush(flush) => return Ok(Some(self.flush(at, &flush))),
+            Record::Flush(flush) => return Ok(Some(self.replay_flush(at, flush))),
             Record::Checkpoint(checkpoint) => self.apply_checkpoint(checkpoint),
             Record::Closed { producer } => {
                 self.producers.remove(&producer);
@@ -165,32 +166,24 @@ impl JournalState {
         state.open.deltas().window_ends().next().map(|end| end.0)
     }
 
-    /// The record that flushes a producer's windows to this number of shards, or `None` if there is nothing to flush.
+    /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if there is nothing to flush.
     pub(crate) fn prepare_flush(
         &self,
         producer: ProducerId,
         scope: FlushScope,
         watermark_ms: i64,
         shards: u16,
-    ) -> Option<FlushRecord> {
-        let state = self.producers.get(&producer)?;
-        let sample_bytes = state.open.sample_bytes(shards);
-        let parts = || {
-            let group_bytes = self.groups.bytes() / self.groups.len().max(1);
-            let bytes = state.open.len(scope, watermark_ms) * (group_bytes + DELTA_BYTES);
-            let sample_bytes = sample_bytes.iter().max().unwrap_or(&0);
-            let parts = (bytes / usize::from(shards) + sample_bytes) / BATCH_BYTES + 1;
-            parts.min(usize::from(u16::MAX / shards)) as u16
-        };
-        state.open.would_take(scope, watermark_ms).then(|| FlushRecord {
-            producer,
-            scope,
-            watermark_ms,
-            last_seqs: padded(&state.last_seqs, shards.into()),
-            shards: state.open.shards(scope, watermark_ms, &sample_bytes, &self.groups),
-            // A shard that has the number of a damaged producer's first part may have counted the others with it.
-            parts: if state.is_damaged { 1 } else { parts() },
-        })
+    ) -> Option<PreparedFlush> {
+        let state = self.producers.get(&producer);
+        let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
+        // A shard that has the number of a damaged producer's first batch may have counted the others with it.
+        let max_batches = |_| if state.is_damaged { 1 } else { usize::MAX };
+        let payloads = state.open.batches(scope, watermark_ms, shards, max_batches, &self.groups);
+        let counts = payloads.iter().map(|(shard, all)| (ShardId(*shard), all.len() as u32));
+        let last_seqs = padded(&state.last_seqs, shards.into());
+        let record =
+            FlushRecord { producer, scope, watermark_ms, last_seqs, batches: counts.collect() };
+        Some(PreparedFlush { record, payloads })
     }
 
     /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the outbox.
@@ -264,6 +257,11 @@ impl JournalState {
         open.fold((0, 0), |(deltas, bytes), of| (deltas + of.len(), bytes + of.bytes()))
     }
 
+    /// The memory of a producer's open windows and samples.
+    pub(crate) fn open_bytes(&self, producer: ProducerId) -> usize {
+        self.producers.get(&producer).map_or(0, |state| state.open.bytes())
+    }
+
     pub(crate) fn totals_bytes(&self) -> usize {
         self.producers.values().map(|state| state.totals.bytes()).sum()
     }
@@ -312,28 +310,35 @@ impl JournalState {
         Ok(deltas)
     }
 
-    fn flush(&mut self, at: Index, flush: &FlushRecord) -> FlushedBatches {
-        let running_ms = self.running_ms;
-        self.set_last_seqs(flush.producer, &flush.last_seqs);
+    fn replay_flush(&mut self, at: Index, record: FlushRecord) -> FlushedBatches {
+        self.set_last_seqs(record.producer, &record.last_seqs);
+        let FlushRecord { producer, scope, watermark_ms, last_seqs, batches } = &record;
+        let max_batches = |shard| batches.get(&ShardId(shard)).map_or(1, |count| *count as usize);
+        let (open, shards) = (&self.producers[producer].open, last_seqs.len() as u16);
+        let payloads = open.batches(*scope, *watermark_ms, shards, max_batches, &self.groups);
+        self.flush(at, PreparedFlush { record, payloads })
+    }
+
+    /// Applies the flush whose record has the index `at`. No other record may have been applied since it was prepared.
+    pub(crate) fn flush(&mut self, at: Index, prepared: PreparedFlush) -> FlushedBatches {
+        let (PreparedFlush { record: flush, mut payloads }, running_ms) =
+            (prepared, self.running_ms);
         let state = self.producer(flush.producer);
-        state.last_seqs = last_seqs_after(flush);
+        state.last_seqs = last_seqs_after(&flush);
         state.watermark_ms = Some(flush.watermark_ms);
         let taken = state.open.take(flush.scope, flush.watermark_ms);
         state.totals.add(&taken.deltas, WindowEnd(running_ms));
-        let (shards, parts) = (flush.last_seqs.len() as u16, flush.parts);
-        let mut payloads = taken.deltas.batches(&taken.samples, shards, parts, &self.groups);
-        let mut batches = Vec::with_capacity(flush.shards.len() * usize::from(parts));
-        for shard in &flush.shards {
+        let mut batches = Vec::new();
+        for (&shard, &count) in &flush.batches {
             let last_seq = flush.last_seqs[usize::from(shard.0)];
-            for part in 0..parts {
-                // Hashes may have left nothing for this part, or damage. Send an empty batch, so that the numbers have
-                // no gap.
-                let payload = payloads.remove(&(shard.0 * parts + part));
-                let payload = payload.unwrap_or_else(|| DeltaSet::default().encode());
-                let seq = Seq(last_seq.0 + 1 + u64::from(part));
-                // The windows are complete once the last part is there.
-                let watermark_ms = if part + 1 == parts { flush.watermark_ms } else { i64::MIN };
-                batches.push(batch(flush.producer, *shard, seq, watermark_ms, payload));
+            let mut of_shard = payloads.remove(&shard.0).unwrap_or_default();
+            // Damage may have left less data. Empty batches keep the numbers without a gap.
+            of_shard.resize_with(count as usize, || DeltaSet::default().encode());
+            for (number, payload) in (1..=count).zip(of_shard) {
+                let seq = Seq(last_seq.0 + u64::from(number));
+                // The windows are complete once the last batch is there.
+                let watermark_ms = if number == count { flush.watermark_ms } else { i64::MIN };
+                batches.push(batch(flush.producer, shard, seq, watermark_ms, payload));
             }
         }
         if !payloads.is_empty() {
@@ -402,15 +407,15 @@ fn padded(last_seqs: &LastSeqs, shards: usize) -> LastSeqs {
 /// The last batch number given to each shard, including the batches of this flush.
 fn last_seqs_after(flush: &FlushRecord) -> LastSeqs {
     let mut last_seqs = flush.last_seqs.clone();
-    for shard in &flush.shards {
+    for (shard, count) in &flush.batches {
         if let Some(seq) = last_seqs.get_mut(usize::from(shard.0)) {
-            *seq = Seq(seq.0 + u64::from(flush.parts));
+            *seq = Seq(seq.0 + u64::from(*count));
         }
     }
     last_seqs
 }
 
-fn batch(
+pub(crate) fn batch(
     producer: ProducerId,
     shard: ShardId,
     seq: Seq,

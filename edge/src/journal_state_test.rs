@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use tributary_proto::{BootId, EdgeId};
-use tributary_spanmetrics::{ConfigVersion, Group, Tenant};
+use tributary_spanmetrics::{BATCH_TARGET_BYTES, ConfigVersion, Group, Tenant};
 
 use super::*;
 use crate::answer::TraceAnswer;
@@ -107,7 +107,7 @@ impl TestEdge {
             writeln!(self.script, "- {what}: nothing to take").unwrap();
             return None;
         };
-        let at = self.append(Record::Flush(flush));
+        let at = self.append(Record::Flush(flush.record));
         let named =
             self.unstored[&at].iter().map(|batch| format!(" {}#{}", batch.shard, batch.seq));
         let named: String = named.collect();
@@ -293,8 +293,8 @@ fn many_samples_are_cut_into_parts() {
     }
     state.merge_samples(Index(1), producer(1), samples.finish());
     let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
-    let largest = state.flush(Index(2), &flush).iter().map(|batch| batch.payload.len()).max();
-    assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_BYTES), "{largest:?}");
+    let largest = state.flush(Index(2), flush).iter().map(|batch| batch.payload.len()).max();
+    assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_TARGET_BYTES), "{largest:?}");
 }
 
 #[test]
@@ -308,8 +308,8 @@ fn many_points_of_one_series_are_cut_into_parts() {
     }
     let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
     let mut all = DeltaSet::default();
-    for batch in state.flush(Index(40), &flush) {
-        assert!(batch.payload.len() < 2 * BATCH_BYTES);
+    for batch in state.flush(Index(40), flush) {
+        assert!(batch.payload.len() < 2 * BATCH_TARGET_BYTES);
         all.merge(DeltaSet::decode(&batch.payload).expect("valid"));
     }
     let series = all.tenants.values().flat_map(|tenant| tenant.samples.values());
@@ -317,27 +317,40 @@ fn many_points_of_one_series_are_cut_into_parts() {
 }
 
 #[test]
-fn a_large_flush_is_cut_into_parts_and_the_last_one_carries_the_watermark() {
-    let mut edge = TestEdge::new();
-    edge.boot(1);
-    edge.request(1, &[("cart", 10), ("pay", 10), ("mail", 10), ("search", 10)]);
-    let flush = edge.state.prepare_flush(producer(1), ENDED, 10_000, SHARDS).expect("has data");
-    assert_eq!(flush.parts, 1);
-    let whole = edge.state.groups.clone();
-    let at = edge.append(Record::Flush(FlushRecord { parts: 5, ..flush }));
-    assert!(whole.len() == 4);
-    let batches = edge.unstored[&at].clone();
-    assert_eq!(spans(&batches).len(), 4, "each group is in one part");
-    for of_shard in batches.chunk_by(|a, b| a.shard == b.shard) {
-        let seqs: Vec<_> = of_shard.iter().map(|batch| batch.seq.0).collect();
-        assert_eq!(seqs, [1, 2, 3, 4, 5]);
-        let watermarks: Vec<_> = of_shard.iter().map(|batch| batch.watermark_ms).collect();
-        assert_eq!(watermarks, [i64::MIN, i64::MIN, i64::MIN, i64::MIN, 10_000]);
+fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the_watermark() {
+    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let groups =
+        (0..).map(|number| Group { span_name: format!("{number:1024}"), ..Group::default() });
+    let groups = groups.filter(|group| group.id(&tenant).shard(SHARDS) == 0).take(2000);
+    let (mut deltas, mut definitions) = (RequestDeltas::new(layout.id()), Vec::new());
+    let window = deltas.add_window(WindowEnd(10_000));
+    for (number, group) in (0..).map(GroupNumber).zip(groups) {
+        deltas.add_cell(GroupIndex(u32::MAX), number, window, 0, 3000);
+        definitions.push(GroupDefinition { number, tenant: tenant.clone(), group });
     }
-    edge.crash();
-    edge.request(1, &[("cart", 20)]);
-    let next = edge.flush(1, ENDED, 20).expect("a window ended");
-    assert_eq!(edge.unstored[&next][0].seq, Seq(6));
+    let Record::Request(RequestRecord { header, .. }) = request(1, &[]) else { unreachable!() };
+    let define =
+        DefinitionsRecord { producer: producer(1), layouts: vec![layout], groups: definitions };
+    let [mut live, mut replayed] = [state(), state()];
+    for state in [&mut live, &mut replayed] {
+        state.apply(Index(1), Record::Definitions(define.clone())).unwrap();
+        state.apply(Index(2), Record::decode(&header.record(&deltas)).unwrap()).unwrap();
+    }
+    let flush = live.prepare_flush(producer(1), ENDED, 10_000, SHARDS).expect("has data");
+    let again = replayed.apply(Index(3), Record::Flush(flush.record.clone())).unwrap();
+    let batches = live.flush(Index(3), flush);
+    assert!(again.as_ref() == Some(&batches));
+    let numbers = batches.iter().map(|batch| (batch.shard.0, batch.seq.0, batch.watermark_ms));
+    let none = i64::MIN;
+    assert_eq!(Vec::from_iter(numbers), [(0, 1, none), (0, 2, none), (0, 3, none), (0, 4, 10_000)]);
+    assert!(batches.iter().all(|batch| batch.payload.len() < BATCH_TARGET_BYTES + 2000));
+    let mut sum = DeltaSet::default();
+    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(&batch.payload).unwrap()));
+    assert_eq!(
+        sum.tenants[&tenant].layouts.values().map(|of| of.groups.len()).sum::<usize>(),
+        2000
+    );
+    assert_eq!(replayed.last_seq(producer(1), ShardId(0)), Seq(4));
 }
 
 #[test]
@@ -349,8 +362,7 @@ fn a_flush_without_data_has_no_batches_and_needs_no_ack() {
         scope: FlushScope::All,
         watermark_ms: 0,
         last_seqs: last_seqs.clone(),
-        shards: BTreeSet::new(),
-        parts: 1,
+        batches: BTreeMap::new(),
     };
     let flushed = state.apply(Index(9), Record::Flush(flush)).expect("a flush refers to no group");
     let flushed = flushed.expect("a flush returns batches");

@@ -25,7 +25,11 @@ use tributary_journal::log::Index;
 use tributary_journal::log::streams::{
     self, MIN_SEGMENTS, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
 };
-use tributary_proto::{ProducerMessage, ShardId};
+use tributary_proto::{ProducerMessage, ShardId, off_runtime_if_large};
+use tributary_spanmetrics::DeltaSet;
+
+use crate::journal_state::batch;
+use crate::metrics::EdgeMetrics;
 
 /// The size of a segment, in bytes. Disk space is freed by whole segments.
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -81,13 +85,16 @@ impl Outbox {
     pub(crate) async fn append(
         &self,
         messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
+        metrics: &EdgeMetrics,
     ) -> Result<(), StreamError> {
         while !messages.is_empty() {
-            let mut appends = Vec::new();
+            let (mut appends, mut encoded_bytes) = (Vec::new(), 0);
             for (shard, messages) in messages.iter() {
                 let (mut records, mut bytes) = (Vec::new(), 0);
                 for message in messages {
-                    let record = encode_message(message);
+                    // Labels that repeat compress so well that one append can stand for very many bytes.
+                    encoded_bytes += message.payload_bytes();
+                    let record = off_runtime_if_large(encoded_bytes, || encode_message(message));
                     bytes += record.len();
                     if bytes > self.most_bytes && !records.is_empty() {
                         break;
@@ -102,17 +109,29 @@ impl Outbox {
                 appends.push(async move { (*shard, count, ack.synced().await) });
             }
             let mut done = Ok(());
-            for (shard, mut count, appended) in join_all(appends).await {
-                if let Err(StreamError::TooLarge { bytes, .. }) = appended {
-                    error!(
-                        shard = shard.0,
-                        bytes,
-                        "a batch is too large for the outbox, and is dropped: allow more with edge.outbox.limit"
-                    );
-                    count = 1;
-                } else if let Err(error) = appended {
-                    done = Err(error);
-                    continue;
+            for (shard, count, appended) in join_all(appends).await {
+                let first = messages.get_mut(&shard).and_then(|messages| messages.first_mut());
+                match (appended, first) {
+                    (Ok(()), _) => {}
+                    // Only the flush of a damaged journal is not cut into small batches. The shard still needs the number.
+                    (
+                        Err(StreamError::TooLarge { bytes, .. }),
+                        Some(ProducerMessage::Batch(lost)),
+                    ) => {
+                        error!(
+                            shard = shard.0,
+                            bytes,
+                            "a batch is too large for the outbox: its counts are lost, and an empty batch takes its place"
+                        );
+                        metrics.batches_dropped.add(1);
+                        let empty = DeltaSet::default().encode();
+                        *lost = batch(lost.producer, shard, lost.seq, lost.watermark_ms, empty);
+                        continue;
+                    }
+                    (Err(error), _) => {
+                        done = Err(error);
+                        continue;
+                    }
                 }
                 if let Entry::Occupied(mut of_shard) = messages.entry(shard) {
                     of_shard.get_mut().drain(..count);
@@ -170,4 +189,35 @@ impl Outbox {
 
 fn stream(shard: ShardId) -> StreamId {
     StreamId(shard.0.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_journal::decode_message;
+    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_proto::{BootId, EdgeId, ProducerId, Seq, Shutdown};
+    use xxhash_rust::xxh3::xxh3_64;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_that_does_not_fit_is_replaced_by_an_empty_one_with_its_number() {
+        let opened = Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20).await;
+        let (service, outbox) = opened.unwrap();
+        let (_runs, stops) = Shutdown::channel();
+        tokio::spawn(service.run(stops));
+        let (producer, shard) =
+            (ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) }, ShardId(0));
+        let message =
+            |seq, payload| ProducerMessage::Batch(batch(producer, shard, Seq(seq), 5, payload));
+        let noise = (0..1u32 << 19).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
+        let mut messages = [(shard, vec![message(1, noise.collect()), message(2, vec![7])])].into();
+        let metrics = EdgeMetrics::default();
+        outbox.append(&mut messages, &metrics).await.unwrap();
+        let stored = outbox.read(shard, Index(0)).await.unwrap();
+        let stored =
+            Vec::from_iter(stored.iter().map(|(_, record)| decode_message(record).unwrap()));
+        assert_eq!(stored, [message(1, DeltaSet::default().encode()), message(2, vec![7])]);
+        assert_eq!(metrics.batches_dropped.get(), 1);
+    }
 }

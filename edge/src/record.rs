@@ -11,7 +11,7 @@
 //! Each [`FlushRecord`] and each [`JournalCheckpoint`] states the last batch numbers given out before it. By them a
 //! replay recognizes whether a damaged record was a flush (decision 0009).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tributary_journal::log::Index;
@@ -89,10 +89,8 @@ pub(crate) struct FlushRecord {
     pub(crate) watermark_ms: i64,
     /// The last batch number given to each shard before this flush.
     pub(crate) last_seqs: LastSeqs,
-    /// The shards that have batches in this flush.
-    pub(crate) shards: BTreeSet<ShardId>,
-    /// The number of batches for each of these shards.
-    pub(crate) parts: u16,
+    /// The number of batches for each shard that has any in this flush.
+    pub(crate) batches: BTreeMap<ShardId, u32>,
 }
 
 /// The state of the journal at this point, so that earlier records can be trimmed. A producer that is missing here is
@@ -278,9 +276,11 @@ impl FlushRecord {
         self.scope.encode(w);
         w.signed(self.watermark_ms);
         encode_last_seqs(&self.last_seqs, w);
-        w.varint(self.shards.len() as u64);
-        self.shards.iter().for_each(|shard| w.varint(shard.0));
-        w.varint(self.parts);
+        w.varint(self.batches.len() as u64);
+        for (shard, count) in &self.batches {
+            w.varint(shard.0);
+            w.varint(*count);
+        }
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -289,11 +289,7 @@ impl FlushRecord {
             scope: FlushScope::decode(r)?,
             watermark_ms: r.signed()?,
             last_seqs: decode_last_seqs(r)?,
-            shards: shards(r)?,
-            parts: u16::try_from(r.varint()?)
-                .ok()
-                .filter(|parts| *parts > 0)
-                .ok_or(DecodeError::Bad("parts of a flush"))?,
+            batches: batch_counts(r)?,
         })
     }
 }
@@ -361,16 +357,17 @@ fn producer(r: &mut Reader<'_>) -> Result<ProducerId, DecodeError> {
     ProducerId::from_bytes(&bytes).ok_or(DecodeError::Bad("producer"))
 }
 
-fn shards(r: &mut Reader<'_>) -> Result<BTreeSet<ShardId>, DecodeError> {
-    let mut shards = BTreeSet::new();
+fn batch_counts(r: &mut Reader<'_>) -> Result<BTreeMap<ShardId, u32>, DecodeError> {
+    let mut counts = BTreeMap::new();
     for _ in 0..r.varint()? {
         let shard = u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?;
-        if shards.last() >= Some(&ShardId(shard)) {
+        if counts.keys().next_back() >= Some(&ShardId(shard)) {
             return Err(DecodeError::Bad("shard: out of order"));
         }
-        shards.insert(ShardId(shard));
+        let count = u32::try_from(r.varint()?).ok().filter(|count| *count > 0);
+        counts.insert(ShardId(shard), count.ok_or(DecodeError::Bad("batches of a flush"))?);
     }
-    Ok(shards)
+    Ok(counts)
 }
 
 fn encode_last_seqs(last_seqs: &LastSeqs, w: &mut Writer) {
@@ -391,10 +388,10 @@ mod tests {
     fn records() -> [Record; 10] {
         let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
         let last_seqs = vec![Seq(0), Seq(700)];
-        let shards = BTreeSet::from([ShardId(0), ShardId(300)]);
+        let batches = BTreeMap::from([(ShardId(0), 1), (ShardId(300), 3)]);
         let flush = |scope| {
-            let (last_seqs, shards) = (last_seqs.clone(), shards.clone());
-            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, shards, parts: 3 }
+            let (last_seqs, batches) = (last_seqs.clone(), batches.clone());
+            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, batches }
         };
         let checkpoint =
             |is_damaged| ProducerCheckpoint { producer, is_damaged, last_seqs: last_seqs.clone() };
@@ -464,8 +461,8 @@ mod tests {
     fn a_flush_that_names_a_shard_twice_is_rejected() {
         let flush = records().into_iter().find(|record| matches!(record, Record::Flush(_)));
         let mut bytes = flush.expect("there are flushes").encode();
-        let shards = bytes.len() - 4;
-        bytes.splice(shards.., [5, 5, 1]);
+        let shards = bytes.len() - 5;
+        bytes.splice(shards.., [5, 1, 5, 1]);
         let refused = Record::decode(&bytes.into());
         assert_eq!(refused, Err(DecodeError::Bad("shard: out of order")));
     }
@@ -483,9 +480,9 @@ mod tests {
         "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb17882701\
          02ac02010000000000000001a09c0101ac02040c",
         "0307 producer 0764656661756c7401010161016201020000000000000040",
-        "0309 producer 01e0d403010200bc050200ac0203",
-        "0309 producer 02010200bc050200ac0203",
-        "0309 producer 03010200bc050200ac0203",
+        "0309 producer 01e0d403010200bc05020001ac0203",
+        "0309 producer 02010200bc05020001ac0203",
+        "0309 producer 03010200bc05020001ac0203",
         "030802 producer 000200bc05 producer 010200bc0501f403",
         "03080000",
         "0305 producer ",

@@ -62,7 +62,7 @@ async fn run(
     let (_outbox_runs, outbox_stops) = Shutdown::channel();
     tokio::spawn(service.run(outbox_stops));
     let messages = messages.into_iter().collect();
-    outbox.append(&mut BTreeMap::from([(SHARD, messages)])).await.expect("has room");
+    outbox.append(&mut BTreeMap::from([(SHARD, messages)]), &metrics).await.expect("has room");
     let (latest, receiver) = watch::channel(Latest::default());
     let closed = Arc::new(Notify::new());
     let sender = ShardSender {

@@ -58,7 +58,7 @@ impl World {
     fn flush(&mut self, to_s: i64) {
         let flush =
             self.state.prepare_flush(PRODUCER, ENDED, to_s * 1000, 4).expect("has something");
-        self.state.apply(Index(self.next), Record::Flush(flush)).expect("names nothing");
+        self.state.apply(Index(self.next), Record::Flush(flush.record)).expect("names nothing");
         self.next += 1;
     }
 

@@ -2,10 +2,9 @@
 //!
 //! They know the first journal record that contributed to them, since the journal must keep all records from there on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tributary_journal::log::Index;
-use tributary_proto::ShardId;
 use tributary_spanmetrics::{
     GroupTable, Layout, RequestDeltas, RequestSamples, WindowDeltas, WindowEnd,
 };
@@ -22,11 +21,13 @@ pub(crate) struct OpenWindows {
     first_with_samples: Option<Index>,
 }
 
-/// The content of a flush, and the first journal record that is needed to derive it again.
+/// The encoded batches of a flush, by the number of their shard.
+pub(crate) type Payloads = BTreeMap<u16, Vec<Vec<u8>>>;
+
+/// The windows of a flush, and the first journal record that is needed to derive it again.
 #[derive(Debug, Default)]
 pub(crate) struct FlushedWindows {
     pub(crate) deltas: WindowDeltas,
-    pub(crate) samples: Vec<RequestSamples>,
     pub(crate) first_needed: Option<Index>,
 }
 
@@ -37,6 +38,10 @@ impl OpenWindows {
 
     pub(crate) fn deltas(&self) -> &WindowDeltas {
         &self.deltas
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.deltas.bytes() + self.samples.iter().map(RequestSamples::bytes).sum::<usize>()
     }
 
     /// The first record that contributed to an open window or sample.
@@ -71,42 +76,26 @@ impl OpenWindows {
             || self.first.keys().any(|end| takes(scope, watermark_ms, *end))
     }
 
-    /// The number of deltas in a flush: one for each group and window.
-    pub(crate) fn len(&self, scope: FlushScope, watermark_ms: i64) -> usize {
-        self.deltas.len_of(|end| takes(scope, watermark_ms, end))
-    }
-
-    /// The shards that have a batch in a flush. `sample_bytes` has an entry for each shard.
-    pub(crate) fn shards(
+    /// Encodes the batches of a flush, by shard. See [`WindowDeltas::batches`].
+    pub(crate) fn batches(
         &self,
         scope: FlushScope,
         watermark_ms: i64,
-        sample_bytes: &[usize],
+        shards: u16,
+        max_batches: impl Fn(u16) -> usize,
         groups: &GroupTable,
-    ) -> BTreeSet<ShardId> {
-        let shards = sample_bytes.len() as u16;
+    ) -> Payloads {
         let passes = |end| takes(scope, watermark_ms, end);
-        let of_spans = self.deltas.shards(passes, shards, groups);
-        let of_samples = (0..shards).zip(sample_bytes).filter(|(_, bytes)| **bytes > 0);
-        of_spans.into_iter().chain(of_samples.map(|(shard, _)| shard)).map(ShardId).collect()
-    }
-
-    /// The size of the samples for each shard.
-    pub(crate) fn sample_bytes(&self, shards: u16) -> Vec<usize> {
-        let mut of_shards = vec![0; shards.into()];
-        for (id, bytes) in self.samples.iter().flat_map(RequestSamples::series_bytes) {
-            of_shards[usize::from(id.shard(shards))] += bytes;
-        }
-        of_shards
+        self.deltas.batches(passes, &self.samples, shards, max_batches, groups)
     }
 
     pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> FlushedWindows {
         let deltas = self.deltas.take(|end| takes(scope, watermark_ms, end));
-        let samples = std::mem::take(&mut self.samples);
+        self.samples.clear();
         let windows = self.first.extract_if(.., |end, _| takes(scope, watermark_ms, *end));
         let first_needed =
             windows.map(|(_, first)| first).chain(self.first_with_samples.take()).min();
-        FlushedWindows { deltas, samples, first_needed }
+        FlushedWindows { deltas, first_needed }
     }
 }
 
@@ -193,7 +182,8 @@ mod tests {
         with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
         open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));
-        let taken = open.take(ENDED, 0);
-        assert!(!taken.samples.is_empty() && open.is_empty());
+        assert_eq!(open.batches(ENDED, 0, 4, |_| 1, &GroupTable::new(1)).len(), 1);
+        open.take(ENDED, 0);
+        assert!(open.is_empty());
     }
 }

@@ -74,18 +74,25 @@ pub struct Interned {
 const OVERFLOW: &str = "otel.metric.overflow";
 /// A tenant with this many overflow groups gets further ones without a service: clients choose the names of services too.
 const MAX_OVERFLOW_GROUPS: usize = 5_000;
+/// The reserves of all tenants together are this fraction of the memory for groups, which they can exceed by as much.
+const RESERVE_FRACTION: usize = 16;
+/// The memory of a group beside its encoding, with the default buckets and two open windows.
+const USUAL_GROUP_BYTES: usize = 512;
 
 /// How many groups single tenants may have in the table.
 #[derive(Clone, Debug, Default)]
 pub struct TenantLimits {
     pub by_tenant: BTreeMap<Tenant, usize>,
-    /// Whether a tenant may have only as many groups as the table has room left, so that others find room too.
+    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room left, so that others find room too.
     pub is_shared: bool,
 }
 
 #[derive(Debug)]
 pub struct GroupTable {
     limit: AtomicUsize,
+    /// See [`GroupTable::set_memory`].
+    limit_bytes: AtomicUsize,
+    other_bytes: AtomicUsize,
     table: RwLock<Table>,
     /// The current generation; it changes only under the table's write lock. It has its own lock so that
     /// requests without new groups need not wait for the table.
@@ -97,13 +104,29 @@ struct Table {
     by_id: HashTable<u32>,
     entries: Vec<GroupEntry>,
     tenants: Vec<Tenant>,
-    /// For each of `tenants`, the number of its active groups, and of its active overflow groups.
-    counts: Vec<[usize; 2]>,
+    /// What each of `tenants` has of the table.
+    usage: Vec<TenantUsage>,
     tenant_limits: TenantLimits,
     free: Vec<u32>,
     retired: Vec<RetiredGroups>,
     next_number: u32,
     encoded_bytes: usize,
+}
+
+/// The active groups of a tenant.
+#[derive(Clone, Copy, Debug, Default)]
+struct TenantUsage {
+    groups: usize,
+    overflow_groups: usize,
+    encoded_bytes: usize,
+}
+
+/// The limits of the table at one moment.
+#[derive(Clone, Copy)]
+struct Capacity {
+    groups: usize,
+    bytes: usize,
+    other_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -148,7 +171,7 @@ impl GroupTable {
             by_id: HashTable::new(),
             entries: Vec::new(),
             tenants: Vec::new(),
-            counts: Vec::new(),
+            usage: Vec::new(),
             tenant_limits: TenantLimits::default(),
             free: Vec::new(),
             retired: Vec::new(),
@@ -157,6 +180,8 @@ impl GroupTable {
         };
         GroupTable {
             limit: AtomicUsize::new(limit),
+            limit_bytes: AtomicUsize::new(usize::MAX),
+            other_bytes: AtomicUsize::new(0),
             table: RwLock::new(table),
             generation: Mutex::new(Generation(Arc::default())),
         }
@@ -175,6 +200,12 @@ impl GroupTable {
         self.limit.store(limit, Relaxed);
     }
 
+    /// Limits the memory of the groups. `other_bytes` is what they take outside the table, in totals and open windows.
+    pub fn set_memory(&self, limit_bytes: usize, other_bytes: usize) {
+        self.limit_bytes.store(limit_bytes, Relaxed);
+        self.other_bytes.store(other_bytes, Relaxed);
+    }
+
     /// Changes the limits of tenants. They too apply only to new groups.
     pub fn set_tenant_limits(&self, limits: TenantLimits) {
         self.writing().tenant_limits = limits;
@@ -182,10 +213,7 @@ impl GroupTable {
 
     /// The memory that the table uses, in bytes.
     pub fn bytes(&self) -> usize {
-        let table = self.reading();
-        table.entries.capacity() * size_of::<GroupEntry>()
-            + table.by_id.allocation_size()
-            + table.encoded_bytes
+        self.reading().bytes()
     }
 
     /// The number of active groups.
@@ -206,8 +234,13 @@ impl GroupTable {
     ) {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
+        let capacity = Capacity {
+            groups: self.limit.load(Relaxed),
+            bytes: self.limit_bytes.load(Relaxed),
+            other_bytes: self.other_bytes.load(Relaxed),
+        };
         for (at, (id, encoded)) in wanted.enumerate() {
-            found(at, table.intern(tenant_at, id, encoded, self.limit.load(Relaxed)));
+            found(at, table.intern(tenant_at, id, encoded, capacity));
         }
     }
 
@@ -296,11 +329,17 @@ impl Definitions<'_> {
 }
 
 impl Table {
+    fn bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<GroupEntry>()
+            + self.by_id.allocation_size()
+            + self.encoded_bytes
+    }
+
     fn tenant(&mut self, tenant: &Tenant) -> u32 {
         let found = self.tenants.iter().position(|known| known == tenant);
         let at = found.unwrap_or_else(|| {
             self.tenants.push(tenant.clone());
-            self.counts.push([0; 2]);
+            self.usage.push(TenantUsage::default());
             self.tenants.len() - 1
         });
         at as u32
@@ -311,10 +350,10 @@ impl Table {
         self.by_id.find(hash(id), |&slot| entries[slot as usize].id == id).copied()
     }
 
-    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], limit: usize) -> Interned {
+    fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], capacity: Capacity) -> Interned {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
-            None if self.has_room(tenant, limit) => {
+            None if self.has_room(tenant, capacity) => {
                 let slot = self.add(tenant, id, encoded, false);
                 self.interned(slot, false)
             }
@@ -325,12 +364,26 @@ impl Table {
         }
     }
 
-    fn has_room(&self, tenant: u32, limit: usize) -> bool {
-        let [own, _] = self.counts[tenant as usize];
+    fn has_room(&self, tenant: u32, capacity: Capacity) -> bool {
+        let own = self.usage[tenant as usize];
         let TenantLimits { by_tenant, is_shared } = &self.tenant_limits;
-        let free = limit.saturating_sub(self.by_id.len());
-        free > if *is_shared { own } else { 0 }
-            && by_tenant.get(&self.tenants[tenant as usize]).is_none_or(|limit| own < *limit)
+        let used_bytes = self.bytes() + capacity.other_bytes;
+        let free = capacity.groups.saturating_sub(self.by_id.len());
+        let free_bytes = capacity.bytes.saturating_sub(used_bytes);
+        let fits = if *is_shared {
+            // All groups count alike for the memory that is not their encoding. So a tenant whose spans fill very many open windows is
+            // charged too little, and each tenant has a reserve that nothing can take from it.
+            let bytes_of_each = (used_bytes - self.encoded_bytes) / self.by_id.len().max(1);
+            let reserve_bytes = capacity.bytes / RESERVE_FRACTION / self.tenants.len();
+            free > own.groups
+                && (free_bytes > own.encoded_bytes + own.groups * bytes_of_each
+                    || reserve_bytes > own.encoded_bytes + own.groups * USUAL_GROUP_BYTES)
+        } else {
+            free > 0 && free_bytes > 0
+        };
+        fits && by_tenant
+            .get(&self.tenants[tenant as usize])
+            .is_none_or(|limit| own.groups < *limit)
     }
 
     /// Finds or adds the overflow group that stands for an encoded group.
@@ -339,7 +392,7 @@ impl Table {
         let dimensions = Labels::from_pairs([(OVERFLOW, "true")]);
         let mut overflow = Group { span_name: String::new(), dimensions, ..group };
         let name = &self.tenants[tenant as usize];
-        let [_, overflow_groups] = self.counts[tenant as usize];
+        let TenantUsage { overflow_groups, .. } = self.usage[tenant as usize];
         let mut id = overflow.id(name);
         if overflow_groups >= MAX_OVERFLOW_GROUPS && self.find(id).is_none() {
             overflow.service.clear();
@@ -385,8 +438,10 @@ impl Table {
 
     fn index(&mut self, slot: u32) {
         let entries = &self.entries;
-        let GroupEntry { id, tenant, is_overflow, .. } = entries[slot as usize];
-        self.counts[tenant as usize][usize::from(is_overflow)] += 1;
+        let GroupEntry { id, tenant, is_overflow, ref encoded, .. } = entries[slot as usize];
+        let usage = &mut self.usage[tenant as usize];
+        *usage.count(is_overflow) += 1;
+        usage.encoded_bytes += encoded.len();
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
 
@@ -412,8 +467,11 @@ impl Table {
             {
                 self.entries[slot as usize].state = SlotState::Retired;
                 let entries = &self.entries;
-                let GroupEntry { id, tenant, is_overflow, .. } = entries[slot as usize];
-                self.counts[tenant as usize][usize::from(is_overflow)] -= 1;
+                let GroupEntry { id, tenant, is_overflow, ref encoded, .. } =
+                    entries[slot as usize];
+                let usage = &mut self.usage[tenant as usize];
+                *usage.count(is_overflow) -= 1;
+                usage.encoded_bytes -= encoded.len();
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
                 {
@@ -441,6 +499,12 @@ impl Table {
                 }
             }
         }
+    }
+}
+
+impl TenantUsage {
+    fn count(&mut self, is_overflow: bool) -> &mut usize {
+        if is_overflow { &mut self.overflow_groups } else { &mut self.groups }
     }
 }
 
@@ -551,5 +615,26 @@ mod tests {
         assert_eq!(groups.revive(a.slot), a.slot);
         assert_eq!(groups.revive(b.slot), again.slot, "the group has another index now");
         assert_eq!(intern(&groups, "a"), a);
+    }
+
+    #[test]
+    fn a_tenant_with_large_groups_or_many_windows_leaves_memory_for_others() {
+        let table = GroupTable::new(1_000_000);
+        table.set_tenant_limits(TenantLimits { is_shared: true, ..TenantLimits::default() });
+        let overflows = |tenant: &str, span_name: String| {
+            let (tenant, mut w) = (Tenant::new(tenant).unwrap(), Writer::new());
+            let group = Group { span_name, ..Group::default() };
+            group.encode(&mut w);
+            let (encoded, mut overflowed) = (w.into_bytes(), false);
+            let wanted = [(group.id(&tenant), &encoded[..])].into_iter();
+            table.intern(&tenant, wanted, |_, interned| overflowed = interned.overflowed);
+            overflowed
+        };
+        table.set_memory(1 << 20, 0);
+        assert!((0..1000).any(|number| overflows("noisy", format!("{number:1024}"))));
+        assert!(table.bytes() < 600 << 10, "{}", table.bytes());
+        assert!(!(0..1000).any(|number| overflows("quiet", number.to_string())));
+        table.set_memory(1 << 20, 1 << 30);
+        assert!(!overflows("third", "first".into()) && overflows("noisy", "more".into()));
     }
 }

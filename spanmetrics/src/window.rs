@@ -12,3 +12,8 @@ impl fmt::Display for WindowEnd {
         self.0.fmt(f)
     }
 }
+
+/// The day in UTC, counted from 1970, of a sample or of the window that ends at this time. Midnight belongs to the day before.
+pub fn day_of(time_ms: i64) -> i64 {
+    time_ms.saturating_sub(1).div_euclid(86_400_000)
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tracing::{info, warn};
 use tributary_journal::log::Index;
 use tributary_journal::plants::{self, Plant};
-use tributary_proto::{ProducerId, ProducerMessage, ShardId};
+use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
 
 use super::Sequencer;
 use crate::error::EdgeError;
@@ -87,14 +87,12 @@ impl Sequencer {
         // Those of an earlier flush come first, since batches are numbered.
         self.store_batches().await?;
         let shards = self.senders.len() as u16;
-        let flush = self.journal_state.prepare_flush(producer, scope, watermark_ms, shards);
-        let Some(flush) = flush else { return Ok(()) };
-        let record = Record::Flush(flush);
-        let at = self.append(vec![record.encode().into()]).await?;
+        let bytes = self.journal_state.open_bytes(producer);
+        let prepare = || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards);
+        let Some(flush) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
+        let at = self.append(vec![Record::Flush(flush.record.clone()).encode().into()]).await?;
         self.metrics.flushes.add(1);
-        let flushed = self.journal_state.apply(at, record);
-        let flushed =
-            flushed.ok().flatten().expect("a flush returns batches and refers to no group");
+        let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
         self.unstored.insert(at, by_shard(flushed));
         if plants::is(Plant::TrimBeforeApply) {
             self.checkpoint(Some(at)).await?;
@@ -106,7 +104,7 @@ impl Sequencer {
     pub(super) async fn store_batches(&mut self) -> Result<(), EdgeError> {
         while let Some(mut flush) = self.unstored.first_entry() {
             let at = *flush.key();
-            let stored = self.outbox.append(flush.get_mut()).await;
+            let stored = self.outbox.append(flush.get_mut(), &self.metrics).await;
             self.wake_senders();
             stored?;
             self.checkpoint(Some(at)).await?;
@@ -183,7 +181,7 @@ impl Sequencer {
             let closes = old.iter().map(|producer| ProducerMessage::Close { producer: *producer });
             messages.insert(shard, watermarks.chain(closes).collect());
         }
-        let stored = self.outbox.append(&mut messages).await;
+        let stored = self.outbox.append(&mut messages, &self.metrics).await;
         self.wake_senders();
         stored?;
         for producer in old {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep};
 use tributary_journal::log::{Index, LogError, SegmentLog};
 #[cfg(feature = "plants")]
 use tributary_journal::plants::{self, Plant};
-use tributary_proto::{Clock, ProducerId, Shutdown};
+use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
 use tributary_spanmetrics::GroupTable;
 
 mod flushing;
@@ -60,7 +60,7 @@ pub(crate) struct Sequencer {
     groups: Arc<GroupTable>,
     group_limit: usize,
     group_limit_bytes: usize,
-    /// Whether the groups use more than `group_limit_bytes`.
+    /// Whether it is for lack of memory if a group overflows now. A tenant among others can fill half of it.
     is_group_memory_full: bool,
     /// A group that received nothing for this long is removed.
     group_idle: Duration,
@@ -124,6 +124,7 @@ impl Sequencer {
         let unstored = unstored.into_iter().map(|(at, flushed)| (at, by_shard(flushed))).collect();
         let layout = &options.config.layout;
         let definitions = current.map(|producer| SegmentDefinitions::new(producer, groups.clone()));
+        groups.set_memory(options.group_bytes, 0);
         let now = Instant::now();
         Sequencer {
             current,
@@ -333,7 +334,8 @@ impl Sequencer {
                     if !self.journal_state.layouts().contains_key(&deltas.layout) {
                         self.journal_state.add_layout(&config.layout);
                     }
-                    self.journal_state.merge(at, producer, &deltas);
+                    let merge = || self.journal_state.merge(at, producer, &deltas);
+                    off_runtime_if_large(deltas.bytes(), merge);
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
                     self.metrics.exemplars_left_out.add(left_out);
                     self.metrics.count(&counts, self.is_group_memory_full);
@@ -371,15 +373,15 @@ impl Sequencer {
         }
     }
 
-    /// Stops the creation of groups if their memory is full: spans of new groups then count in an overflow group. The
+    /// Tells the table of groups how much memory is left: beyond it, spans of new groups count in an overflow group. The
     /// memory of open windows is as of the last observation.
     fn limit_groups(&mut self) {
-        let bytes = self.groups.bytes()
-            + self.journal_state.totals_bytes()
-            + self.metrics.open_bytes.get() as usize;
-        self.is_group_memory_full = bytes > self.group_limit_bytes;
-        let limit = if self.is_group_memory_full { self.groups.len() } else { self.group_limit };
-        self.groups.set_limit(limit.min(self.group_limit));
+        let other_bytes =
+            self.journal_state.totals_bytes() + self.metrics.open_bytes.get() as usize;
+        self.groups.set_memory(self.group_limit_bytes, other_bytes);
+        let used = (self.groups.bytes() + other_bytes) as f64 / self.group_limit_bytes as f64;
+        self.is_group_memory_full =
+            used >= 0.5 && used > self.groups.len() as f64 / self.group_limit as f64;
     }
 
     /// Measures the open windows at most once per `OBSERVE_EVERY`: there may be a hundred thousand of them.

@@ -56,8 +56,8 @@ impl TestWalker {
         let walked = self.walker.walk(bytes, encoding, tenant, NOW)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
-        let batches = window_deltas.batches(&[], 1, 1, &self.groups);
-        let content = batches.get(&0).map(|batch| DeltaSet::decode(batch).expect("canonical"));
+        let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);
+        let content = batches.get(&0).map(|batch| DeltaSet::decode(&batch[0]).expect("canonical"));
         let Walked { accepted, late, future, shortened, clamped, overflowed, .. } = walked;
         let content = content.unwrap_or_default();
         Ok(Folded { content, accepted, late, future, shortened, clamped, overflowed })

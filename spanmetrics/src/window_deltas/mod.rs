@@ -1,24 +1,26 @@
 //! The deltas of the open windows, collected from requests until a flush takes them.
 //!
 //! They hold the same deltas as a [`DeltaSet`](crate::DeltaSet), in flat tables: adding a request takes one hash lookup and
-//! one addition for each cell. A flush encodes them as one batch for each shard, in `DeltaSet`'s canonical
+//! one addition for each cell. A flush encodes them as batches for each shard, in `DeltaSet`'s canonical
 //! encoding.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+mod batch_writer;
 mod cells;
 
-use crate::codec::Writer;
 use crate::delta::Delta;
 use crate::group::GroupId;
 use crate::group_table::{Definition, GroupIndex, GroupTable};
 use crate::layout::{Layout, LayoutId};
 use crate::request_deltas::RequestDeltas;
-use crate::request_samples::{RequestSamples, SampleRow, with_parts, write_rows};
-use crate::section::DELTA_SET_V2;
+use crate::request_samples::{RequestSamples, SampleRow};
+use crate::sample::keep_first_values;
 use crate::tenant::Tenant;
 use crate::window::WindowEnd;
+pub use batch_writer::BATCH_TARGET_BYTES;
+use batch_writer::BatchWriter;
 use cells::Cells;
 
 #[derive(Clone, Debug, Default)]
@@ -38,13 +40,7 @@ impl WindowDeltas {
 
     /// The number of deltas: one for each group and window.
     pub fn len(&self) -> usize {
-        self.len_of(|_| true)
-    }
-
-    /// The number of deltas in the windows for which `passes` returns true.
-    pub fn len_of(&self, passes: impl Fn(WindowEnd) -> bool) -> usize {
-        let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
-        windows.map(|(_, cells)| cells.len()).sum()
+        self.by_window.values().map(Cells::len).sum()
     }
 
     pub fn bytes(&self) -> usize {
@@ -113,73 +109,58 @@ impl WindowDeltas {
         WindowDeltas { layouts: self.layouts.clone(), by_window }
     }
 
-    /// The shards that have deltas in the windows for which `passes` returns true.
-    pub fn shards(
-        &self,
-        passes: impl Fn(WindowEnd) -> bool,
-        shards: u16,
-        groups: &GroupTable,
-    ) -> BTreeSet<u16> {
-        let definitions = groups.read();
-        let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
-        let mut found = BTreeSet::new();
-        for slot in windows.flat_map(|(_, cells)| cells.slots()) {
-            found.insert(definitions.get(slot).id.shard(shards));
-            if found.len() == usize::from(shards) {
-                break;
-            }
-        }
-        found
-    }
-
     /// The groups that have deltas, once for each window.
     pub fn slots(&self) -> impl Iterator<Item = GroupIndex> {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes these deltas and `samples` as `parts` sets for each shard, by `shard * parts + part`. Those without data are absent.
-    /// The requests must be in the order of their arrival.
+    /// Encodes `samples` and the windows for which `passes` returns true as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards
+    /// without data are absent. `max_batches` limits the batches of a shard, of which the last one may then be larger. The requests
+    /// must be in the order of their arrival.
     ///
     /// The group table is locked for a short time only and then released again: it may have a million groups,
     /// and requests with new groups wait for it.
     pub fn batches(
         &self,
+        passes: impl Fn(WindowEnd) -> bool,
         samples: &[RequestSamples],
         shards: u16,
-        parts: u16,
+        max_batches: impl Fn(u16) -> usize,
         groups: &GroupTable,
-    ) -> BTreeMap<u16, Vec<u8>> {
+    ) -> BTreeMap<u16, Vec<Vec<u8>>> {
         let tenants = groups.read().tenants().to_vec();
-        // A shard's ids are a range, so the parts of that range are as many shards of a larger number.
-        let mut rows = self.rows(shards * parts, groups);
+        let mut rows = self.rows(passes, shards, groups);
         rows.sort_unstable_by(|a, b| a.key(&tenants).cmp(&b.key(&tenants)));
+        let mut rows: BTreeMap<u16, &[BatchRow<'_>]> =
+            rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
         let mut by_shard = vec![Vec::new(); shards.into()];
         for row in samples.iter().flat_map(RequestSamples::rows) {
             by_shard[usize::from(row.id.shard(shards))].push(row);
         }
-        let mut sample_rows = BTreeMap::<u16, Vec<SampleRow<'_>>>::new();
-        for (shard, of_shard) in (0..shards).zip(by_shard) {
-            for (part, row) in with_parts(of_shard, parts) {
-                sample_rows.entry(shard * parts + part).or_default().push(row);
-            }
-        }
-        let mut of_shard: BTreeMap<u16, &[BatchRow<'_>]> =
-            rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
-        let shards: BTreeSet<u16> = of_shard.keys().chain(sample_rows.keys()).copied().collect();
         let mut batches = BTreeMap::new();
-        for shard in shards {
-            let mut samples = sample_rows.remove(&shard).unwrap_or_default();
+        for (shard, mut samples) in (0..shards).zip(by_shard) {
+            let rows = rows.remove(&shard).unwrap_or_default();
+            if rows.is_empty() && samples.is_empty() {
+                continue;
+            }
             samples.sort_by_key(|row| row.id);
             samples.sort_by_key(|row| row.tenant);
-            let rows = of_shard.remove(&shard).unwrap_or_default();
-            batches.insert(shard, self.encode_batch(rows, &samples, &tenants, groups));
+            let mut writer = BatchWriter::new(max_batches(shard));
+            self.write_shard(rows, &samples, &tenants, groups, &mut writer);
+            batches.insert(shard, writer.finish());
         }
         batches
     }
 
-    fn rows(&self, shards: u16, groups: &GroupTable) -> Vec<BatchRow<'_>> {
-        let mut rows = Vec::with_capacity(self.len());
-        for ((end, layout), cells) in &self.by_window {
+    fn rows(
+        &self,
+        passes: impl Fn(WindowEnd) -> bool,
+        shards: u16,
+        groups: &GroupTable,
+    ) -> Vec<BatchRow<'_>> {
+        let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
+        let mut rows = Vec::with_capacity(windows.clone().map(|(_, cells)| cells.len()).sum());
+        for ((end, layout), cells) in windows {
             let mut slots = cells.slots();
             loop {
                 let (before, definitions) = (rows.len(), groups.read());
@@ -196,14 +177,15 @@ impl WindowDeltas {
         rows
     }
 
-    /// Encodes one shard's batch. `rows` and `samples` must be in the order of the canonical encoding.
-    fn encode_batch(
-        &self,
+    /// Writes one shard's data. `rows` and `samples` must be in the order of the canonical encoding.
+    fn write_shard<'a>(
+        &'a self,
         rows: &[BatchRow<'_>],
-        samples: &[SampleRow<'_>],
-        tenants: &[Tenant],
+        samples: &[SampleRow<'a>],
+        tenants: &'a [Tenant],
         groups: &GroupTable,
-    ) -> Vec<u8> {
+        writer: &mut BatchWriter<'a>,
+    ) {
         let by_tenant: BTreeMap<&Tenant, &[BatchRow<'_>]> = rows
             .chunk_by(|a, b| a.tenant_at == b.tenant_at)
             .map(|rows| (&tenants[rows[0].tenant_at as usize], rows))
@@ -213,43 +195,45 @@ impl WindowDeltas {
             .map(|rows| (rows[0].tenant, rows))
             .collect();
         let tenants: BTreeSet<&Tenant> = by_tenant.keys().chain(samples.keys()).copied().collect();
-        let mut w = Writer::new();
-        w.u8(DELTA_SET_V2);
-        w.varint_u64(tenants.len() as u64);
+        let mut points = Vec::new();
         for tenant in tenants {
-            w.str(tenant.as_str());
+            writer.begin_tenant(tenant);
             let rows = by_tenant.get(tenant).copied().unwrap_or_default();
-            let layouts: Vec<_> = rows.chunk_by(|a, b| a.layout == b.layout).collect();
-            w.varint_u64(layouts.len() as u64);
-            for rows in layouts {
-                self.encode_layout(rows, groups, &mut w);
+            for rows in rows.chunk_by(|a, b| a.layout == b.layout) {
+                self.write_layout(rows, groups, writer);
             }
-            write_rows(samples.get(tenant).copied().unwrap_or_default(), &mut w);
+            writer.begin_layout(None);
+            let samples = samples.get(tenant).copied().unwrap_or_default();
+            for rows in samples.chunk_by(|a, b| a.id == b.id) {
+                writer.begin_definition(rows[0].labels);
+                points.extend(rows.iter().flat_map(|row| row.points));
+                keep_first_values(&mut points);
+                points.drain(..).for_each(|point| writer.add_sample(point));
+            }
         }
-        w.into_bytes()
     }
 
-    fn encode_layout(&self, rows: &[BatchRow<'_>], of: &GroupTable, w: &mut Writer) {
+    fn write_layout<'a>(
+        &'a self,
+        rows: &[BatchRow<'_>],
+        of: &GroupTable,
+        writer: &mut BatchWriter<'a>,
+    ) {
         let layout = &self.layouts[&rows[0].layout];
-        layout.encode(w);
-        let groups = || rows.chunk_by(|a, b| a.id == b.id);
-        w.varint_u64(groups().count() as u64);
+        writer.begin_layout(Some(layout));
         let mut delta = Delta::empty(layout);
         let mut definitions = of.read();
-        for (at, rows) in groups().enumerate() {
+        for (at, rows) in rows.chunk_by(|a, b| a.id == b.id).enumerate() {
             if at % GROUPS_PER_LOCK == GROUPS_PER_LOCK - 1 {
                 drop(definitions);
                 definitions = of.read();
             }
-            w.raw(definitions.get(rows[0].slot).encoded);
+            writer.begin_definition(definitions.get(rows[0].slot).encoded);
             // One group may have had several indexes.
-            let windows = || rows.chunk_by(|a, b| a.end == b.end);
-            w.varint_u64(windows().count() as u64);
-            for rows in windows() {
+            for rows in rows.chunk_by(|a, b| a.end == b.end) {
                 delta.clear();
                 rows.iter().for_each(|row| row.cells.add_to(row.slot, &mut delta));
-                w.signed(rows[0].end.0);
-                delta.encode(w);
+                writer.add_window(rows[0].end, &delta);
             }
         }
     }
@@ -361,6 +345,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::codec::Writer;
     use crate::delta_set::DeltaSet;
     use crate::delta_set::GroupContent;
     use crate::group::{Group, SpanKind, StatusCode};
@@ -412,7 +397,8 @@ mod tests {
             samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
-            let batches = window_deltas.batches(&[samples.finish()], shards, 1, &groups);
+            let batches = window_deltas.batches(|_| true, &[samples.finish()], shards, |_| 1, &groups);
+            let batches: BTreeMap<_, _> = batches.into_iter().map(|(shard, only)| (shard, only.concat())).collect();
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
             prop_assert_eq!(batches, by_shard);

@@ -211,8 +211,8 @@ impl HotPath {
 
     /// Compares all counts, sums and buckets with the expected ones.
     fn check(&self, batch: &Batch) {
-        let batches = self.gathered.batches(&[], 1, 1, &self.groups);
-        let content = DeltaSet::decode(&batches[&0]).expect("canonical");
+        let batches = self.gathered.batches(|_| true, &[], 1, |_| 1, &self.groups);
+        let content = DeltaSet::decode(&batches[&0][0]).expect("canonical");
         let of_tenant = &content.tenants[&Tenant::default()];
         let of_layout = &of_tenant.layouts[&self.config.layout.id()];
         let mut found: Vec<(WindowEnd, Delta)> = of_layout
