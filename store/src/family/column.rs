@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use pco::data_types::Number;
 use pco::errors::PcoResult;
 use pco::wrapped::{FileCompressor, FileDecompressor};
-use pco::{ChunkConfig, DecompressorScratch};
+use pco::{ChunkConfig, DecompressorScratch, PagingSpec};
 use tributary_spanmetrics::SPAN_WEIGHT;
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
@@ -31,6 +31,8 @@ pub(super) const PCO_MIN_LEN: usize = 256;
 const PCO_MIN_SPARSE_LEN: usize = 32;
 /// Maximum length of a column that pco compresses in one chunk.
 const PCO_MAX_LEN: usize = 1 << 24;
+/// A thread's buffer shrinks to this many values at its next use after a longer column.
+const MAX_KEPT_BUFFER_LEN: usize = 1 << 16;
 /// Compression level of pco, chosen by the measurements of decision 0011.
 const PCO_LEVEL: usize = 8;
 /// The sparse encoding is used if at most one value in `SPARSE_RATIO` is not zero.
@@ -167,7 +169,11 @@ pub(super) fn read_into(
 
 fn compress<T: Number>(values: &[u64], narrow: impl Fn(u64) -> T) -> Vec<u8> {
     let values: Vec<T> = values.iter().map(|value| narrow(*value)).collect();
-    let config = ChunkConfig::default().with_compression_level(PCO_LEVEL).with_enable_8_bit(true);
+    // A column is one page. By default, pco begins another one after 2^18 values.
+    let config = ChunkConfig::default()
+        .with_compression_level(PCO_LEVEL)
+        .with_enable_8_bit(true)
+        .with_paging_spec(PagingSpec::EqualPagesUpTo(PCO_MAX_LEN));
     let write = || -> PcoResult<Vec<u8>> {
         let file = FileCompressor::default();
         let mut chunk = file.chunk_compressor(&values, &config)?;
@@ -214,7 +220,8 @@ fn decompress<T: PcoInteger>(
         Ok(progress.finished && progress.n_processed == len && page.into_src().is_empty())
     };
     T::with_buffer(|buffer| {
-        buffer.resize(buffer.len().max(len), T::default());
+        buffer.resize(len, T::default());
+        buffer.shrink_to(MAX_KEPT_BUFFER_LEN);
         let values = &mut buffer[..len];
         if !matches!(SCRATCH.with_borrow_mut(|scratch| read(values, scratch)), Ok(true)) {
             return Err(DecodeError::Bad("column: pco cannot decompress it"));
@@ -281,5 +288,29 @@ mod tests {
         assert_eq!(tag(&long(1000)), PCO_16);
         assert_eq!(tag(&long(1 << 20)), PCO_32);
         assert_eq!(tag(&long(1 << 40)), PCO_64);
+    }
+
+    #[test]
+    fn columns_round_trip_around_each_length_at_which_the_encoding_changes() {
+        // pco works in batches of 256 values, and in pages of 2^18 by default.
+        let [pco_batch, pco_page] = [256, 1 << 18];
+        let short = [1, 8, PCO_MIN_SPARSE_LEN, PCO_MIN_LEN, 2 * pco_batch, 1 << 16, pco_page];
+        let all_widths =
+            short.into_iter().flat_map(|len| [8, 16, 32, 64].map(|bits| (len, bits, 1)));
+        // The two columns inside a sparse one reach these lengths.
+        let sparse = [PCO_MIN_SPARSE_LEN, PCO_MIN_LEN, pco_page].map(|len| (9 * len, 8, 9));
+        for (around, bits, every) in all_widths.chain(sparse).chain([(PCO_MAX_LEN, 8, 1)]) {
+            for len in [around - every, around, around + every] {
+                let value =
+                    |at: u64| (u64::MAX >> (64 - bits)) / (1 + at.wrapping_mul(at) % 11 / 10);
+                let values =
+                    (0..len).map(|at| if at % every == 0 { value(at as u64 / 3) } else { 0 });
+                let values = Vec::from_iter(
+                    values.zip(0..).map(|(value, at)| value >> u64::from(at % 97 == 0)),
+                );
+                let bytes = written(&values);
+                assert!(read(&mut Reader::new(&bytes), len) == Ok(values), "{len} of {bits} bits");
+            }
+        }
     }
 }

@@ -5,7 +5,7 @@
 //! month, and every other one also in one day.
 
 pub(crate) use tributary_proto::DAY_MS;
-use tributary_spanmetrics::Layout;
+use tributary_spanmetrics::{Layout, day_of};
 
 use super::calendar::{month_start, next_month_start};
 
@@ -24,8 +24,7 @@ pub(crate) struct Day(pub(crate) i32);
 impl Day {
     /// The day of the window that ends at `end_ms`. Times that are too far away give the first or the last day.
     pub(crate) fn of(end_ms: i64) -> Self {
-        let day = end_ms.saturating_sub(1).div_euclid(DAY_MS);
-        Day(day.clamp(i32::MIN.into(), i32::MAX.into()) as i32)
+        Day(day_of(end_ms).clamp(i32::MIN.into(), i32::MAX.into()) as i32)
     }
 }
 

@@ -27,21 +27,13 @@ where
 
     let terms_of_each = found.iter().map(|(_, of)| &terms[of.clone()]);
     let by_term = OrdinalsByTerm::new(numbers.len(), terms_of_each);
-    let mut builder = TermRowBuilder::default();
+    let ids = Vec::from_iter(found.iter().map(|(id, _)| *id));
+    let mut builder = TermRowBuilder::new(&ids);
     for (field, values) in by_field(numbers) {
-        let mut lacks = vec![true; found.len()];
-        let having = values.iter().flat_map(|(_, number)| by_term.ordinals(*number));
-        having.for_each(|ordinal| lacks[*ordinal as usize] = false);
-        let lacking: Vec<u32> =
-            (0..).zip(&lacks).filter(|(_, lacks)| **lacks).map(|(ordinal, _)| ordinal).collect();
-        if !lacking.is_empty() {
-            builder.push(field, "", &lacking);
-        }
-        for (value, number) in values {
-            builder.push(field, value, by_term.ordinals(number));
-        }
+        let values = values.into_iter().map(|(value, number)| (value, by_term.ordinals(number)));
+        builder.push_field(field, &Vec::from_iter(values));
     }
-    builder.finish(&found.iter().map(|(id, _)| *id).collect::<Vec<_>>())
+    builder.finish()
 }
 
 /// Groups terms by field, sorted by their keys.

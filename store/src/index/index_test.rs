@@ -234,3 +234,16 @@ const PINNED: [&str; 3] = [
     "01016a03000000000000000000000000000000010000611141c320c0f5f2ffffc0c2d0c5001093290001651141ffc0cbc4c8d7c2001081c7c5001089c4ce004d010673631102ffc0c2cac8e2c7c2040001011b2b73726e110306000000000000005500000000000000980c6f8e3a300000010000000000010010000000000002003a300000010000000000010010000000010002003a30000001000000000001001000000000000100f9223848",
     "01020000000000000000000000000000000300000000000000000000000000000007000000100000000000000000000000000c56f591",
 ];
+
+/// Thirty times the fields would take 900 times as long if each field looked at all series.
+#[test]
+fn a_part_with_very_many_fields_is_built_in_linear_time() {
+    let names = Vec::from_iter((0..120_000).map(|number| format!("l{number}")));
+    let timed = |fields: &[String]| {
+        let began = std::time::Instant::now();
+        build(fields.iter().zip(0..).map(|(name, id)| (id, [(name.as_str(), "v")])));
+        began.elapsed()
+    };
+    let (few, all) = (timed(&names[..4_000]), timed(&names));
+    assert!(all < 300 * few, "{few:?} for a thirtieth, and {all:?} for all");
+}

@@ -1,9 +1,7 @@
 //! Merges index parts.
 
-use std::collections::BTreeSet;
-
 use fst::Streamer;
-use fst::map::{Map, OpBuilder};
+use fst::map::OpBuilder;
 use tributary_spanmetrics::codec::DecodeError;
 
 use super::directory::Directory;
@@ -21,39 +19,51 @@ pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Da
     ids.sort();
     ids.dedup();
     let ordinals: Vec<_> = parts.iter().map(|part| part.ordinals_among(&ids)).collect();
-    let fields: BTreeSet<_> = parts.iter().flat_map(DecodedPart::fields).collect();
-    let unknown: Vec<_> = parts.iter().map(|part| part.unknown(&fields)).collect();
 
     let mut terms = OpBuilder::new();
     let mut inputs = Vec::new();
-    for ((part, ordinals), unknown) in parts.iter().zip(&ordinals).zip(&unknown) {
-        terms.push(unknown);
-        inputs.push((ordinals, None));
+    for (part, ordinals) in parts.iter().zip(&ordinals) {
         for row in &part.rows {
             terms.push(&row.map);
-            inputs.push((ordinals, Some(row)));
+            inputs.push((ordinals, row));
         }
     }
     let mut terms = terms.union();
-    let mut builder = TermRowBuilder::default();
+    let mut builder = TermRowBuilder::new(&ids);
+    let (mut open_field, mut values) = (String::new(), Vec::new());
     while let Some((key, found)) = terms.next() {
+        let (field, value) = term::split(key)?;
+        if field != open_field {
+            push_field(
+                &std::mem::replace(&mut open_field, field.into()),
+                &mut values,
+                &mut builder,
+            );
+        }
+        // The builder works out which series lack a field.
+        if value.is_empty() {
+            continue;
+        }
         let mut merged = Vec::new();
         for term in found {
             let (ordinals, row) = inputs[term.index];
-            match row {
-                Some(row) => add(row.ordinals(term.value)?, ordinals, &mut merged)?,
-                None => merged.extend(ordinals),
-            }
+            add(row.ordinals(term.value)?, ordinals, &mut merged)?;
         }
         merged.sort();
         merged.dedup();
-        // A part without series contributes an empty value for each field, but no series that has it.
-        if !merged.is_empty() {
-            let (field, value) = term::split(key)?;
-            builder.push(field, value, &merged);
-        }
+        values.push((value.to_owned(), merged));
     }
-    Ok(builder.finish(&ids))
+    push_field(&open_field, &mut values, &mut builder);
+    Ok(builder.finish())
+}
+
+/// Moves the values of a field to the builder, if it has any.
+fn push_field(field: &str, values: &mut Vec<(String, Vec<u32>)>, builder: &mut TermRowBuilder<'_>) {
+    if !values.is_empty() {
+        let borrowed = values.iter().map(|(value, ordinals)| (value.as_str(), ordinals.as_slice()));
+        builder.push_field(field, &Vec::from_iter(borrowed));
+        values.clear();
+    }
 }
 
 fn add(found: Ordinals, ordinals: &[u32], to: &mut Vec<u32>) -> Result<(), DecodeError> {
@@ -70,7 +80,6 @@ fn add(found: Ordinals, ordinals: &[u32], to: &mut Vec<u32>) -> Result<(), Decod
 }
 
 struct DecodedPart<'a> {
-    directory: Directory,
     rows: Vec<TermRow<'a>>,
     ids: Vec<u128>,
 }
@@ -79,7 +88,7 @@ impl<'a> DecodedPart<'a> {
     fn decode<R: AsRef<[u8]>>(rows: &'a [R]) -> Result<Self, Damaged> {
         let directory = Directory::decode(rows.first().ok_or(row::MISSING)?.as_ref())?;
         let (terms, ids) = (directory.term_rows(), directory.id_rows());
-        let mut part = DecodedPart { directory, rows: Vec::new(), ids: Vec::new() };
+        let mut part = DecodedPart { rows: Vec::new(), ids: Vec::new() };
         for (number, row) in row::numbered(0..ids.end, rows)?.skip(1) {
             if terms.contains(&number) {
                 part.rows.push(TermRow::decode(number, row)?);
@@ -95,17 +104,5 @@ impl<'a> DecodedPart<'a> {
         let mut others = (0..).zip(all);
         let ordinal = |id| others.find(|(_, other)| *other == id).map(|(ordinal, _)| ordinal);
         self.ids.iter().filter_map(ordinal).collect()
-    }
-
-    /// The keys of the empty values of all fields.
-    fn fields(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.directory.fields.iter().map(|field| term::key(&field.name, b""))
-    }
-
-    /// The empty values of fields that only other parts have: all series of this part have them.
-    fn unknown(&self, fields: &BTreeSet<Vec<u8>>) -> Map<Vec<u8>> {
-        let known: BTreeSet<_> = self.fields().collect();
-        let unknown = fields.difference(&known).map(|key| (key, 0));
-        Map::from_iter(unknown).expect("keys ascend, written to memory")
     }
 }

@@ -21,17 +21,41 @@ pub(super) const MAX_TERMS: usize = 1024;
 /// Size at which a row is complete, in bytes.
 const ROW_BYTES: usize = 16 << 10;
 
-/// Builds a part from terms, which must be sorted by key.
-#[derive(Default)]
-pub(super) struct TermRowBuilder {
+/// Builds a part from fields, which must be sorted by key.
+pub(super) struct TermRowBuilder<'a> {
+    /// The ids of all series, sorted.
+    ids: &'a [u128],
     directory: Directory,
     rows: Vec<Vec<u8>>,
     open: Option<OpenRow>,
 }
 
-impl TermRowBuilder {
-    /// Adds a term. `ordinals` are those of its series, sorted.
-    pub(super) fn push(&mut self, field: &str, value: &str, ordinals: &[u32]) {
+impl<'a> TermRowBuilder<'a> {
+    pub(super) fn new(ids: &'a [u128]) -> Self {
+        TermRowBuilder { ids, directory: Directory::default(), rows: Vec::new(), open: None }
+    }
+
+    /// Adds a field with its sorted values, each with the sorted ordinals of its series. All other series get the empty value. The
+    /// time for that does not depend on their number, since there may be as many fields as series.
+    pub(super) fn push_field(&mut self, field: &str, values: &[(&str, &[u32])]) {
+        let mut having = Vec::from_iter(values.iter().flat_map(|(_, ordinals)| *ordinals).copied());
+        having.sort_unstable();
+        let (mut lacking, mut next) = (RoaringBitmap::new(), 0);
+        for ordinal in having.into_iter().chain([self.ids.len() as u32]) {
+            if next < ordinal {
+                lacking.insert_range(next..ordinal);
+            }
+            next = ordinal + 1;
+        }
+        if !lacking.is_empty() {
+            self.push(field, "", Ordinals::of_bitmap(lacking));
+        }
+        for (value, ordinals) in values {
+            self.push(field, value, Ordinals::of_sorted(ordinals));
+        }
+    }
+
+    fn push(&mut self, field: &str, value: &str, ordinals: Ordinals) {
         if self.open.as_ref().is_some_and(OpenRow::is_full) {
             self.close();
         }
@@ -50,12 +74,12 @@ impl TermRowBuilder {
         }
     }
 
-    pub(super) fn finish(mut self, ids: &[u128]) -> Vec<Vec<u8>> {
+    pub(super) fn finish(mut self) -> Vec<Vec<u8>> {
         self.close();
-        self.directory.series = ids.len() as u32;
+        self.directory.series = self.ids.len() as u32;
         let mut rows = vec![self.directory.encode()];
         rows.append(&mut self.rows);
-        rows.extend(ids::encode(ids, self.directory.id_rows().start));
+        rows.extend(ids::encode(self.ids, self.directory.id_rows().start));
         rows
     }
 
@@ -82,13 +106,11 @@ impl OpenRow {
         self.terms == MAX_TERMS || bytes >= ROW_BYTES
     }
 
-    fn push(&mut self, key: &[u8], ordinals: &[u32]) {
+    fn push(&mut self, key: &[u8], ordinals: Ordinals) {
         let number = match ordinals {
-            [one] => u64::from(*one) << 1,
-            many => {
+            Ordinals::One(one) => u64::from(one) << 1,
+            Ordinals::Many(mut bitmap) => {
                 let position = self.bitmaps.len() as u64;
-                let bitmap = RoaringBitmap::from_sorted_iter(many.iter().copied());
-                let mut bitmap = bitmap.expect("ordinals ascend");
                 bitmap.optimize();
                 bitmap.serialize_into(&mut self.bitmaps).expect("written to memory");
                 position << 1 | 1
@@ -142,6 +164,18 @@ impl<'a> TermRow<'a> {
 }
 
 impl Ordinals {
+    fn of_sorted(ordinals: &[u32]) -> Self {
+        if let [one] = ordinals {
+            return Ordinals::One(*one);
+        }
+        let bitmap = RoaringBitmap::from_sorted_iter(ordinals.iter().copied());
+        Ordinals::Many(bitmap.expect("ordinals ascend"))
+    }
+
+    fn of_bitmap(bitmap: RoaringBitmap) -> Self {
+        bitmap.min().filter(|_| bitmap.len() == 1).map_or(Ordinals::Many(bitmap), Ordinals::One)
+    }
+
     pub(super) fn len(&self) -> u64 {
         match self {
             Ordinals::One(_) => 1,
