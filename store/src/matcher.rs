@@ -6,6 +6,7 @@
 use std::fmt;
 
 use regex_automata::meta::Regex;
+use regex_automata::nfa::thompson::WhichCaptures;
 use regex_automata::util::syntax;
 use regex_syntax::hir::Hir;
 use regex_syntax::hir::literal::Extractor;
@@ -110,6 +111,11 @@ impl Matcher {
         &self.value
     }
 
+    /// The memory of the compiled regular expression, if the matcher has one.
+    pub fn regex_bytes(&self) -> usize {
+        self.regex.as_ref().map_or(0, Regex::memory_usage)
+    }
+
     pub(crate) fn candidates(&self) -> &CandidateValues {
         &self.candidates
     }
@@ -165,8 +171,10 @@ fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
     let pattern =
         syntax::parse_with(&format!("^(?:{pattern})$"), &config).map_err(|e| e.to_string())?;
     // Each query compiles its patterns again. The lazy automaton is as quick as a complete one, which takes long to build.
+    // A search with capture groups would take memory for each group in each state.
+    let config = Regex::config().dfa(false).which_captures(WhichCaptures::Implicit);
     let regex = Regex::builder()
-        .configure(Regex::config().dfa(false).nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
+        .configure(config.nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
         .build_from_hir(&pattern)
         .map_err(|e| e.to_string())?;
     Ok((regex, pattern))

@@ -12,6 +12,8 @@ pub enum ErrorKind {
     Locked,
     /// The data is damaged.
     Corrupt,
+    /// A read needs more memory than its caller allows.
+    OverBudget,
     /// Reading or writing failed.
     Io,
 }

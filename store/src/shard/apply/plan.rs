@@ -7,7 +7,7 @@ use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
     ShardId,
 };
-use tributary_spanmetrics::{GroupId, Tenant, decode_exemplars};
+use tributary_spanmetrics::{GroupId, Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
@@ -20,10 +20,6 @@ use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::head::HeadBatch;
 use crate::shard::model::producers::{Decision, Producers, decide};
 use crate::shard::model::tombstones::TombstoneSet;
-
-/// How far ahead of its time of receipt a sample may be, in ms. Samples further ahead are dropped, so that a wrong
-/// clock does not create partitions in the future.
-const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 
 /// The producer whose last number is the epoch of the newest evaluator of rules. It is closed and has no watermark, so no query
 /// waits for it, and it never expires.
@@ -40,6 +36,9 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) active_series: &'a ActiveSeriesCache,
     /// Number of entries applied, including the one of these commands.
     pub(crate) applied: u64,
+    /// Whether an operator has skipped the entry. Its batches then count as applied, so that edges do not send them again, but
+    /// their content is not read. Its other commands have no effect.
+    pub(crate) is_skipped: bool,
 }
 
 /// How the commands of an entry change a shard's state.
@@ -65,6 +64,10 @@ pub(crate) struct StateChange {
     pub(crate) samples_expired: u64,
     /// Number of samples that were dropped because their time is too far ahead.
     pub(crate) samples_ahead: u64,
+    /// Number of samples that were dropped because the labels of their series exceed [`Limit::SERIES_BYTES`].
+    pub(crate) samples_too_large: u64,
+    /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
+    indexed_bytes: usize,
 }
 
 pub(crate) fn plan_apply(
@@ -73,7 +76,17 @@ pub(crate) fn plan_apply(
 ) -> StateChange {
     let mut change = StateChange::default();
     for TimestampedCommand { command, received_ms } in commands {
+        let unavailable = |reason: &str| {
+            Err(ProposeError::Unavailable { shard: context.shard, reason: reason.into() })
+        };
         let answer = match command {
+            _ if context.is_skipped && command.producer().is_none() => {
+                unavailable("an operator has skipped the entry")
+            }
+            // The proposer cannot see for how many days the labels of a batch count. The command is proposed again.
+            _ if change.indexed_bytes > Limit::INDEXED_BYTES.allowed => {
+                unavailable("the earlier batches of the entry have filled it")
+            }
             ShardCommand::SetRetention(retention) => change.set_retention(context, retention),
             ShardCommand::DeleteCommand(delete) => change.delete(context, delete),
             ShardCommand::FromEdge(message) => change.apply_message(context, message, *received_ms),
@@ -109,6 +122,7 @@ impl StateChange {
             Decision::Apply(next) => next,
         };
         let read = match message {
+            _ if context.is_skipped => Ok(HeadBatch::default()),
             ProducerMessage::Batch(batch) => self.read_batch(context, batch, received_ms),
             ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
             ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => {
@@ -342,10 +356,15 @@ impl StateChange {
         // Series are assigned to shards in the same way as groups.
         let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
         let mut expired = 0;
-        let mut ahead = 0;
+        let (mut ahead, mut too_large) = (0, 0);
         let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
         let head_batch =
-            HeadBatch::read(payload, is_home, context.active_series, |tenant, points| {
+            HeadBatch::read(payload, is_home, context.active_series, |tenant, labels, points| {
+                // Only this series is dropped: a refused batch would hold up the data of other tenants.
+                if Limit::SERIES_BYTES.check(labels.len()).is_err() {
+                    too_large += points.len() as u64;
+                    return &[];
+                }
                 let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
                 let first = until(self.cutoffs_of(context, tenant).raw_ms);
                 let end = until(latest_ms).max(first);
@@ -353,7 +372,9 @@ impl StateChange {
                 ahead += (points.len() - end) as u64;
                 &points[first..end]
             });
-        let head_batch = head_batch.map_err(|error| error.to_string())?;
+        let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
+        self.indexed_bytes += indexed_bytes;
+        self.samples_too_large += too_large;
         self.samples_expired += expired;
         self.samples_ahead += ahead;
         Ok(head_batch)
@@ -361,6 +382,7 @@ impl StateChange {
 }
 
 fn read_exemplars(context: ApplyContext<'_>, payload: &[u8]) -> Result<HeadBatch, String> {
+    Limit::BATCH_BYTES.check(payload.len()).map_err(|error| error.to_string())?;
     let exemplars = decode_exemplars(payload).map_err(|error| error.to_string())?;
     let mut groups = exemplars.values().flat_map(BTreeMap::keys);
     if groups.any(|id| id.shard(context.shards) != context.shard.0) {
@@ -372,13 +394,21 @@ fn read_exemplars(context: ApplyContext<'_>, payload: &[u8]) -> Result<HeadBatch
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
+    use tributary_proto::DAY_MS;
+    use tributary_spanmetrics::{
+        Delta, DeltaSet, Group, GroupContent, Labels, Layout, SampleValue, SeriesContent, SeriesId,
+        Tenant, WindowEnd,
+    };
 
     use super::*;
 
     /// Proposes a batch with one window to one of two shards: the group's own, or the other.
     fn propose(end_ms: i64, to_own_shard: bool) -> Result<Ack, ProposeError> {
-        let (tenant, layout) = (Tenant::default(), Layout::default());
+        propose_with(Layout::default(), end_ms, to_own_shard)
+    }
+
+    fn propose_with(layout: Layout, end_ms: i64, to_own_shard: bool) -> Result<Ack, ProposeError> {
+        let tenant = Tenant::default();
         let group = Group { service: "cart".into(), ..Group::default() };
         let id = group.id(&tenant);
         let windows = [(WindowEnd(end_ms), Delta::empty(&layout))].into();
@@ -386,6 +416,12 @@ mod tests {
         let of_layout = deltas.tenant(&tenant).layout(layout.id(), &layout);
         of_layout.groups.insert(id, GroupContent { group, windows });
         let shard = ShardId(if to_own_shard { id.shard(2) } else { 1 - id.shard(2) });
+        let mut change = plan(&deltas, shard, 2);
+        assert_eq!(change.batches.is_empty(), change.answers[0].is_err());
+        change.answers.remove(0)
+    }
+
+    fn plan(deltas: &DeltaSet, shard: ShardId, shards: u16) -> StateChange {
         let message = ProducerMessage::Batch(DeltaBatch {
             producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
             shard,
@@ -396,16 +432,43 @@ mod tests {
         });
         let context = ApplyContext {
             shard,
-            shards: 2,
+            shards,
             producers: &Producers::default(),
             cutoffs: &CutoffsByTenant::new(),
             tombstones: &TombstoneSet::default(),
             active_series: &ActiveSeriesCache::default(),
             applied: 1,
+            is_skipped: false,
         };
-        let mut change = plan_apply(context, &[ShardCommand::from(message).into()]);
-        assert_eq!(change.batches.is_empty(), change.answers[0].is_err());
-        change.answers.remove(0)
+        plan_apply(context, &[ShardCommand::from(message).into()])
+    }
+
+    /// Plans a batch whose series have a label of this length, and a sample on each of some days.
+    fn plan_series(series: usize, label_bytes: usize, days: i64) -> StateChange {
+        let (tenant, mut deltas) = (Tenant::default(), DeltaSet::default());
+        for number in 0..series {
+            let labels =
+                Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
+            let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue(0))).collect();
+            let id = SeriesId::of(&tenant, &labels);
+            deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
+        }
+        plan(&deltas, ShardId(0), 1)
+    }
+
+    #[test]
+    fn a_shard_checks_the_sizes_that_a_stolen_edge_may_ignore() {
+        let refusal = |mut change: StateChange| change.answers.remove(0).unwrap_err().to_string();
+        assert_eq!(plan_series(1, 60_000, 366).answers, [Ok(Ack::Applied)]);
+        assert!(refusal(plan_series(8, 60_000, 366)).contains("indexed_bytes"));
+        assert!(refusal(plan_series(1200, 60_000, 1)).contains("batch_bytes"));
+        assert!(refusal(plan_series(1, 1, 40_000)).contains("indexed_bytes"));
+        let too_long = plan_series(2, 2 << 20, 360);
+        assert_eq!(
+            (&too_long.answers[..], too_long.samples_too_large),
+            (&[Ok(Ack::Applied)][..], 720)
+        );
+        assert!(propose_with(Layout::explicit(1, vec![]).unwrap(), 20_000, true).is_err());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! A shard's state in memory: the view that queries read, and what the next checkpoint has to write.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use tributary_journal::disk::Snapshot;
@@ -43,6 +44,7 @@ pub(crate) struct Applied {
     pub(crate) answers: Vec<Answer>,
     pub(crate) samples_expired: u64,
     pub(crate) samples_ahead: u64,
+    pub(crate) samples_too_large: u64,
 }
 
 /// Metadata that no durable checkpoint contains yet.
@@ -73,26 +75,46 @@ impl ShardState {
         let View { producers, cutoffs, deletes: tombstones, .. } = &self.view;
         let ShardOptions { shard, shards, .. } = *options;
         let (active_series, applied) = (&self.active_series, self.view.applied + 1);
-        ApplyContext { shard, shards, producers, cutoffs, tombstones, active_series, applied }
+        let is_skipped = false;
+        ApplyContext {
+            shard,
+            shards,
+            producers,
+            cutoffs,
+            tombstones,
+            active_series,
+            applied,
+            is_skipped,
+        }
     }
 
-    /// Applies the next entry of the log. Its outcome depends on this state and the entry only.
+    /// Applies the next entry of the log. Its outcome depends on this state and the entry only. After an error or a panic, the state
+    /// must not be used any more.
     pub(crate) fn apply_entry(
         &mut self,
         options: &ShardOptions,
         entry: &LogEntry,
+        is_skipped: bool,
     ) -> Result<Applied, DecodeError> {
-        let commands = match &entry.content {
-            EntryContent::Commands(commands) => decode_commands(commands)?,
-            EntryContent::Blank | EntryContent::Membership(_) => Vec::new(),
+        let plan = || {
+            let commands = match &entry.content {
+                EntryContent::Commands(commands) => decode_commands(commands)?,
+                EntryContent::Blank | EntryContent::Membership(_) => Vec::new(),
+            };
+            Ok(plan_apply(ApplyContext { is_skipped, ..self.apply_context(options) }, &commands))
         };
-        let mut change = plan_apply(self.apply_context(options), &commands);
+        let mut change = if is_skipped {
+            // If even the numbers of its batches cannot be applied, the entry has no effect at all.
+            catch_unwind(AssertUnwindSafe(plan)).ok().and_then(Result::ok).unwrap_or_default()
+        } else {
+            plan()?
+        };
         let answers = std::mem::take(&mut change.answers);
-        let (samples_expired, samples_ahead) = (change.samples_expired, change.samples_ahead);
+        let StateChange { samples_expired, samples_ahead, samples_too_large, .. } = change;
         self.change(change);
         self.view.applied += 1;
         self.leader = entry.leader;
-        Ok(Applied { answers, samples_expired, samples_ahead })
+        Ok(Applied { answers, samples_expired, samples_ahead, samples_too_large })
     }
 
     fn change(&mut self, change: StateChange) {
@@ -153,6 +175,8 @@ impl ShardState {
 
     /// Updates the sample counts, the active series and the layouts from a batch.
     fn register(&mut self, tenant: &Tenant, of_tenant: &TenantBatch) {
+        #[cfg(feature = "testing")]
+        assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
         of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
         for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
             self.active_series.insert(series_ref.id(), day);

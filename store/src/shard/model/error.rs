@@ -1,10 +1,13 @@
 //! Errors that keep a shard from applying commands or writing rows.
 
+use std::any::Any;
+
 use thiserror::Error;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::StreamError;
 
 use crate::family::Damaged;
+use crate::log_position::EntryId;
 
 #[derive(Debug, Error)]
 pub(crate) enum ShardError {
@@ -20,9 +23,22 @@ pub(crate) enum ShardError {
     Replaced,
     #[error("a row or a log entry is damaged: {0}")]
     Damaged(#[from] Damaged),
+    /// A bug. What the shard holds in memory may be half changed.
+    #[error("{reason}; please report this bug")]
+    Bug {
+        /// The entry that was being applied, if any.
+        entry: Option<EntryId>,
+        reason: String,
+    },
 }
 
 impl ShardError {
+    pub(crate) fn of_panic(entry: Option<EntryId>, panic: &(dyn Any + Send)) -> Self {
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+        ShardError::Bug { entry, reason: format!("panic: {message}") }
+    }
+
     pub(crate) fn is_damage(&self) -> bool {
         self.damage("").is_some()
     }
@@ -33,6 +49,10 @@ impl ShardError {
             ShardError::Disk(error) if error.kind == ErrorKind::Corrupt => Some(error.clone()),
             ShardError::Damaged(damage) => {
                 Some(DiskError::new(ErrorKind::Corrupt, dir, "read rows", damage))
+            }
+            ShardError::Bug { entry, .. } => {
+                let doing = if entry.is_some() { "apply an entry" } else { "write rows" };
+                Some(DiskError::new(ErrorKind::Corrupt, dir, doing, self))
             }
             _ => None,
         }

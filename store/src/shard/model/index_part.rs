@@ -31,11 +31,13 @@ pub(crate) fn new_index_parts<'a>(
     commit: u64,
     head: &'a Head,
 ) -> impl Iterator<Item = (PartKey, IndexPart)> + Send + use<'a> {
-    let mut days = BTreeMap::<Day, DayEntries>::new();
+    let mut days = BTreeMap::<Day, Vec<_>>::new();
     for entry in head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter()) {
-        days.entry(entry.day).or_default().add(entry.definition());
+        days.entry(entry.day).or_default().push(entry);
     }
-    days.into_iter().flat_map(move |(day, of_day)| {
+    days.into_iter().flat_map(move |(day, entries)| {
+        let mut of_day = DayEntries::default();
+        entries.iter().for_each(|entry| of_day.add(entry.definition()));
         let key = |of| PartKey { tenant: tenant.clone(), of, day, commit };
         let parts = [SeriesKind::Groups, SeriesKind::Series].map(|of| (key(of), of_day.part(of)));
         parts.into_iter().filter(|(_, part)| part.series_refs > 0)

@@ -15,7 +15,7 @@ pub(crate) type IngestedSamples = BTreeMap<(Tenant, i64), u64>;
 
 /// The number of samples in a batch, by day. Most batches have one day only.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SamplesByDay(Vec<(Day, u64)>);
+pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
 
 pub(crate) fn samples_of(layout: &Layout) -> u64 {
     layout.buckets() as u64 + 2
@@ -23,10 +23,11 @@ pub(crate) fn samples_of(layout: &Layout) -> u64 {
 
 impl SamplesByDay {
     pub(crate) fn add(&mut self, day: Day, samples: u64) {
-        match self.0.iter_mut().rev().find(|(known, _)| *known == day) {
-            Some((_, sum)) => *sum += samples,
-            None => self.0.push((day, samples)),
-        }
+        *self.0.entry(day).or_default() += samples;
+    }
+
+    pub(crate) fn days(&self) -> usize {
+        self.0.len()
     }
 
     pub(crate) fn add_to(&self, tenant: &Tenant, ingested: &mut IngestedSamples) {

@@ -41,7 +41,11 @@ pub struct View {
     /// The folder of the shard's database.
     pub(crate) dir: Arc<str>,
     pub(crate) damage: Damage,
+    pub(crate) budget: Option<ReadBudget>,
 }
+
+/// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason why the read has to end.
+pub type ReadBudget = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
 
 /// The range of a tenant's months in [`IngestedSamples`], from `from_ms` on.
 fn months_from(tenant: &Tenant, from_ms: i64) -> std::ops::RangeInclusive<(Tenant, i64)> {
@@ -51,6 +55,17 @@ fn months_from(tenant: &Tenant, from_ms: i64) -> std::ops::RangeInclusive<(Tenan
 impl View {
     pub fn shard(&self) -> ShardId {
         self.shard
+    }
+
+    /// Limits the memory of this view's reads. Beyond the budget they fail with [`ErrorKind::OverBudget`].
+    pub fn set_budget(&mut self, budget: ReadBudget) {
+        self.budget = Some(budget);
+    }
+
+    pub(crate) fn charge(&self, bytes: usize) -> disk::Result<()> {
+        let charged = self.budget.as_ref().map_or(Ok(()), |budget| budget(bytes));
+        charged
+            .map_err(|reason| DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
     }
 
     /// The number of log entries that the shard had applied.

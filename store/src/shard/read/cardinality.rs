@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use tributary_journal::disk;
+use tributary_proto::off_runtime;
 use tributary_spanmetrics::Tenant;
 
 use crate::family::index::{PartKey, SeriesKind};
@@ -63,9 +64,10 @@ impl View {
     ) -> disk::Result<Members> {
         let is_wanted = |part: &PartKey| (&part.tenant, part.of) == (tenant, of);
         let written = self.catalogue.parts.keys().filter(|part| is_wanted(part));
-        let in_head: Vec<_> = new_index_parts(tenant, u64::MAX, &self.head)
-            .filter(|(part, _)| is_wanted(part))
-            .collect();
+        let in_head =
+            new_index_parts(tenant, u64::MAX, &self.head).filter(|(part, _)| is_wanted(part));
+        // Only the last day counts.
+        let in_head = Vec::from_iter(off_runtime(|| in_head.last()));
         let all = written.clone().chain(in_head.iter().map(|(part, _)| part));
         let Some(last) = all.max_by_key(|part| part.day) else { return Ok(Members::default()) };
         let of_day = written.filter(|part| part.day == last.day);
@@ -90,6 +92,6 @@ impl View {
             let day_ms = Some(i64::from(last.day.0) * DAY_MS);
             Ok(Members { day_ms, count: directory.series_refs().into(), fields })
         };
-        read().map_err(|damage| self.damaged(family::INDEX, &last.row(0), damage))
+        off_runtime(read).map_err(|damage| self.damaged(family::INDEX, &last.row(0), damage))
     }
 }

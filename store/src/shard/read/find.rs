@@ -5,6 +5,7 @@
 //! label stands for depends on the group's other labels. A caller that needs exact matches checks the labels itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
@@ -20,8 +21,10 @@ use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
 const PARTS_PER_READ: usize = 32;
-/// Number of definitions that are read from the dictionary together.
-const DEFINITIONS_PER_READ: usize = 4096;
+/// Number of definitions that are read from the dictionary together: at first, and at most. In between, as many are read as probably
+/// have `DEFINITION_BYTES_PER_READ`.
+const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
+const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
 
 /// The groups and series that match a delete request, as found in an earlier view of the shard.
 pub(crate) struct DeleteCandidates {
@@ -172,10 +175,15 @@ impl View {
         let days = first..=last;
         let mut found = Vec::new();
         let (mut in_head, mut labels) = (Vec::new(), Labels::default());
+        let (mut previous, mut head_bytes) = (None, 0);
         for entry in
             self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter())
         {
             if !days.contains(&entry.day) || !of.includes(entry.series_ref) {
+                continue;
+            }
+            // The entries for several days of a series follow each other.
+            if previous.replace(entry.series_ref) == Some(entry.series_ref) {
                 continue;
             }
             found.push(match entry.series_ref {
@@ -186,14 +194,23 @@ impl View {
                 SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
             });
             in_head.push(entry.series_ref.id());
+            head_bytes += entry.definition.len();
         }
+        self.charge(head_bytes)?;
         in_head.sort_unstable();
         let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;
         ids.retain(|id| in_head.binary_search(id).is_err());
-        for ids in ids.chunks(DEFINITIONS_PER_READ) {
+        let (mut left, mut at_once) = (&ids[..], *DEFINITIONS_PER_READ.start());
+        while let Some(ids) =
+            left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
+        {
             let key = |id: &u128| one(of.series_ref(*id).key(tenant));
             let rows =
                 self.snapshot.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
+            let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
+            self.charge(bytes)?;
+            at_once = (DEFINITION_BYTES_PER_READ * ids.len() / bytes.max(1))
+                .clamp(1, *DEFINITIONS_PER_READ.end());
             for rows in rows {
                 // A series without a definition has expired.
                 let Some((key, value)) = rows.first() else { continue };
@@ -213,7 +230,7 @@ impl View {
         of: SeriesKind,
         matchers: &[&Matcher],
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
-        days: std::ops::RangeInclusive<Day>,
+        days: RangeInclusive<Day>,
     ) -> disk::Result<Vec<u128>> {
         let parts: Vec<PartKey> = self.catalogue.parts_of(tenant, of, days).collect();
         let first = parts.iter().map(|part| one(part.row(0))).collect();

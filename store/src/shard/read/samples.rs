@@ -1,5 +1,7 @@
 //! Reads the samples of stored series.
 
+use std::ops::RangeInclusive;
+
 use tributary_journal::disk::{self, FamilyId, KeyRange};
 use tributary_spanmetrics::{Point, SeriesId, Tenant, keep_first_values};
 
@@ -26,7 +28,8 @@ impl View {
         if from_ms >= to_ms {
             return Ok(histories);
         }
-        let first = OF_SAMPLES.start(from_ms.saturating_add(1));
+        let times = from_ms + 1..=to_ms;
+        let first = OF_SAMPLES.start(*times.start());
         let months = self.catalogue.months_of_samples.iter().filter(|(of, month_ms)| {
             of == tenant && *month_ms < to_ms && TimePartition::Month.end(*month_ms) > from_ms
         });
@@ -35,15 +38,22 @@ impl View {
             let inside = series
                 .iter()
                 .map(|id| (of_series(*id).time(first).done(), of_series(*id).time(to_ms).done()));
-            self.add_samples(family::SAMPLES, inside.collect(), &tombstones, &mut histories)
-                .await?;
+            self.add_samples(
+                family::SAMPLES,
+                inside.collect(),
+                &times,
+                &tombstones,
+                &mut histories,
+            )
+            .await?;
         }
         let all_recent = self.catalogue.recent_rows_before(tenant, to_ms);
         let is_wanted =
             |recent: &&RecentRows| recent.kind == Kind::Samples && recent.partition_ms >= first;
         for recent in all_recent.filter(is_wanted) {
             let rows = series.iter().map(|id| all_of(recent.of_series_ref(id.0).done()));
-            self.add_samples(family::RECENT, rows.collect(), &tombstones, &mut histories).await?;
+            self.add_samples(family::RECENT, rows.collect(), &times, &tombstones, &mut histories)
+                .await?;
         }
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
@@ -62,6 +72,7 @@ impl View {
         &self,
         family: FamilyId,
         ranges: Vec<KeyRange>,
+        times: &RangeInclusive<i64>,
         tombstones: &[SeriesTombstones<'_>],
         histories: &mut [Vec<Point>],
     ) -> disk::Result<()> {
@@ -71,7 +82,9 @@ impl View {
                 let mut later =
                     samples::decode(value).map_err(|damage| self.damaged(family, key, damage))?;
                 tombstones.hide_points(WriteVersion::in_row(key), &mut later);
-                history.extend(later);
+                let before = history.len();
+                history.extend(later.into_iter().filter(|(time_ms, _)| times.contains(time_ms)));
+                self.charge(size_of_val(&history[before..]))?;
             }
         }
         Ok(())

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thiserror::Error;
 use tributary_spanmetrics::codec::DecodeError;
 use tributary_spanmetrics::{
-    Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Point, Section, Tenant,
-    sections,
+    Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Limit, LimitExceeded, Point,
+    Section, Tenant, sections,
 };
 
 use super::pending_index::PendingIndex;
@@ -39,6 +40,17 @@ pub(crate) struct TenantBatch {
     pub(crate) conflicts: u64,
     pub(crate) pending_index: PendingIndex,
     pub(crate) ingested: SamplesByDay,
+    /// The memory that a checkpoint needs for the largest group. It has a value for each bucket of each window, which the batch has not.
+    columns_bytes: usize,
+}
+
+/// Why a shard refuses the content of a batch.
+#[derive(Debug, Error)]
+pub(crate) enum InvalidBatch {
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Limit(#[from] LimitExceeded),
 }
 
 #[derive(Clone, Debug)]
@@ -54,18 +66,24 @@ pub(crate) struct LayoutBatch {
 
 /// Approximate memory of a map entry, in bytes, without what it points to.
 const NODE_BYTES: usize = 64;
+/// What each day of a tenant counts in [`Limit::INDEXED_BYTES`], since it gets a part of the index. All days since 1970 still fit.
+const DAY_BYTES: usize = 2 << 10;
 
 impl HeadBatch {
     /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions and days need not be
-    /// stored again. `wanted` leaves out the samples that are too old or too far in the future.
+    /// stored again. `wanted` gets the encoded labels and the samples of each series, and returns those that are to be stored.
+    /// Also returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
     pub(crate) fn read(
         payload: &[u8],
         is_home: impl Fn(u128) -> bool,
         active_series: &ActiveSeriesCache,
-        mut wanted: impl for<'p> FnMut(&Tenant, &'p [Point]) -> &'p [Point],
-    ) -> Result<Self, DecodeError> {
+        mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
+    ) -> Result<(Self, usize), InvalidBatch> {
+        Limit::BATCH_BYTES.check(payload.len())?;
         let mut batch = HeadBatch::default();
-        let mut has_strays = false;
+        let (mut has_strays, mut largest_group) = (false, 0);
+        // It does not depend on `active_series`, which differs between replicas.
+        let mut indexed_bytes = payload.len();
         sections(payload, |section| {
             if let Section::Tenant(tenant) = section {
                 batch.tenants.push((tenant, TenantBatch::default()));
@@ -75,48 +93,54 @@ impl HeadBatch {
                 batch.tenants.last_mut().expect("a tenant section precedes all others");
             match section {
                 Section::Tenant(_) => {}
+                Section::Layout(_, layout) if layout.window_ms() < Layout::MIN_WINDOW_MS => {
+                    return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
+                }
                 Section::Layout(id, layout) => of_tenant.layouts.push(LayoutBatch::new(id, layout)),
                 Section::Group { id, definition, deltas } => {
                     has_strays |= !is_home(id.0);
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
-                    let days = days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
-                    of_tenant.pending_index.insert(
-                        SeriesRef::Group(id),
-                        days,
-                        active_series,
-                        || definition.into(),
-                    );
+                    let (days, windows) =
+                        days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
+                    let columns_bytes = windows * of_layout.layout.buckets() * size_of::<u64>();
+                    of_tenant.columns_bytes = of_tenant.columns_bytes.max(columns_bytes);
+                    largest_group = largest_group.max(definition.len());
+                    indexed_bytes += days.len().saturating_sub(1) * definition.len();
+                    let group = SeriesRef::Group(id);
+                    of_tenant.pending_index.insert(group, days, active_series, definition);
                     of_layout.push(id, deltas.bytes());
                 }
                 Section::Series { id, labels, points } => {
                     has_strays |= !is_home(id.0);
-                    let points = wanted(tenant, points);
+                    let points = wanted(tenant, labels, points);
                     if points.is_empty() {
                         return Ok(());
                     }
-                    let days: Vec<_> =
+                    let mut days: Vec<_> =
                         points.iter().map(|(time_ms, _)| Day::of(*time_ms)).collect();
                     days.iter().for_each(|day| of_tenant.ingested.add(*day, 1));
-                    let definition = || labels.into();
-                    of_tenant.pending_index.insert(
-                        SeriesRef::Series(id),
-                        days,
-                        active_series,
-                        definition,
-                    );
+                    days.dedup();
+                    indexed_bytes += (days.len() - 1) * labels.len();
+                    let series = SeriesRef::Series(id);
+                    of_tenant.pending_index.insert(series, days, active_series, labels);
                     of_tenant.samples.push(id, points);
                 }
             }
             Ok(())
         })?;
         if has_strays {
-            return Err(DecodeError::Bad("batch: it contains groups or series of another shard"));
+            Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
         }
+        for (_, of_tenant) in &batch.tenants {
+            indexed_bytes += of_tenant.columns_bytes + of_tenant.ingested.days() * DAY_BYTES;
+        }
+        Limit::SERIES_BYTES.check(largest_group)?;
+        Limit::INDEXED_BYTES.check(indexed_bytes)?;
         batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
         batch.tenants.iter_mut().for_each(|(_, of_tenant)| of_tenant.shrink());
         batch.measure();
-        Ok(batch)
+        Ok((batch, indexed_bytes))
     }
 
     pub(crate) fn of_exemplars(by_group: ExemplarsByGroup) -> Self {
@@ -173,21 +197,22 @@ impl HeadBatch {
     }
 }
 
-/// The days of a group's deltas: mostly one. Adds the number of samples to `ingested`.
+/// The days of a group's deltas (mostly one), and the number of its windows. Adds the number of samples to `ingested`.
 fn days_of(
     deltas: Deltas<'_>,
     layout: &Layout,
     ingested: &mut SamplesByDay,
-) -> Result<Vec<Day>, DecodeError> {
-    let (mut days, samples) = (Vec::with_capacity(1), samples_of(layout));
+) -> Result<(Vec<Day>, usize), DecodeError> {
+    let (mut days, mut windows, samples) = (Vec::with_capacity(1), 0, samples_of(layout));
     deltas.ends(|end| {
         let day = Day::of(end.0);
         ingested.add(day, samples);
+        windows += 1;
         if days.last() != Some(&day) {
             days.push(day);
         }
     })?;
-    Ok(days)
+    Ok((days, windows))
 }
 
 impl TenantBatch {
@@ -219,6 +244,7 @@ impl TenantBatch {
             self.exemplars.entry(*id).or_default().merge(exemplars);
         }
         self.conflicts += later.conflicts;
+        self.columns_bytes += later.columns_bytes;
         self.pending_index.add(&later.pending_index);
     }
 
@@ -236,6 +262,7 @@ impl TenantBatch {
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
         NODE_BYTES
             + deltas.chain(exemplars).sum::<usize>()
+            + self.columns_bytes
             + self.samples.bytes()
             + self.pending_index.bytes()
     }

@@ -11,7 +11,10 @@ use crate::shard::model::active_series::ActiveSeriesCache;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
     entries: Vec<PackedEntry>,
+    /// The entries for several days of a series share one definition.
     definitions: Vec<u8>,
+    /// The size of the definitions of all entries, which the checkpoint writes into the index of each day.
+    indexed_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +23,8 @@ struct PackedEntry {
     day: Day,
     /// Whether the series was not in the cache, so that its definition has to be written as well.
     is_new: bool,
-    /// Where its definition ends in `definitions`.
+    /// Where its definition begins and ends in `definitions`.
+    begin: u32,
     end: u32,
 }
 
@@ -73,43 +77,51 @@ impl PendingIndex {
         series_ref: SeriesRef,
         mut days: Vec<Day>,
         active_series: &ActiveSeriesCache,
-        definition: impl Fn() -> Vec<u8>,
+        definition: &[u8],
     ) {
         let known = active_series.days(series_ref.id());
         days.sort_unstable();
         days.dedup();
-        for day in days.into_iter().filter(|day| known.is_none_or(|known| !known.has(*day))) {
-            self.push(series_ref, day, known.is_none(), &definition());
-        }
-    }
-
-    fn push(&mut self, series_ref: SeriesRef, day: Day, is_new: bool, definition: &[u8]) {
-        self.definitions.extend_from_slice(definition);
-        let end =
-            u32::try_from(self.definitions.len()).expect("definitions are far smaller than 4 GiB");
-        self.entries.push(PackedEntry { series_ref, day, is_new, end });
+        days.retain(|day| known.is_none_or(|known| !known.has(*day)));
+        let Some(first) = days.first().copied() else { return };
+        let (begin, end) = self.push_definitions(definition);
+        self.indexed_bytes += days.len() * definition.len();
+        self.entries.extend(days.into_iter().map(|day| PackedEntry {
+            series_ref,
+            day,
+            is_new: known.is_none() && day == first,
+            begin,
+            end,
+        }));
     }
 
     pub(crate) fn add(&mut self, later: &PendingIndex) {
-        for IndexEntry { series_ref, day, is_new, definition } in later.iter() {
-            self.push(series_ref, day, is_new, definition);
-        }
+        let (offset, _) = self.push_definitions(&later.definitions);
+        self.indexed_bytes += later.indexed_bytes;
+        self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
+            begin: offset + entry.begin,
+            end: offset + entry.end,
+            ..*entry
+        }));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = IndexEntry<'_>> {
-        self.entries.iter().enumerate().map(|(at, entry)| {
-            let begin = at.checked_sub(1).map_or(0, |before| self.entries[before].end as usize);
-            let PackedEntry { series_ref, day, is_new, end } = *entry;
-            IndexEntry {
-                series_ref,
-                day,
-                is_new,
-                definition: &self.definitions[begin..end as usize],
-            }
+        self.entries.iter().map(|&PackedEntry { series_ref, day, is_new, begin, end }| {
+            let definition = &self.definitions[begin as usize..end as usize];
+            IndexEntry { series_ref, day, is_new, definition }
         })
     }
 
+    /// The memory that the entries take when a checkpoint writes them.
     pub(crate) fn bytes(&self) -> usize {
-        self.entries.len() * size_of::<PackedEntry>() + self.definitions.len()
+        self.entries.len() * size_of::<PackedEntry>() + self.indexed_bytes
+    }
+
+    /// Returns where the bytes begin and end.
+    fn push_definitions(&mut self, bytes: &[u8]) -> (u32, u32) {
+        self.definitions.extend_from_slice(bytes);
+        let end =
+            u32::try_from(self.definitions.len()).expect("definitions are far smaller than 4 GiB");
+        (end - bytes.len() as u32, end)
     }
 }
