@@ -30,13 +30,18 @@ pub use expire_series::ExpireSeries;
 pub use family::delta_columns::{DeltaColumns, Projection};
 pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
-pub use log_position::{Leader, LogPosition};
+pub use log_position::{EntryId, Leader, LogPosition};
 pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
-    LayoutHistory, LogEntry, Members, Precision, Replica, ReplicaState, ShardFailure, View,
+    LayoutHistory, LogEntry, Members, Precision, ReadBudget, Replica, ReplicaState, ShardFailure,
+    View,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
+
+/// A shard panics in the middle of applying a batch of the tenant with this name. Tests use that as a bug.
+#[cfg(feature = "testing")]
+pub const PANICKING_TENANT: &str = "panics-when-applied";

@@ -14,3 +14,11 @@ pub struct Leader {
     pub term: u64,
     pub node: u64,
 }
+
+/// Identifies an entry of a shard's log. The index alone does not: the log begins again when the shard's data is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId {
+    pub index: u64,
+    /// A hash of the encoded entry.
+    pub hash: u64,
+}

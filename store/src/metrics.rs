@@ -17,8 +17,12 @@ pub struct StoreMetrics {
     pub samples_expired: Counter,
     /// Samples dropped because their time is too far after the time of receipt.
     pub samples_ahead: Counter,
+    /// Samples dropped because the labels of their series are too large.
+    pub samples_too_large: Counter,
     /// Samples dropped because another value was stored for the same timestamp.
     pub samples_in_conflict: Counter,
+    /// Entries whose data was discarded on the word of an operator.
+    pub entries_skipped: Counter,
     pub commits: Counter,
     pub checkpoints: Counter,
     pub checkpoints_failed: Counter,
@@ -69,6 +73,11 @@ impl StoreMetrics {
             refused(&self.samples_expired, "gone"),
             refused(&self.samples_ahead, "ahead"),
             refused(&self.samples_in_conflict, "conflict"),
+            refused(&self.samples_too_large, "too_large"),
+            self.entries_skipped.metric(
+                "tributary_store_entries_skipped_total",
+                "Log entries that could not be applied, and whose data an operator has discarded.",
+            ),
             self.commits.metric(
                 "tributary_store_commits_total",
                 "Groups of log entries that shards wrote, synced and applied together.",

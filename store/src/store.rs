@@ -101,6 +101,7 @@ impl Store {
                 to_create.contains(&shard),
                 permits.clone(),
                 metrics.clone(),
+                consensus.clone(),
             )
         });
         // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use tributary_proto::admin::{ReplicaStatus, ShardStatus};
+use serde_json::json;
+use tributary_proto::admin::{ReplicaStatus, ShardStatus, SkipEntryRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::{age, table};
@@ -15,10 +16,34 @@ pub enum ShardCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Discards a log entry that the replicas of a shard cannot apply. The counts and samples in it are lost
+    Skip {
+        shard: u32,
+        /// The entry that `tributary ctl status` names
+        entry: u64,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
 }
 
 pub(super) async fn run(command: ShardCommand) -> Result<()> {
-    let ShardCommand::List { admin } = command;
+    match command {
+        ShardCommand::List { admin } => list(admin).await,
+        ShardCommand::Skip { shard, entry, admin } => {
+            let request = SkipEntryRequest { shard, index: entry };
+            admin.call(async |core| core.skip_entry(request).await).await?;
+            match admin.output {
+                Output::Json => print_json(&json!({ "shard": shard, "skipped": entry })),
+                Output::Table => println!(
+                    "All replicas of shard {shard} discard the entry {entry}, and continue. Check with 'tributary ctl status --wait'."
+                ),
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn list(admin: AdminArgs) -> Result<()> {
     let status = admin.status().await?;
     if admin.output == Output::Json {
         print_json(&shards_to_json(&status));

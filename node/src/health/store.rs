@@ -26,7 +26,7 @@ mod tests {
         assert_eq!(store(&[]), ComponentHealth::Ok);
         let error =
             DiskError::new(ErrorKind::Corrupt, "shards/00003", "open", "CURRENT is damaged");
-        let failure = ShardFailure { shard: ShardId(3), error };
+        let failure = ShardFailure { shard: ShardId(3), error, stopped_at: None };
         let ComponentHealth::Degraded { reason } = store(&[failure]) else {
             panic!("not degraded")
         };

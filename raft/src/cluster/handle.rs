@@ -16,7 +16,7 @@ use crate::node::raft_node::RaftNode;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
 use crate::state::meta_command::MetaCommand;
 use crate::state::raft_group_id::RaftGroupId;
-use crate::state::roster::id_text;
+use crate::state::roster::{SkippedEntry, id_text};
 
 #[derive(Clone)]
 pub struct Cluster {
@@ -117,6 +117,37 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Has all replicas of a shard discard the data of the entry at which one of them has stopped. No replica may have applied it,
+    /// or they would differ from then on.
+    pub async fn skip_entry(&self, shard: u32, index: u64) -> Result<(), ChangeError> {
+        let ShardId(shard) = self.shard(shard).map_err(ChangeError::Refused)?;
+        let status = self.status().await;
+        let replicas = &status.shards[usize::from(shard)].replicas;
+        if replicas.iter().any(|replica| replica.entries > index) {
+            return Err(ChangeError::Refused(format!(
+                "a replica of shard {shard} is past the entry {index}: the others copy the shard from it"
+            )));
+        }
+        let (state, roster) = (self.node.state(), self.node.roster());
+        let placement = state.placements.get(&RaftGroupId(shard.into()));
+        let has_answered = |core: u64| replicas.iter().any(|replica| replica.node == id_text(core));
+        let mut voters = placement.iter().flat_map(|placement| &placement.voters);
+        if let Some(away) = voters.find(|core| !has_answered(**core) && !roster.is_lost(**core)) {
+            return Err(ChangeError::Refused(format!(
+                "{} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl node remove'",
+                roster.name(*away)
+            )));
+        }
+        let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
+        let entry = stopped.find(|entry| entry.index == index).ok_or_else(|| {
+            ChangeError::Refused(format!(
+                "no replica of shard {shard} has stopped at the entry {index}: see 'tributary ctl status'"
+            ))
+        })?;
+        let entry = SkippedEntry { shard, index, hash: entry.hash };
+        self.groups.change_state(&MetaCommand::SkipEntry(entry)).await
     }
 
     /// Whether the node with this name, such as `edge/eu-1`, runs and is in touch with the cluster.

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::timeout;
 use tributary_proto::admin::{
-    CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer, StatusRequest,
+    CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus, StatusAnswer, StatusRequest,
 };
+use tributary_store::{EntryId, ShardFailure};
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::warnings::warnings;
@@ -35,18 +36,17 @@ impl Cluster {
             shards.push(ShardStatus {
                 bytes,
                 complete_to_ms,
-                ..own_replica(self.groups.of(view.shard()), view.entries(), String::new())
+                ..own_replica(self.groups.of(view.shard()), view.entries(), None)
             });
         }
         shards.extend(
             failures
                 .iter()
-                .map(|failure| own_replica(self.groups.of(failure.shard), 0, failure.to_string())),
+                .map(|failure| own_replica(self.groups.of(failure.shard), 0, Some(failure))),
         );
         let meta = &self.groups.meta;
         shards.extend(
-            meta.running()
-                .map(|instance| own_replica(meta, instance.applied().entries, String::new())),
+            meta.running().map(|instance| own_replica(meta, instance.applied().entries, None)),
         );
         let heard = self
             .node
@@ -130,7 +130,7 @@ impl Cluster {
                 String::new()
             },
             settings: roster.settings.0.clone(),
-            warnings: warnings(&self.node, &cores),
+            warnings: warnings(&self.node, &cores, &shards),
             cores,
             shards,
             state,
@@ -166,6 +166,9 @@ impl Cluster {
         let fault = |core: &u64| {
             let fault = match replica(*core) {
                 Some(replica) if replica.is_current => return None,
+                Some(ReplicaStatus { stopped_at: Some(entry), .. }) => {
+                    &format!("cannot apply the entry {}", entry.index)
+                }
                 Some(replica) if !replica.failure.is_empty() => "has a damaged replica",
                 Some(_) if shard.leader.is_empty() => "has no leader",
                 Some(_) => "is catching up",
@@ -188,7 +191,10 @@ impl Cluster {
     }
 }
 
-fn own_replica(group: &RaftGroup, entries: u64, failure: String) -> ShardStatus {
+fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) -> ShardStatus {
+    let stopped_at = failure.and_then(|failure| failure.stopped_at);
+    let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
+    let failure = failure.map(ToString::to_string).unwrap_or_default();
     let node = id_text(group.node.id);
     let leads = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
     ShardStatus {
@@ -200,6 +206,7 @@ fn own_replica(group: &RaftGroup, entries: u64, failure: String) -> ShardStatus 
             entries,
             failure: failure.clone(),
             is_current: group.is_current(),
+            stopped_at,
         }],
         failure,
         ..ShardStatus::default()

@@ -1,6 +1,6 @@
 //! What an operator should attend to. Each warning says what to do.
 
-use tributary_proto::admin::CoreStatus;
+use tributary_proto::admin::{CoreStatus, ShardStatus};
 
 use crate::node::raft_node::RaftNode;
 use crate::state::roster::{Roster, id_text};
@@ -9,9 +9,17 @@ use crate::state::settings::Settings;
 /// A clock may differ from that of the core that answers by this many milliseconds without a warning.
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
 
-pub(super) fn warnings(node: &RaftNode, cores: &[CoreStatus]) -> Vec<String> {
+pub(super) fn warnings(
+    node: &RaftNode,
+    cores: &[CoreStatus],
+    shards: &[ShardStatus],
+) -> Vec<String> {
     let roster = node.roster();
     let mut warnings = Vec::from_iter(about_round_trips(&roster.settings, cores));
+    for ShardStatus { replicas, .. } in shards {
+        let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
+        warnings.extend(stopped.map(|replica| replica.failure.clone()));
+    }
     if roster.staying().count() == 2 {
         warnings.push(
             "every shard has only two replicas, and stops when one fails: add a third core".into(),

@@ -12,7 +12,7 @@ use tracing::debug;
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_proto::link::Delete;
 use tributary_proto::{Metric, ProposeError, ShardId};
-use tributary_store::{Answer, Consensus, DeleteRequest, Options};
+use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options};
 
 use crate::adapter::log_index::LogRetention;
 use crate::adapter::types::is_majority;
@@ -233,6 +233,14 @@ impl Consensus for RaftGroups {
         placement.is_none_or(|placement| {
             is_majority(&placement.voters, |core| !self.node.is_low_on_space(core))
         })
+    }
+
+    fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool {
+        self.node.roster().has_skipped(shard, entry)
+    }
+
+    async fn await_skipped(&self, shard: ShardId, entry: EntryId) {
+        self.node.await_roster(|roster| roster.has_skipped(shard, entry)).await;
     }
 
     fn watermark_delay(&self) -> Duration {

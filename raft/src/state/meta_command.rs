@@ -11,7 +11,7 @@ use crate::state::enrolments::{Applicant, Token};
 use crate::state::meta_state::{EdgeMember, MetaState, Placement};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::rollout::RolloutChange;
-use crate::state::roster::{Departure, newest_level};
+use crate::state::roster::{Departure, SkippedEntry, newest_level};
 use crate::state::rule_book::RuleChange;
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
@@ -83,6 +83,8 @@ pub enum MetaCommand {
     },
     ChangeRollout(RolloutChange),
     ChangeRules(RuleChange),
+    /// Has all replicas of a shard discard the data of an entry.
+    SkipEntry(SkippedEntry),
 }
 
 /// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
@@ -158,6 +160,7 @@ impl MetaState {
             MetaCommand::Enrol(applicant) => self.enrol(&applicant)?,
             MetaCommand::EndEnrolment { key, now_ms } => self.end_enrolment(&key, now_ms),
             MetaCommand::ChangeRules(change) => Arc::make_mut(&mut self.rules).apply(change)?,
+            MetaCommand::SkipEntry(entry) => _ = self.roster.skipped_entries.insert(entry),
             MetaCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout)
                     .apply(change)

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tributary_proto::EdgeId;
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
+use tributary_proto::{EdgeId, ShardId};
 use tributary_ring::REPLICAS;
+use tributary_store::EntryId;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::state::settings::Settings;
@@ -31,6 +32,16 @@ pub struct Roster {
     pub(crate) revoked_keys: BTreeSet<String>,
     /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
     pub(crate) edges_of_cores: BTreeSet<String>,
+    /// The entries that no replica could apply, and that an operator has skipped. A core needs them before it applies any log.
+    pub(crate) skipped_entries: BTreeSet<SkippedEntry>,
+}
+
+/// An entry of a shard's log, by its [`EntryId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SkippedEntry {
+    pub(crate) shard: u16,
+    pub(crate) index: u64,
+    pub(crate) hash: u64,
 }
 
 /// Why a core gives up its replicas.
@@ -61,6 +72,14 @@ impl Roster {
     /// Whether queries wait for the data of an edge.
     pub fn is_awaited(&self, edge: EdgeId) -> bool {
         !self.edges_of_cores.contains(&edge.to_string())
+    }
+
+    pub(crate) fn has_skipped(
+        &self,
+        ShardId(shard): ShardId,
+        EntryId { index, hash }: EntryId,
+    ) -> bool {
+        self.skipped_entries.contains(&SkippedEntry { shard, index, hash })
     }
 
     /// The cores that are not leaving.

@@ -10,9 +10,11 @@ use tributary_journal::encode_message;
 use tributary_link::Link;
 use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, RequestKind};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
+use tributary_spanmetrics::Tenant;
+use tributary_store::PANICKING_TENANT;
 
 use crate::support::{
-    LONG, Node, SHARDS, TestCluster, batch, join_edge, raft_group_of, send, settle, until,
+    LONG, Node, SHARDS, TestCluster, batch, batch_of, join_edge, raft_group_of, send, settle, until,
 };
 
 /// Three cores that have the batches 1 to 3, and of which each leads a shard.
@@ -196,4 +198,33 @@ async fn a_leader_whose_tables_cannot_be_written_gives_up_the_lead() {
     until("the other leaders", || !first.leaders().contains(&Some(second.id()))).await;
     second.disk.clear_faults();
     settle(&[&first, &second, &third], 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_that_panics_stops_only_its_shard_until_it_is_skipped() {
+    let cluster = TestCluster::new(1000);
+    let [first, second, third] = settled(&cluster).await;
+    let all = [&first, &second, &third];
+    let poison = batch_of(Tenant::new(PANICKING_TENANT).unwrap(), 0, 4);
+    assert!(first.store.propose(ShardId(0), poison).await.is_err());
+    let stopped_at = |node: &Node| node.store.failed_shards().first()?.stopped_at;
+    until("the stop of a replica", || all.iter().any(|node| stopped_at(node).is_some())).await;
+    let index = all.iter().find_map(|node| stopped_at(node)).unwrap().index;
+    let warnings = second.cluster.status().await.warnings.join("\n");
+    assert!(warnings.contains(&format!("tributary ctl shard skip 0 {index}")), "{warnings}");
+    assert_eq!(second.store.propose(ShardId(1), batch(1, 4)).await, Ok(Ack::Applied));
+
+    assert!(second.cluster.skip_entry(0, index + 1).await.is_err());
+    second.cluster.skip_entry(0, index).await.unwrap();
+    until("the shard", || all.iter().all(|node| node.store.failed_shards().is_empty())).await;
+    for shard in 2..SHARDS {
+        assert_eq!(second.store.propose(ShardId(shard), batch(shard, 4)).await, Ok(Ack::Applied));
+    }
+    send(&all, 5..=6).await;
+    settle(&all, 6).await;
+
+    // The entry is still in the log.
+    let restarted = cluster.start(3, third.crash()).await;
+    send(&[&first], 7..=7).await;
+    settle(&[&first, &second, &restarted], 7).await;
 }

@@ -48,7 +48,7 @@ pub use apply::log_entry::{Answer, EntryContent, LogEntry};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
-pub use model::view::View;
+pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::history::{GroupHistory, LayoutHistory};
 pub use read::precision::Precision;

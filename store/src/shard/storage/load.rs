@@ -83,6 +83,7 @@ pub(crate) async fn load(
         shard,
         dir,
         damage: database.damage.clone(),
+        budget: None,
     };
     Ok(LoadedShard { written, cleared, view, deletes: all_deletes })
 }

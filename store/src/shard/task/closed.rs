@@ -2,7 +2,8 @@
 //! with the reason, and the other shards continue.
 //!
 //! If the disk could not be read, opening is tried again at intervals. Damaged data stays damaged until all data of
-//! the shard is replaced. Then the shard continues as if it had just been opened.
+//! the shard is replaced. Then the shard continues as if it had just been opened. A shard that has stopped at an entry which it cannot
+//! apply is opened again, as of its last checkpoint, once an operator has skipped that entry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_proto::{ProposeError, Shutdown};
 
 use crate::export::ExportError;
+use crate::log_position::EntryId;
 use crate::shard::task::context::{Context, ShardFailure};
 use crate::shard::task::request::{NOT_HERE, ReplaceMode, ReplaceShard, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
@@ -50,22 +52,24 @@ impl ClosedShard {
         storage: ShardStorage,
         dir: Arc<str>,
         error: Option<DiskError>,
+        stopped_at: Option<EntryId>,
     ) -> Self {
         let mut shard = ClosedShard { context, storage, failure: None, dir, retry: None };
-        shard.publish(error);
+        shard.publish(error, stopped_at);
         if let Some(failure) = &shard.failure {
             error!(%failure, "the shard has failed; other shards continue");
         }
         shard
     }
 
-    fn publish(&mut self, error: Option<DiskError>) {
+    fn publish(&mut self, error: Option<DiskError>, stopped_at: Option<EntryId>) {
         let has_work = match &error {
             Some(error) => error.kind != ErrorKind::Corrupt,
             None => self.storage.has_old_folders(),
         };
         self.retry = has_work.then(|| Instant::now() + RETRY_INTERVAL);
-        self.failure = error.map(|error| ShardFailure { shard: self.context.options.shard, error });
+        let shard = self.context.options.shard;
+        self.failure = error.map(|error| ShardFailure { shard, error, stopped_at });
         drop(self.context.published.send_replace(self.failure.clone().map(Err)));
         self.context.replica.send_replace(None);
     }
@@ -80,24 +84,33 @@ impl ClosedShard {
         if let Ok(Some(opened)) = found {
             return Some(opened);
         }
-        self.publish(found.err());
+        self.publish(found.err(), None);
         None
     }
 
     /// Deletes the shard's data. After an error the shard stays failed until the next attempt to open it.
     pub(crate) async fn discard(&mut self) {
         let discarded = self.storage.discard(std::mem::replace(&mut self.dir, Arc::from(""))).await;
-        self.publish(discarded.err());
+        self.publish(discarded.err(), None);
     }
 
     /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was dropped.
     pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Reopened> {
         let (opened, waiter) = loop {
-            let retry = self.retry;
+            let (retry, shard) = (self.retry, self.context.options.shard);
+            let stopped_at = self.failure.as_ref().and_then(|failure| failure.stopped_at);
+            let consensus = self.context.consensus.clone();
+            let is_due = async {
+                match (stopped_at, retry) {
+                    (Some(entry), _) => consensus.await_skipped(shard, entry).await,
+                    (None, Some(retry)) => sleep_until(retry).await,
+                    (None, None) => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 biased;
                 () = shutdown.requested() => return None,
-                () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
+                () = is_due => {
                     if let Some(opened) = self.try_again().await {
                         break (opened, None);
                     }

@@ -12,6 +12,7 @@ use crate::shard::model::options::ShardOptions;
 use crate::shard::task::closed::{ClosedShard, Reopened};
 use crate::shard::task::context::Context;
 use crate::shard::task::handle::ShardHandle;
+use crate::shard::task::proposer::Consensus;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::ProposerRequest;
 use crate::shard::task::service::ShardService;
@@ -42,6 +43,7 @@ impl Shard {
         may_create: bool,
         permits: WriterPermits,
         metrics: Arc<StoreMetrics>,
+        consensus: Arc<dyn Consensus>,
     ) -> (Shard, ShardChannels) {
         let mut storage = ShardStorage::new(disk, streams, options.shard);
         storage.may_create = may_create;
@@ -49,13 +51,14 @@ impl Shard {
         let (published, watching) = watch::channel(None);
         let (handle, proposals, requests) = ShardHandle::new(options.shard, watching);
         let (replica, replica_state) = watch::channel(None);
-        let context = Context { options, requests, published, replica, permits, metrics };
+        let context =
+            Context { options, requests, published, replica, permits, metrics, consensus };
         let shard = match found {
             Ok(Some(opened)) => Shard::Open(Box::new(ShardService::new(context, storage, opened))),
             closed => {
                 // There are no views of a shard that was never opened.
                 let dir = Arc::from("");
-                Shard::Closed(Box::new(ClosedShard::new(context, storage, dir, closed.err())))
+                Shard::Closed(Box::new(ClosedShard::new(context, storage, dir, closed.err(), None)))
             }
         };
         (shard, ShardChannels { handle, proposals, replica_state })

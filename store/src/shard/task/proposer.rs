@@ -11,14 +11,18 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shutdown};
-use tributary_spanmetrics::Tenant;
+use tributary_proto::{
+    Ack, ProducerMessage, ProposeError, ShardId, Shutdown, off_runtime_if_large, poll_off_runtime,
+};
 use tributary_spanmetrics::codec::Writer;
+use tributary_spanmetrics::{Limit, Tenant};
 
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
 use crate::expire_series::ExpireSeries;
 use crate::family::dictionary::SeriesRef;
+use crate::family::tombstone::Tombstone;
+use crate::log_position::EntryId;
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
 use crate::shard::model::view::View;
@@ -51,6 +55,12 @@ pub trait Consensus: Send + Sync + 'static {
     /// Whether the shard's disks have room for batches. Other commands always pass, since they are small or free space.
     fn has_room(&self, shard: ShardId) -> bool;
 
+    /// Whether an operator has decided that all replicas discard the data of an entry, which none of them could apply.
+    fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool;
+
+    /// Waits until an operator has decided that.
+    async fn await_skipped(&self, shard: ShardId, entry: EntryId);
+
     /// How long watermarks wait for more commands with which they can share an entry.
     fn watermark_delay(&self) -> Duration;
 }
@@ -66,7 +76,7 @@ pub(crate) struct Proposer {
     pub(crate) next_warning: Instant,
 }
 
-/// An entry ends with the command that reaches this size in bytes, so that it can be sent to replicas quickly.
+/// An entry ends with the command that reaches this size in bytes before compression, so that it can be sent to replicas quickly.
 const ENTRY_BYTES: usize = 512 << 10;
 const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// Most commands in an entry.
@@ -119,7 +129,9 @@ impl Proposer {
         let delay = self.consensus.watermark_delay();
         let mut deadline =
             (is_watermark(&first) && !delay.is_zero()).then(|| Instant::now() + delay);
-        push_command(&first.command, &mut w);
+        let mut bytes = payload_bytes(&first.command.command);
+        is_full |= bytes >= ENTRY_BYTES;
+        off_runtime_if_large(bytes, || push_command(&first.command, &mut w));
         waiting.push((first.answer, first._queue_permit));
         while !is_full && let Some(request) = self.next_request(deadline).await {
             match request {
@@ -129,6 +141,7 @@ impl Proposer {
                         && !self.lacks_room_for(&proposal) =>
                 {
                     deadline = deadline.filter(|_| is_watermark(&proposal));
+                    bytes += payload_bytes(&proposal.command.command);
                     push_command(&proposal.command, &mut w);
                     waiting.push((proposal.answer, proposal._queue_permit));
                 }
@@ -137,7 +150,7 @@ impl Proposer {
                     break;
                 }
             }
-            is_full = w.len() >= ENTRY_BYTES || waiting.len() >= ENTRY_COMMANDS;
+            is_full = bytes >= ENTRY_BYTES || waiting.len() >= ENTRY_COMMANDS;
         }
         let answers = self.propose(w, waiting.len()).await;
         for ((waiter, _queue_permit), answer) in waiting.into_iter().zip(answers) {
@@ -167,7 +180,8 @@ impl Proposer {
     /// Proposes an entry, and returns the answer to each of its commands.
     async fn propose(&mut self, commands: Writer, count: usize) -> Vec<Answer> {
         match self.consensus.propose(self.shard, commands.into_bytes().into()).await {
-            Ok(answers) => answers,
+            Ok(answers) if answers.len() == count => answers,
+            Ok(_) => vec![Err(self.unavailable(&"an operator has skipped the entry")); count],
             Err(error) => {
                 let failure = self.published.borrow().clone().and_then(Result::err);
                 // The reason why the shard has failed says what to do.
@@ -210,8 +224,21 @@ impl Proposer {
         if view.deletes.contains_id(deletion.id) {
             return Ok(Ack::Duplicate);
         }
-        let found = view.find_to_delete(deletion, candidates).await;
+        let found = poll_off_runtime(Box::pin(view.find_to_delete(deletion, candidates))).await;
         let delete = found.map_err(|error| self.unavailable(&error))?;
+        // A tombstone stays until its range has expired, and every read looks at it.
+        if delete.series_refs() == 0 {
+            return Ok(Ack::Applied);
+        }
+        // A delete without matchers is that of a whole tenant, by an operator.
+        if !deletion.series.is_empty() {
+            let is_own = |tombstone: &&Tombstone| {
+                !tombstone.is_expired_series && tombstone.delete.tenant == deletion.tenant
+            };
+            let fits = Limit::DELETES.check(view.deletes.iter().filter(is_own).count() + 1);
+            let shard = self.shard;
+            fits.map_err(|error| ProposeError::Malformed { shard, reason: error.to_string() })?;
+        }
         drop(view);
         self.propose_one(ShardCommand::from(delete).into()).await
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId};
-use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
+use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_spanmetrics::Tenant;
 
 use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
@@ -97,15 +97,14 @@ pub(crate) const MAX_REQUESTS: usize = 256;
 
 pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
     match command {
-        ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => batch.payload.len(),
+        ShardCommand::FromEdge(message) => message.payload_bytes(),
         ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
         ShardCommand::DeleteCommand(delete)
         | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => {
             delete.series_refs() * size_of::<u128>()
         }
         ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
-        ShardCommand::FromEdge(_)
-        | ShardCommand::SetRetention(_)
+        ShardCommand::SetRetention(_)
         | ShardCommand::DataReplaced
         | ShardCommand::ExpireProducers { .. } => 0,
     }

@@ -3,18 +3,22 @@
 //! The writer stores rows in a task of its own (`writing`), so applying entries does not wait for it. If the head
 //! grows to several times its normal size, entries wait in the log until a checkpoint succeeds.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
+use tracing::error;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
-use tributary_proto::{ProposeError, Shutdown};
+use tributary_proto::{ProposeError, Shutdown, off_runtime_if_large};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::family::Damaged;
-use crate::log_position::LogPosition;
+use crate::log_position::{EntryId, LogPosition};
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, LogEntry};
 use crate::shard::apply::state::ShardState;
@@ -25,6 +29,7 @@ use crate::shard::model::view::View;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::task::closed::ClosedShard;
 use crate::shard::task::context::{Context, PublishedView};
+use crate::shard::task::proposer::Consensus;
 use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
@@ -34,6 +39,8 @@ use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
+/// Merging a byte of the head takes about this many times less time than applying a byte of an entry.
+const HEAD_MERGE_SPEEDUP: usize = 16;
 /// Time without new commands after which the writer also does optional compaction.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
@@ -69,11 +76,13 @@ pub(crate) struct ShardService {
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
     pub(crate) permits: WriterPermits,
     pub(crate) metrics: Arc<StoreMetrics>,
+    consensus: Arc<dyn Consensus>,
 }
 
 impl ShardService {
     pub(crate) fn new(context: Context, storage: ShardStorage, opened: OpenShard) -> Self {
-        let Context { options, requests, published, replica, permits, metrics } = context;
+        let Context { options, requests, published, replica, permits, metrics, consensus } =
+            context;
         let OpenShard { writer, state, log } = opened;
         let checkpoint = writer.written.position();
         let mut service = ShardService {
@@ -98,6 +107,7 @@ impl ShardService {
             replica,
             permits,
             metrics,
+            consensus,
         };
         service.publish();
         service
@@ -117,7 +127,7 @@ impl ShardService {
                 // Shutdown comes before new work. A command without an acknowledgement is proposed again later.
                 biased;
                 () = shutdown.requested() => break,
-                error = damage.found() => return Some(self.close(Some(error)).await),
+                error = damage.found() => return Some(self.close(Some(error), None).await),
                 (writer, done) = self.writer.ended() => self.end_work(writer, done).await,
                 () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
                     self.retry = None;
@@ -129,9 +139,13 @@ impl ShardService {
                         break;
                     }
                     let is_discarded = requests.iter().any(|request| matches!(request, ShardRequest::Discard));
-                    self.handle_requests(&mut requests).await;
+                    // The state in memory may be half changed, so no checkpoint must write it.
+                    if let Err(error @ ShardError::Bug { entry, .. }) = self.handle_requests(&mut requests).await {
+                        let error = error.damage(&self.state.view.dir);
+                        return Some(self.close(error, entry).await);
+                    }
                     if is_discarded {
-                        let mut closed = self.close(None).await;
+                        let mut closed = self.close(None, None).await;
                         closed.discard().await;
                         return Some(closed);
                     }
@@ -145,7 +159,15 @@ impl ShardService {
         None
     }
 
-    async fn close(mut self: Box<Self>, error: Option<DiskError>) -> Box<ClosedShard> {
+    async fn close(
+        mut self: Box<Self>,
+        error: Option<DiskError>,
+        stopped_at: Option<EntryId>,
+    ) -> Box<ClosedShard> {
+        if stopped_at.is_some() {
+            // The result of the writer would publish the state.
+            self.writer.abandon().await;
+        }
         self.wait_for_writer().await;
         let unavailable = self.unavailable(&error.clone().map_or(ShardError::Replaced, Into::into));
         self.waiting.append(&mut self.next_waiting);
@@ -157,20 +179,35 @@ impl ShardService {
         self.metrics.head_bytes.sub(self.counted_bytes);
         let dir = self.state.view.dir.clone();
         let ShardService {
-            options, storage, requests, published, replica, permits, metrics, ..
+            options,
+            storage,
+            requests,
+            published,
+            replica,
+            permits,
+            metrics,
+            consensus,
+            ..
         } = *self;
-        let context = Context { options, requests, published, replica, permits, metrics };
-        Box::new(ClosedShard::new(context, storage, dir, error))
+        let context =
+            Context { options, requests, published, replica, permits, metrics, consensus };
+        Box::new(ClosedShard::new(context, storage, dir, error, stopped_at))
     }
 
-    async fn handle_requests(&mut self, requests: &mut Vec<ShardRequest>) {
+    /// Fails at an entry that cannot be applied. The remaining requests are then dropped, which their callers take for an error.
+    async fn handle_requests(
+        &mut self,
+        requests: &mut Vec<ShardRequest>,
+    ) -> Result<(), ShardError> {
         for request in requests.drain(..) {
             // Callers may have gone away.
             match request {
                 ShardRequest::Apply(ApplyRequest { stream, until, answer }) => {
                     self.idle_from = Instant::now() + IDLE_AFTER;
-                    let applied = self.apply_log(stream, until).await;
-                    let _ = answer.send(applied.map_err(|error| self.refused(&error)));
+                    match self.apply_log(stream, until).await {
+                        Err(bug @ ShardError::Bug { .. }) => return Err(bug),
+                        applied => drop(answer.send(applied.map_err(|error| self.refused(&error)))),
+                    }
                 }
                 ShardRequest::LogIsFull => self.is_log_full = true,
                 ShardRequest::LogIsDamaged(reason) => self.log_is_damaged(&reason),
@@ -193,6 +230,7 @@ impl ShardService {
                 ShardRequest::Discard => {}
             }
         }
+        Ok(())
     }
 
     /// Applies committed entries of the log up to `until`, or fewer if they are large. Returns the answers to the commands
@@ -208,18 +246,43 @@ impl ShardService {
         self.storage.confirm_current().await?;
         self.wait_for_room().await?;
         let mut answers = Vec::new();
-        for (_, record) in self.log.read(Index(self.state.view.applied), until).await? {
-            let entry = LogEntry::decode(&record).map_err(Damaged::from)?;
-            let applied = self.state.apply_entry(&self.options, &entry).map_err(Damaged::from)?;
-            self.log_bytes += record.len();
-            self.metrics.samples_expired.add(applied.samples_expired);
-            self.metrics.samples_ahead.add(applied.samples_ahead);
-            answers.push(applied.answers);
+        for (index, record) in self.log.read(Index(self.state.view.applied), until).await? {
+            answers.push(self.apply_record(index, &record)?);
+            // Records are compressed, so that few bytes of them may fill the head.
+            if self.is_head_full() {
+                break;
+            }
         }
         self.commits += 1;
         self.metrics.commits.add(1);
         self.publish();
         Ok(answers)
+    }
+
+    /// Applies one entry. A panic becomes an error, so that it stops only this shard.
+    fn apply_record(&mut self, index: Index, record: &Bytes) -> Result<Vec<Answer>, ShardError> {
+        let entry = LogEntry::decode(record).map_err(Damaged::from)?;
+        let id = EntryId { index: index.0, hash: xxh3_64(record) };
+        let is_skipped = self.consensus.is_skipped(self.options.shard, id);
+        // A batch may have to be merged with all of the head.
+        let bytes = record.len() + self.state.view.head.bytes() / HEAD_MERGE_SPEEDUP;
+        let apply = AssertUnwindSafe(|| self.state.apply_entry(&self.options, &entry, is_skipped));
+        let applied = off_runtime_if_large(bytes, || catch_unwind(apply))
+            .map_err(|panic| ShardError::of_panic(Some(id), &*panic))?
+            .map_err(|error| ShardError::Bug { entry: Some(id), reason: error.to_string() })?;
+        if is_skipped {
+            error!(shard = self.options.shard.0, %index, "an operator has skipped an entry: its data is lost");
+            self.metrics.entries_skipped.add(1);
+        }
+        self.log_bytes += record.len();
+        self.metrics.samples_expired.add(applied.samples_expired);
+        self.metrics.samples_ahead.add(applied.samples_ahead);
+        self.metrics.samples_too_large.add(applied.samples_too_large);
+        Ok(applied.answers)
+    }
+
+    fn is_head_full(&self) -> bool {
+        self.state.view.head.bytes() > MAX_HEAD_FACTOR * self.options.head_bytes
     }
 
     /// Marks the shard failed, since entries that it has not applied are lost.
@@ -240,10 +303,7 @@ impl ShardService {
     /// Waits for the checkpoint in progress if the head is far too large. Returns an error if the last checkpoint
     /// failed.
     async fn wait_for_room(&mut self) -> Result<(), ShardError> {
-        let is_full = |state: &ShardState| {
-            state.view.head.bytes() > MAX_HEAD_FACTOR * self.options.head_bytes
-        };
-        if !is_full(&self.state) {
+        if !self.is_head_full() {
             return Ok(());
         }
         if self.retry.is_none() {

@@ -17,7 +17,7 @@ use crate::shard::writer::job::CompactionEffort;
 pub(crate) enum WriterSlot {
     Idle(Box<Writer>),
     Busy(JoinHandle<(Box<Writer>, WriterResult)>),
-    /// Only while the slot changes between the two.
+    /// Only while the slot changes between the two, or the shard closes.
     Gone,
 }
 
@@ -42,6 +42,13 @@ impl WriterSlot {
     /// Whether the writer has compaction work to do. False while it is busy.
     pub(crate) fn has_compaction_work(&self, effort: CompactionEffort) -> bool {
         matches!(self, WriterSlot::Idle(writer) if writer.has_compaction_work(effort))
+    }
+
+    /// Waits until the writer has ended its work, and drops it with its result.
+    pub(crate) async fn abandon(&mut self) {
+        if let WriterSlot::Busy(work) = std::mem::replace(self, WriterSlot::Gone) {
+            drop(work.await);
+        }
     }
 
     /// Waits for the result of the writer's current work. Never returns while the writer is idle.

@@ -3,13 +3,15 @@
 //! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. If a checkpoint fails, the
 //! data stays in the head and in the log, and the checkpoint is tried again after a pause.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
-use tributary_proto::{ProposeError, ShardId};
+use tributary_proto::{ProposeError, ShardId, poll_off_runtime};
 
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::ScrubPage;
@@ -56,7 +58,7 @@ impl ShardService {
                     let checked = log.scrub(Index(writer.written.applied)).await;
                     checked.map(|rows| ScrubPage { rows, next: None }).map_err(ShardError::from)
                 } else {
-                    writer.scrub(cursor).await
+                    isolated(writer.scrub(cursor)).await
                 };
                 (writer, WriterResult::Scrubbed(page, waiter))
             });
@@ -71,7 +73,7 @@ impl ShardService {
             // RocksDB reclaims space in its own thread, so no permit is needed.
             let _permit =
                 if writer.is_reclaiming(effort) { None } else { Some(permits.acquire().await) };
-            let done = writer.compact(effort).await;
+            let done = isolated(writer.compact(effort)).await;
             (writer, WriterResult::Compacted(done))
         });
     }
@@ -100,7 +102,7 @@ impl ShardService {
             // Encoded rows take several times the memory of the head, and all shards have checkpoints at the same
             // time.
             let _permit = permits.acquire().await;
-            let done = writer.checkpoint(input).await;
+            let done = isolated(writer.checkpoint(input)).await;
             (writer, WriterResult::Checkpoint(done))
         });
         Ok(())
@@ -246,6 +248,12 @@ impl ShardService {
         warn!(shard = self.options.shard.0, "the database was opened again after a disk error");
         Ok(())
     }
+}
+
+/// Runs work of the writer. It may compute for seconds, so it does not hold up other tasks, and a panic fails only this shard.
+async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Result<T, ShardError> {
+    let outcome = poll_off_runtime(AssertUnwindSafe(Box::pin(work)).catch_unwind()).await;
+    outcome.unwrap_or_else(|panic| Err(ShardError::of_panic(None, &*panic)))
 }
 
 async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportRequest>) {

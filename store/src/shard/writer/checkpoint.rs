@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tokio::task::yield_now;
 use tributary_journal::disk::Batch;
 use tributary_spanmetrics::{
     Deltas, GroupId, Layout, LayoutId, Point, SeriesId, Tenant, keep_first_values,
@@ -28,9 +27,6 @@ use crate::shard::model::head::{Head, HeadPoints};
 use crate::shard::model::index_part::new_index_parts;
 use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
 
-/// Number of groups that are encoded before the task yields to others.
-const GROUPS_PER_YIELD: usize = 512;
-
 impl Writer {
     /// Writes a checkpoint, and waits until it is durable.
     pub(crate) async fn checkpoint(
@@ -42,7 +38,7 @@ impl Writer {
         let mut output = CheckpointBatch::of(row.id, input.deletes.clone());
         self.expire_series(&input, &mut output.batch).await?;
         for tenant in input.head.tenants() {
-            output.add_tenant(tenant, &input.head).await;
+            output.add_tenant(tenant, &input.head);
         }
         for (producer, state) in std::mem::take(&mut input.producers) {
             match state {
@@ -135,7 +131,7 @@ impl CheckpointBatch {
         self.batch.put(family::COMMIT, row.key(), row.value());
     }
 
-    async fn add_tenant(&mut self, tenant: &Tenant, head: &Head) {
+    fn add_tenant(&mut self, tenant: &Tenant, head: &Head) {
         let mut layouts = BTreeMap::new();
         for head_batch in head.of_tenant(tenant) {
             for of_layout in &head_batch.layouts {
@@ -148,7 +144,6 @@ impl CheckpointBatch {
             }
         }
         for (part, rows) in new_index_parts(tenant, self.commit, head) {
-            yield_now().await;
             self.parts.push((part.clone(), rows.series_refs));
             for (number, row) in (0..).zip(rows.rows) {
                 self.batch.put(family::INDEX, part.row(number), row);
@@ -156,7 +151,7 @@ impl CheckpointBatch {
         }
         for (id, layout) in layouts {
             self.put_state(StateRow::Layout(tenant.clone(), (*layout).clone()));
-            self.add_deltas(tenant, id, &layout, head).await;
+            self.add_deltas(tenant, id, &layout, head);
             self.layouts.insert((tenant.clone(), id), layout);
         }
         let mut points = Vec::new();
@@ -169,10 +164,10 @@ impl CheckpointBatch {
         }
     }
 
-    async fn add_deltas(&mut self, tenant: &Tenant, id: LayoutId, layout: &Layout, head: &Head) {
+    fn add_deltas(&mut self, tenant: &Tenant, id: LayoutId, layout: &Layout, head: &Head) {
         let (mut block, mut partitions) = (Block::new(layout.buckets()), BTreeSet::new());
         let (deletes, all) = (self.deletes.clone(), head.by_group(tenant, id));
-        for (at, of_group) in all.chunk_by(|a, b| a.0 == b.0).enumerate() {
+        for of_group in all.chunk_by(|a, b| a.0 == b.0) {
             let group = of_group[0].0;
             let tombstones = deletes.of(tenant, SeriesRef::Group(group));
             block.clear();
@@ -198,9 +193,6 @@ impl CheckpointBatch {
                 }
             }
             self.add_group(tenant, id, layout, group, &block);
-            if at % GROUPS_PER_YIELD == GROUPS_PER_YIELD - 1 {
-                yield_now().await;
-            }
         }
     }
 
