@@ -18,6 +18,7 @@ use crate::oracle::{FUTURE_S, LATENESS_S, Limits, SentSpan};
 
 const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
+const LONGEST_NAME_BYTES: usize = 1024;
 const SECOND_NS: u64 = 1_000_000_000;
 /// Spans that count end at most so far ahead.
 const AHEAD_S: u64 = 60;
@@ -61,6 +62,9 @@ pub(crate) fn request(number: usize) -> Sent {
         ..span(&tenant)
     };
     spans.insert(rng.gen_range(0..=spans.len()), marker.clone());
+    if rng.gen_ratio(1, 100) {
+        spans.extend(extreme(&tenant));
+    }
     if rng.gen_ratio(1, 8) {
         spans.extend(borderline(&tenant, number));
     }
@@ -89,6 +93,20 @@ fn span(tenant: &Tenant) -> SentSpan {
         end_ns,
         limits,
     }
+}
+
+/// Many spans with the longest names that an edge keeps: of one group, and so in one shard, or each of a group of its own.
+fn extreme(tenant: &Tenant) -> Vec<SentSpan> {
+    let (groups, like) = (*[1, 100].choose(&mut thread_rng()).expect("some"), span(tenant));
+    let long = |number: usize| format!("{number:x>LONGEST_NAME_BYTES$}");
+    let one = |number| SentSpan {
+        service: long(0),
+        name: long(number % groups),
+        kind: like.kind,
+        status: like.status,
+        ..span(tenant)
+    };
+    (0..100).map(one).collect()
 }
 
 /// Spans in a group of their own that are late or not by how far the edge's clock is off just then: all

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_query::{Limits, parse_selector};
 use tributary_rules::{Notification, Notifier, Role};
 use tributary_spanmetrics::Tenant;
 
@@ -54,7 +54,7 @@ pub(crate) async fn rules_run_once(
     for (selector, expected) in
         [("copy", Vec::from_iter(clock)), ("ALERTS{alertstate='firing'}", firing.collect())]
     {
-        let matchers = parse_selector(selector, &Limits::default()).expect("valid");
+        let matchers = parse_selector(selector).expect("valid");
         let found = match source
             .select(&Selection { tenant: Tenant::system(), matchers, start: from_ms, end: to_ms })
             .await

@@ -1,7 +1,7 @@
 //! What histories speak of, by small numbers: tenants, layouts, and for each shard groups and series that live there.
 
 use tributary_proto::{BootId, EdgeId, ProducerId};
-use tributary_spanmetrics::{Group, GroupId, Labels, Layout, LayoutId, SeriesId, Tenant};
+use tributary_spanmetrics::{Group, GroupId, Labels, Layout, LayoutId, Limit, SeriesId, Tenant};
 
 pub(crate) const SHARDS: usize = 2;
 /// One name begins with another. Nothing is ever said of the last.
@@ -62,7 +62,8 @@ impl Residents {
         let lives_here = |of: u16| usize::from(of) == shard;
         let groups = (0..).map(|n| group(tenant, n));
         let series = (0..).map(|n| {
-            let labels = Labels::from_pairs([("__name__", "m".to_owned()), ("n", n.to_string())]);
+            let own = [("__name__".into(), "m".into()), ("n".into(), n.to_string())];
+            let labels = Labels::from_pairs(own.into_iter().chain(long_labels(tenant, n)));
             (SeriesId::of(tenant, &labels), labels)
         });
         Residents {
@@ -78,11 +79,23 @@ impl Residents {
     }
 }
 
+/// Every other group and series of one tenant has the longest labels that the limits allow.
+fn long_labels(tenant: &Tenant, number: u32) -> impl Iterator<Item = (String, String)> + use<> {
+    let is_long = tenant.as_str() == "a" && number.is_multiple_of(2);
+    let count = if is_long { Limit::LABELS_PER_SERIES.allowed - 2 } else { 0 };
+    let text = |label, limit: Limit| format!("{label:x>width$}", width = limit.allowed);
+    (0..count).map(move |label| {
+        (text(label, Limit::LABEL_NAME_LENGTH), text(label, Limit::LABEL_VALUE_LENGTH))
+    })
+}
+
 fn group(tenant: &Tenant, number: u32) -> (GroupId, Group) {
     let group = Group {
         service: format!("s{number}"),
         span_name: "GET /".into(),
-        dimensions: Labels::from_pairs([("route", format!("/{number}"))]),
+        dimensions: Labels::from_pairs(
+            long_labels(tenant, number).chain([("route".into(), format!("/{number}"))]),
+        ),
         ..Group::default()
     };
     (group.id(tenant), group)

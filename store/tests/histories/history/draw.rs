@@ -11,11 +11,15 @@ use super::{Crash, Drawn, History, Ill, Pace, Said, Step, Trouble, Word};
 use crate::names::{Names, SHARDS};
 
 const EDGES: usize = 4;
+/// One of this many seeds has a dense series. Such a history is short, since each of its steps takes long.
+const DENSE_EVERY: u64 = 200;
 
 struct Draw<'a> {
     rng: StdRng,
     values: Values<'a>,
     is_troubled: bool,
+    /// The only shard that gets data, in some histories.
+    only_shard: Option<usize>,
 }
 
 type Kind = fn(&mut Draw<'_>) -> Step;
@@ -41,7 +45,11 @@ const KINDS: [(u32, Kind); 14] = [
 pub(super) fn history(seed: u64, names: &Names) -> History {
     let mut rng = StdRng::seed_from_u64(seed);
     let values = Values::new(names, &mut rng);
-    let mut draw = Draw { rng, values, is_troubled: false };
+    let only_shard = rng.gen_ratio(1, 10).then(|| rng.gen_range(0..SHARDS));
+    let mut draw = Draw { rng, values, is_troubled: false, only_shard };
+    if seed.is_multiple_of(DENSE_EVERY) {
+        return History { seed, steps: draw.dense() };
+    }
     let steps = (0..draw.rng.gen_range(8..28)).map(|_| draw.next()).collect();
     History { seed, steps }
 }
@@ -55,6 +63,16 @@ impl Draw<'_> {
             () => self.any(),
         };
         Drawn { step, dice: self.rng.r#gen() }
+    }
+
+    fn dense(&mut self) -> Vec<Drawn> {
+        let Draw { rng, values, .. } = self;
+        let word =
+            Word::DeltaBatch { says: values.dense_series(rng), promise_ms: values.promise(rng) };
+        let said = vec![Said { edge: 0, shard: rng.gen_range(0..SHARDS), word }];
+        let say = Step::Say { said, pace: Pace::AtOnce, is_watched: false };
+        let steps = [say, Step::Checkpoint, Step::Crash(self.crash())];
+        steps.map(|step| Drawn { step, dice: self.rng.r#gen() }).into()
     }
 
     fn any(&mut self) -> Step {
@@ -148,7 +166,7 @@ impl Draw<'_> {
             .map(|_| {
                 self.values.move_on(&mut self.rng);
                 let edge = self.rng.gen_range(0..EDGES);
-                let shard = self.rng.gen_range(shards.clone());
+                let shard = self.only_shard.unwrap_or_else(|| self.rng.gen_range(shards.clone()));
                 Said { edge, shard, word: self.word() }
             })
             .collect()

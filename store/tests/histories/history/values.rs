@@ -124,7 +124,35 @@ impl<'a> Values<'a> {
         for _ in 0..rng.gen_range(0..4) {
             self.point(rng, &mut plain);
         }
+        if rng.gen_ratio(1, 400) {
+            self.every_day_of_a_year(rng, &mut plain);
+        }
         plain
+    }
+
+    /// A sample of one series and a window of one group on each day.
+    fn every_day_of_a_year(&self, rng: &mut StdRng, plain: &mut Plain) {
+        let (tenant, series) =
+            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
+        let (group, layout) = (self.active[tenant][0], self.layouts[tenant]);
+        let last_ms = self.clock_ms - self.clock_ms.rem_euclid(MINUTE_MS);
+        for time_ms in (0..366).map(|day| last_ms - day * DAY_MS) {
+            plain.points.insert((tenant, series, time_ms), bits(rng));
+            plain.cells.insert(
+                (tenant, group, layout, time_ms),
+                cell(rng, self.names.layouts[layout].buckets()),
+            );
+        }
+    }
+
+    /// A million samples of one series, within about a quarter of an hour.
+    pub(super) fn dense_series(&self, rng: &mut StdRng) -> Plain {
+        let (tenant, series) =
+            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
+        let point = |back| {
+            ((tenant, series, self.clock_ms - back), f64::from(rng.gen_range(0..100)).to_bits())
+        };
+        Plain { points: (0..1_000_000).map(point).collect(), ..Plain::default() }
     }
 
     /// Of minutes, some of them late; few durations, so that some are alike.
