@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use promql_parser::parser::value::ValueType;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit};
+use tokio::sync::Mutex;
+use tributary_access::{Share, Slot};
 use tributary_spanmetrics::{Labels, Tenant};
 use tributary_store::Matcher;
 
@@ -60,7 +61,7 @@ impl Engine {
     ) -> Result<QueryAnswer, Error> {
         let steps = Steps::instant(time);
         steps.check(self.options.max_points)?;
-        let expr = parse(query, &self.options.limits)?;
+        let expr = parse(query)?;
         let plan = compile(&expr, steps)?;
         let sorted_by = plan.sorted_by.clone();
         let work = Work::new(&self.options, source, tenant, params);
@@ -86,7 +87,7 @@ impl Engine {
         params: &Params,
     ) -> Result<QueryAnswer, Error> {
         steps.check(self.options.max_points)?;
-        let expr = parse(query, &self.options.limits)?;
+        let expr = parse(query)?;
         match expr.value_type() {
             ValueType::Matrix => return Err(Error::RangeQueryType("range vector")),
             ValueType::String => return Err(Error::RangeQueryType("string")),
@@ -148,7 +149,7 @@ struct Work<'a> {
     params: &'a Params,
     meter: Meter,
     /// Set once the query is large.
-    permit: OnceCell<OwnedSemaphorePermit>,
+    slot: Mutex<Option<Slot>>,
 }
 
 /// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
@@ -164,7 +165,7 @@ impl<'a> Work<'a> {
         params: &'a Params,
     ) -> Self {
         let meter = Meter::new(options.max_samples, options.memory.clone());
-        Work { options, source, tenant, params, meter, permit: OnceCell::new() }
+        Work { options, source, tenant, params, meter, slot: Mutex::default() }
     }
 
     fn answer(&self, value: Value, notes: Annotations) -> QueryAnswer {
@@ -212,13 +213,16 @@ impl<'a> Work<'a> {
         })
     }
 
-    /// Waits until this query may go on as a large one.
+    /// Waits until it is this large query's turn to compute a portion.
     async fn wait_as_large(&self) {
-        let permit = || async {
-            self.options.on_large.call();
-            self.options.large_queries.clone().acquire_owned().await.expect("never closed")
-        };
-        self.permit.get_or_init(permit).await;
+        let mut slot = self.slot.lock().await;
+        *slot = Some(match slot.take() {
+            Some(held) => held.pass().await,
+            None => {
+                self.options.on_large.call();
+                self.options.large_queries.acquire(self.tenant, Share::All).await
+            }
+        });
     }
 
     /// Evaluates the subqueries of a plan. Returns the series of each, with the index of its selector.

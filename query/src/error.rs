@@ -6,14 +6,17 @@
 use std::fmt;
 
 use thiserror::Error;
+use tributary_spanmetrics::LimitExceeded;
 use tributary_store::InvalidRegex;
 
 #[derive(Debug, Error)]
 pub enum Error {
     #[error("parse error: {0}")]
     Parse(String),
-    #[error("query too complex: {what} {found} exceeds the limit of {limit}; split the query")]
-    TooComplex { what: &'static str, found: usize, limit: usize },
+    #[error("query too complex: {0}")]
+    TooComplex(#[from] LimitExceeded),
+    #[error("the result is too large: {0}")]
+    ResultTooLarge(LimitExceeded),
     #[error("{0} is not supported yet")]
     Unsupported(String),
     #[error(transparent)]
@@ -85,7 +88,7 @@ impl Error {
     pub fn error_type(&self) -> ErrorType {
         match self {
             Error::Parse(_)
-            | Error::TooComplex { .. }
+            | Error::TooComplex(_)
             | Error::Unsupported(_)
             | Error::Matcher(_)
             | Error::Duration(_)
@@ -98,6 +101,7 @@ impl Error {
             | Error::Ambiguous
             | Error::Function(_)
             | Error::TooManySamples { .. }
+            | Error::ResultTooLarge(_)
             | Error::CountOverflows(_)
             | Error::Source(SourceError::TooMuch(_)) => ErrorType::Execution,
             Error::Timeout => ErrorType::Timeout,

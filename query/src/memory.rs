@@ -9,6 +9,12 @@ use crate::source::SourceError;
 #[derive(Clone)]
 pub struct MemoryCheck(Arc<dyn Fn() -> bool + Send + Sync>);
 
+/// The memory that a query needs for each of its points, with its intermediate results.
+pub const POINT_BYTES: usize = 16;
+
+pub(crate) const MEMORY_IS_SHORT: &str =
+    "running queries use all memory that they may have; try again, or raise query.memory";
+
 /// Queries with up to this many samples are allowed even if memory is short. They take some megabytes.
 const FEW_SAMPLES: usize = 1 << 19;
 
@@ -20,10 +26,7 @@ impl MemoryCheck {
     /// `samples`: all that the query has so far.
     pub(crate) fn check(&self, samples: usize) -> Result<(), SourceError> {
         if samples > FEW_SAMPLES && (self.0)() {
-            return Err(SourceError::TooMuch(
-                "running queries use all memory that they may have; try again, or raise query.memory"
-                    .into(),
-            ));
+            return Err(SourceError::TooMuch(MEMORY_IS_SHORT.into()));
         }
         Ok(())
     }

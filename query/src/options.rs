@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tributary_access::FairSlots;
 
 use crate::memory::MemoryCheck;
-use crate::parse::Limits;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -19,8 +18,6 @@ pub struct Options {
     pub subquery_step: Duration,
     /// The maximum number of steps of a range query, counted as in Prometheus.
     pub max_points: usize,
-    /// The limits on a query's text.
-    pub limits: Limits,
     /// The maximum number of samples that one query may read and compute in total. It limits memory
     /// and work: each sample takes about nine bytes while it is held.
     pub max_samples: usize,
@@ -30,10 +27,10 @@ pub struct Options {
     pub timeout: Duration,
     /// The number of selections that a query fetches at the same time.
     pub parallel_selections: usize,
-    /// One permit for each large query that is evaluated at the same time. If there are several processors, one is left for
-    /// small queries.
-    pub large_queries: Arc<Semaphore>,
-    /// Called once it turns out that a query is large, before it waits for its permit.
+    /// One slot for each large query that is evaluated at the same time. Tenants take turns after each portion of the work. If there
+    /// are several processors, one is left for small queries.
+    pub large_queries: FairSlots,
+    /// Called once it turns out that a query is large, before it waits for its slot.
     pub on_large: OnLarge,
 }
 
@@ -63,12 +60,11 @@ impl Default for Options {
             lookback: Duration::from_secs(5 * 60),
             subquery_step: Duration::from_secs(60),
             max_points: 11_000,
-            limits: Limits::default(),
             max_samples: 50_000_000,
             memory: MemoryCheck::default(),
             timeout: Duration::from_secs(2 * 60),
             parallel_selections: 8,
-            large_queries: Arc::new(Semaphore::new(processors.saturating_sub(1).max(1))),
+            large_queries: FairSlots::new(processors.saturating_sub(1).max(1)),
             on_large: OnLarge::default(),
         }
     }

@@ -3,16 +3,16 @@
 use serde_json::{Map, Value as Json, json};
 
 use crate::error::Error;
-use crate::parse::{Limits, parse};
+use crate::parse::parse;
 
 /// The query as Prometheus formats it: long expressions take several indented lines.
-pub fn format_query(query: &str, limits: &Limits) -> Result<String, Error> {
-    Ok(parse(query, limits)?.prettify())
+pub fn format_query(query: &str) -> Result<String, Error> {
+    Ok(parse(query)?.prettify())
 }
 
 /// The syntax tree in the format of Prometheus's `parse_query`.
-pub fn syntax_tree(query: &str, limits: &Limits) -> Result<Json, Error> {
-    let tree = serde_json::to_value(parse(query, limits)?);
+pub fn syntax_tree(query: &str) -> Result<Json, Error> {
+    let tree = serde_json::to_value(parse(query)?);
     let mut tree = tree.map_err(|error| Error::Internal(error.to_string()))?;
     complete(&mut tree);
     Ok(tree)
@@ -95,11 +95,13 @@ fn is_scalar(mut node: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tributary_spanmetrics::Limit;
+
     use super::*;
 
     #[test]
     fn short_queries_take_one_line_and_long_ones_several() {
-        let formatted = |query: &str| format_query(query, &Limits::default()).expect("valid");
+        let formatted = |query: &str| format_query(query).expect("valid");
         assert_eq!(
             formatted("sum  by(a)(rate(b{c='d'}[ 5m ]))/2"),
             r#"sum by (a) (rate(b{c="d"}[5m])) / 2"#
@@ -112,7 +114,7 @@ mod tests {
 
     #[test]
     fn tree_has_the_fields_of_prometheus() {
-        let tree = syntax_tree(r#"rate(a{b!="c"}[1m] offset 5s) > bool 2"#, &Limits::default());
+        let tree = syntax_tree(r#"rate(a{b!="c"}[1m] offset 5s) > bool 2"#);
         let tree = tree.expect("valid");
         assert_eq!(
             (&tree["type"], &tree["op"], &tree["bool"]),
@@ -128,10 +130,10 @@ mod tests {
         });
         assert_eq!((&tree["lhs"]["args"][0], &tree["matching"]), (&selector, &Json::Null));
         for (query, card) in [("sum(a) / sum(b)", "one-to-one"), ("a and b", "many-to-many")] {
-            let tree = syntax_tree(query, &Limits::default()).expect("valid");
+            let tree = syntax_tree(query).expect("valid");
             assert_eq!(tree["matching"]["card"], card, "{query}");
         }
-        let tree = syntax_tree("{b=\"c\"} * on(x) group_left(z) d", &Limits::default());
+        let tree = syntax_tree("{b=\"c\"} * on(x) group_left(z) d");
         let tree = tree.expect("valid");
         assert_eq!(tree["lhs"]["name"], "");
         let matching = json!({
@@ -144,11 +146,11 @@ mod tests {
     /// The stack of the test is that of a worker thread.
     #[test]
     fn largest_queries_within_the_limits_are_formatted() {
-        let limits = Limits::default();
-        let Limits { nesting, operators, .. } = limits;
+        let [nesting, operators] =
+            [Limit::QUERY_NESTING, Limit::QUERY_OPERATORS].map(|limit| limit.allowed);
         let chain = "a+".repeat(operators) + "a";
         let deep = format!("{}{chain}{}", "sum(".repeat(nesting), ")".repeat(nesting));
-        assert!(format_query(&deep, &limits).expect("valid").contains("sum("));
-        assert_eq!(syntax_tree(&deep, &limits).expect("valid")["type"], "aggregation");
+        assert!(format_query(&deep).expect("valid").contains("sum("));
+        assert_eq!(syntax_tree(&deep).expect("valid")["type"], "aggregation");
     }
 }

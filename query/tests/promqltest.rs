@@ -475,7 +475,7 @@ fn labels(metric: &str) -> Labels {
     if metric == "{}" {
         return Labels::default();
     }
-    let matchers = parse_selector(metric, &Default::default());
+    let matchers = parse_selector(metric);
     let matchers = matchers.unwrap_or_else(|error| panic!("{metric}: {error}"));
     Labels::from_pairs(matchers.iter().map(|matcher| (matcher.name(), matcher.value())))
 }

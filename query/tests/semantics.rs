@@ -5,6 +5,7 @@ mod support;
 use std::time::Duration;
 
 use support::MemorySource;
+use tributary_access::FairSlots;
 use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryAnswer, Steps, Value};
 use tributary_spanmetrics::{Labels, SampleValue, Tenant};
 
@@ -27,7 +28,7 @@ fn complete(series: &[(&str, &[(i64, f64)])], complete_to: Option<i64>) -> Memor
 }
 
 fn labels(text: &str) -> Labels {
-    let selector = tributary_query::parse_selector(text, &Default::default()).expect("a selector");
+    let selector = tributary_query::parse_selector(text).expect("a selector");
     Labels::from_pairs(selector.iter().map(|matcher| (matcher.name(), matcher.value())))
 }
 
@@ -433,4 +434,38 @@ async fn topk_and_bottomk_keep_some_series_of_each_group() {
     let over_time = rows(&source, "topk(1, x{g=\"1\"})", (50, 60, 10)).await;
     let name = r#"{__name__="x",g="1",i="#;
     assert_eq!(over_time, [format!("{name}\"a\"}} - 4"), format!("{name}\"b\"}} 2 -")]);
+}
+
+#[tokio::test]
+async fn computed_labels_are_limited_and_count_as_memory() {
+    let source = source_of(&[]);
+    let first = r#"label_replace(vector(1), "a", "xxxxxxxxxx", "", "")"#.to_owned();
+    let join = |inner, _| format!(r#"label_join({inner}, "a", ""{})"#, r#", "a""#.repeat(10));
+    let replace =
+        |inner, _| format!(r#"label_replace({inner}, "a", "{}", "a", "(.*)")"#, "$1".repeat(10));
+    for query in [(0..6).fold(first.clone(), join), (0..6).fold(first.clone(), replace)] {
+        let expected =
+            "100000 bytes in a computed label value exceed the limit result_label_length of 16384";
+        assert!(error(&source, &query).await.contains(expected), "{query}");
+    }
+    let engine = Engine::new(Options { max_samples: 500, ..Options::default() });
+    let (query, tenant) = ((0..3).fold(first, join), Tenant::default());
+    let answer = engine.instant(&source, &tenant, &query, 0, &Params::default()).await;
+    assert!(matches!(answer, Err(Error::TooManySamples { .. })), "{answer:?}");
+}
+
+#[tokio::test]
+async fn large_queries_of_two_tenants_take_turns() {
+    let options = Options { large_queries: FairSlots::new(1), ..Options::default() };
+    let (engine, source, params) = (Engine::new(options), source_of(&[]), Params::default());
+    let ask = async |tenant, query: &str| {
+        engine.instant(&source, &Tenant::new(tenant).unwrap(), query, 0, &params).await
+    };
+    // Each query is large from its start. The first has a billion values to compare.
+    let endless = "max_over_time(max_over_time(vector(time())[1h:1s])[25d:1s])";
+    tokio::select! {
+        biased;
+        _ = ask("noisy", endless) => panic!("the other tenant has waited for the whole query"),
+        answer = ask("quiet", "max_over_time(vector(1)[25d:1s])") => assert!(answer.is_ok()),
+    }
 }

@@ -252,7 +252,9 @@ impl Evaluation {
             }
             Op::Relabel(relabel) => {
                 let mut frame = self.pop_vector()?;
-                frame.labels.iter_mut().for_each(|labels| relabel.apply(labels));
+                for labels in &mut frame.labels {
+                    self.meter.take_bytes(relabel.apply(labels).map_err(Error::ResultTooLarge)?)?;
+                }
                 self.push(Operand::Vector(frame.merge_equal_rows()?))
             }
             Op::HistogramQuantile => {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::answer::SampleCounts;
 use crate::error::Error;
-use crate::memory::MemoryCheck;
+use crate::memory::{MemoryCheck, POINT_BYTES};
 
 /// The counters never decrease, so the limit applies to both the memory and the work of a query. Clones share them.
 #[derive(Clone, Debug)]
@@ -33,6 +33,11 @@ impl Meter {
             return Err(Error::TooManySamples { found: used, limit: self.limit });
         }
         Ok(self.memory.check(used)?)
+    }
+
+    /// Counts labels as the samples that would take as much memory.
+    pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), Error> {
+        self.take(bytes / POINT_BYTES)
     }
 
     /// Counts samples that the source has returned.

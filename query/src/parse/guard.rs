@@ -1,213 +1,138 @@
 //! Checks a query's text before it is parsed.
 //!
-//! It reads tokens with the same rules as the parser's lexer, including strings and comments, and counts
-//! them. It does not check the grammar: text that passes may be invalid, but it is small enough for the
-//! parser.
+//! It counts the tokens that the parser's own lexer finds, so the two cannot read a text differently. It does not check the grammar: text
+//! that passes may be invalid, but it is small enough for the parser. The depth of a syntax tree is at most the sum of the limits on
+//! nesting and operators, and the parser recurses that deep. That is a small part of a 2 MiB stack, in a debug build too.
 //!
-//! One thing is changed in the text: strings in backquotes become strings in double quotes. In PromQL a
-//! backslash in backquotes has no special meaning, but the parser treats it as an escape.
+//! Two things are changed in the text first. Comments are removed, since the lexer recurses for each of them. Strings in backquotes
+//! become strings in double quotes: in PromQL a backslash in backquotes has no special meaning, but the parser treats it as an escape.
 
+use lrpar::{Lexeme, Lexer};
+use promql_parser::parser::lexer;
+use promql_parser::parser::token::{self, TokenId, TokenType};
 use promql_parser::util::unquote_string;
-use tributary_store::{MatchOp, Matcher};
+use tributary_spanmetrics::Limit;
 
-use super::limits::Limits;
+use super::regex_budget::RegexBudget;
 use crate::error::Error;
 
 /// The maximum duration in seconds, about 300 years. It is far from overflow.
 const MAX_DURATION_SECONDS: f64 = 1e10;
+/// The number of arguments of `label_replace` in front of its regular expression.
+const BEFORE_PATTERN: usize = 4;
 
-pub(super) fn check(query: &str, limits: &Limits) -> Result<String, Error> {
-    at_most("bytes", query.len(), limits.bytes)?;
-    let mut guard = Guard {
-        text: query,
-        at: 0,
-        out: String::with_capacity(query.len()),
-        limits,
-        open: Vec::new(),
-        operators: 0,
-        regexes: 0,
-        in_duration: false,
-        after_regex_operator: false,
-        word: "",
-    };
-    while guard.at < query.len() {
-        guard.token()?;
+/// Returns the text for the parser.
+pub(super) fn check(query: &str, regexes: &mut RegexBudget) -> Result<String, Error> {
+    Limit::QUERY_BYTES.check(query.len())?;
+    let text = normalize(query)?;
+    let mut guard = Guard::default();
+    for lexeme in lexer(&text).map_err(Error::Parse)?.iter().flatten() {
+        let span = lexeme.span();
+        guard.token(lexeme.tok_id(), &text[span.start()..span.end()], regexes)?;
     }
-    Ok(guard.out)
+    Ok(text)
 }
 
+#[derive(Default)]
 struct Guard<'a> {
-    text: &'a str,
-    at: usize,
-    out: String,
-    limits: &'a Limits,
-    /// The brackets that are open at the current position.
-    open: Vec<u8>,
+    /// The brackets that are open at the current token.
+    open: Vec<Bracket>,
     operators: usize,
-    regexes: usize,
-    /// Whether the next number is a duration.
+    /// Whether a number is a duration here.
     in_duration: bool,
-    /// Whether the next string is a regular expression.
-    after_regex_operator: bool,
-    /// The latest word. If a regular expression follows, this is its label.
-    word: &'a str,
+    /// The texts of the two tokens before the current one, the nearer one last.
+    before: [&'a str; 2],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bracket {
+    Matchers,
+    /// The arguments of `label_replace`, with the number of those that have ended.
+    LabelReplace(usize),
+    Other,
 }
 
 impl<'a> Guard<'a> {
-    fn token(&mut self) -> Result<(), Error> {
-        let rest = &self.text[self.at..];
-        let byte = rest.as_bytes()[0];
-        match byte {
-            b' ' | b'\t' | b'\n' | b'\r' | b'\x0c' => self.copy(1),
-            b'#' => self.copy(rest.find(['\r', '\n']).unwrap_or(rest.len())),
-            b'"' | b'\'' | b'`' => return self.string(byte),
-            b'0'..=b'9' | b'.' => return self.number(),
-            b'_' | b'a'..=b'z' | b'A'..=b'Z' => return self.word(),
-            b'(' | b'[' | b'{' => {
-                self.open.push(byte);
-                at_most("nesting", self.open.len(), self.limits.nesting)?;
-                self.in_duration = byte == b'[';
-                self.copy(1);
+    fn token(
+        &mut self,
+        id: TokenId,
+        text: &'a str,
+        regexes: &mut RegexBudget,
+    ) -> Result<(), Error> {
+        let [label, previous] = self.before;
+        let in_matchers = self.open.last() == Some(&Bracket::Matchers);
+        match id {
+            token::T_LEFT_BRACE => self.open.push(Bracket::Matchers),
+            token::T_LEFT_PAREN if previous == "label_replace" => {
+                self.open.push(Bracket::LabelReplace(0));
             }
-            b')' | b']' | b'}' => {
+            token::T_LEFT_PAREN | token::T_LEFT_BRACKET => self.open.push(Bracket::Other),
+            token::T_RIGHT_BRACE | token::T_RIGHT_PAREN | token::T_RIGHT_BRACKET => {
                 self.open.pop();
-                self.in_duration = false;
-                self.copy(1);
             }
-            b'+' | b'-' => {
-                self.operator()?;
-                self.copy(1);
-            }
-            b'*' | b'/' | b'%' | b'^' | b'@' => {
-                self.operator()?;
-                self.in_duration = false;
-                self.copy(1);
-            }
-            b'=' | b'!' | b'<' | b'>' => self.comparison()?,
-            _ => self.copy(rest.chars().next().map_or(1, char::len_utf8)),
-        }
-        Ok(())
-    }
-
-    /// Reads a comparison operator. In braces it is part of a label matcher, which only costs the parser much
-    /// if it is a regular expression.
-    fn comparison(&mut self) -> Result<(), Error> {
-        let next = self.text.as_bytes().get(self.at + 1);
-        self.after_regex_operator = next == Some(&b'~');
-        if self.after_regex_operator {
-            self.regex()?;
-        } else if self.open.last() != Some(&b'{') {
-            self.operator()?;
-        }
-        self.in_duration = false;
-        let two = matches!(next, Some(b'=' | b'~'));
-        self.copy(if two { 2 } else { 1 });
-        Ok(())
-    }
-
-    fn string(&mut self, quote: u8) -> Result<(), Error> {
-        let rest = &self.text[self.at..];
-        let raw = quote == b'`';
-        let mut end = 1;
-        loop {
-            match rest.as_bytes().get(end) {
-                None => return Err(Error::Parse("unterminated quoted string".into())),
-                Some(&b) if b == quote => break,
-                // The parser's own unquoting would split a multi-byte character here, and panic.
-                Some(b'\\') if !raw && !rest.is_char_boundary(end + 2) => {
-                    return Err(Error::Parse("unknown escape sequence".into()));
+            token::T_COMMA => {
+                if let Some(Bracket::LabelReplace(ended)) = self.open.last_mut() {
+                    *ended += 1;
                 }
-                Some(b'\\') if !raw => end += 2,
-                Some(_) => end += 1,
             }
-        }
-        // The closing quote is one byte, so this ends at a character boundary.
-        let token = &rest[..=end];
-        if std::mem::take(&mut self.after_regex_operator) {
-            check_regex(self.word, token)?;
-        }
-        if raw {
-            self.out.push_str(&double_quoted(&token[1..end]));
-        } else {
-            self.out.push_str(token);
-        }
-        self.at += end + 1;
-        Ok(())
-    }
-
-    fn number(&mut self) -> Result<(), Error> {
-        let bytes = &self.text.as_bytes()[self.at..];
-        let hexadecimal = bytes.len() > 1 && matches!(bytes[1], b'x' | b'X');
-        let mut len = 1;
-        while let Some(&byte) = bytes.get(len) {
-            let exponent = !hexadecimal && matches!(bytes[len - 1], b'e' | b'E');
-            let sign = exponent && matches!(byte, b'+' | b'-');
-            if !(byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'_' || sign) {
-                break;
+            token::T_STRING if matches!(previous, "=~" | "!~") => {
+                regexes.add(label, &unquote_string(text).map_err(Error::Parse)?)?;
             }
-            len += 1;
-        }
-        let token = &self.text[self.at..self.at + len];
-        if std::mem::take(&mut self.in_duration) {
-            check_duration(token)?;
-        }
-        self.copy(len);
-        Ok(())
-    }
-
-    fn word(&mut self) -> Result<(), Error> {
-        let rest: &'a str = &self.text[self.at..];
-        let in_word = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_' || *b == b':';
-        let len = rest.bytes().take_while(|b| in_word(b)).count();
-        self.word = &rest[..len];
-        let word = self.word.to_ascii_lowercase();
-        let in_duration = std::mem::take(&mut self.in_duration);
-        match word.as_str() {
-            "and" | "or" | "unless" | "atan2" => self.operator()?,
-            "offset" => {
-                self.operator()?;
-                self.in_duration = true;
+            // The plan compiles this pattern, and reports its errors.
+            token::T_STRING if self.open.contains(&Bracket::LabelReplace(BEFORE_PATTERN)) => {
+                regexes.add_capturing(&unquote_string(text).map_err(Error::Parse)?)?;
             }
-            "label_replace" => self.regex()?,
-            "inf" | "nan" if in_duration => return Err(Error::Duration(word)),
-            _ => {}
+            token::T_DURATION => check_duration(text)?,
+            token::T_NUMBER if self.in_duration => check_duration(text)?,
+            token::T_OFFSET | token::T_AT | token::T_LOR => self.operators += 1,
+            _ => self.operators += usize::from(TokenType::new(id).is_operator() && !in_matchers),
         }
-        self.copy(len);
-        Ok(())
-    }
-
-    fn regex(&mut self) -> Result<(), Error> {
-        self.regexes += 1;
-        at_most("regular expressions", self.regexes, self.limits.regexes)
-    }
-
-    fn operator(&mut self) -> Result<(), Error> {
-        self.operators += 1;
-        at_most("operators", self.operators, self.limits.operators)
-    }
-
-    fn copy(&mut self, len: usize) {
-        self.out.push_str(&self.text[self.at..self.at + len]);
-        self.at += len;
-        if self.open.last() == Some(&b'[') && self.out.ends_with(':') {
-            self.in_duration = true;
-        }
+        self.in_duration = match id {
+            token::T_LEFT_BRACKET | token::T_COLON | token::T_OFFSET => true,
+            token::T_ADD | token::T_SUB => self.in_duration,
+            _ => false,
+        };
+        self.before = [previous, text];
+        Limit::QUERY_NESTING.check(self.open.len())?;
+        Ok(Limit::QUERY_OPERATORS.check(self.operators)?)
     }
 }
 
-fn at_most(what: &'static str, found: usize, limit: usize) -> Result<(), Error> {
-    if found > limit { Err(Error::TooComplex { what, found, limit }) } else { Ok(()) }
+/// Removes comments, and turns raw strings into quoted ones.
+fn normalize(mut rest: &str) -> Result<String, Error> {
+    let mut text = String::with_capacity(rest.len());
+    while let Some(at) = rest.find(['#', '"', '\'', '`']) {
+        text.push_str(&rest[..at]);
+        rest = &rest[at..];
+        if rest.starts_with('#') {
+            rest = &rest[rest.find(['\r', '\n']).unwrap_or(rest.len())..];
+            continue;
+        }
+        let string;
+        (string, rest) = rest.split_at(string_length(rest)?);
+        match string.strip_prefix('`') {
+            Some(raw) => text.push_str(&double_quoted(&raw[..raw.len() - 1])),
+            None => text.push_str(string),
+        }
+    }
+    Ok(text + rest)
 }
 
-/// Compiles a pattern with our own size limits, which are a tenth of the parser's. So the parser only
-/// receives small patterns.
-fn check_regex(label: &str, token: &str) -> Result<(), Error> {
-    let pattern = match token.as_bytes()[0] {
-        b'`' => token[1..token.len() - 1].to_owned(),
-        _ => unquote_string(token).map_err(Error::Parse)?,
-    };
-    Matcher::new(label, MatchOp::Regex, pattern)?;
-    Ok(())
+/// The length of the string with which a text begins, including its quotes.
+fn string_length(text: &str) -> Result<usize, Error> {
+    let (quote, mut end) = (text.as_bytes()[0], 1);
+    loop {
+        match text.as_bytes().get(end) {
+            None => return Err(Error::Parse("unterminated quoted string".into())),
+            Some(&byte) if byte == quote => return Ok(end + 1),
+            // The parser's own unquoting would split a multi-byte character here, and panic.
+            Some(b'\\') if quote != b'`' && !text.is_char_boundary(end + 2) => {
+                return Err(Error::Parse("unknown escape sequence".into()));
+            }
+            Some(b'\\') if quote != b'`' => end += 2,
+            Some(_) => end += 1,
+        }
+    }
 }
 
 /// Checks a duration. The parser panics on plain numbers that a duration cannot hold, and silently ignores a
@@ -248,43 +173,62 @@ fn double_quoted(raw: &str) -> String {
 mod tests {
     use super::*;
 
-    fn limits() -> Limits {
-        Limits { bytes: 200, nesting: 2, operators: 3, regexes: 1 }
+    fn checked(query: &str) -> Result<String, Error> {
+        check(query, &mut RegexBudget::default())
     }
 
     fn passes(query: &str) -> bool {
-        check(query, &limits()).is_ok()
+        checked(query).is_ok()
+    }
+
+    fn exceeded(query: &str) -> Option<Limit> {
+        match checked(query) {
+            Err(Error::TooComplex(exceeded)) => Some(exceeded.limit),
+            _ => None,
+        }
     }
 
     #[test]
     fn brackets_and_operators_in_strings_and_comments_do_not_count() {
-        assert!(passes(r#"{a="((((", b='\'[[[[', c=`\`, d="+-+-+-"}"#));
-        assert!(passes("a # ((((((\n + b"));
-        assert!(!passes("a # comment\n (((b)))"));
-        assert!(!passes(r#""\\" + (((("#));
+        let many = "(+".repeat(600);
+        assert!(passes(&format!(r#"{{a="{many}", b='\'{many}', c=`\`, d="{many}#"}} # {many}"#)));
+        let deep = format!("{}b{}", "(".repeat(101), ")".repeat(101));
+        assert_eq!(exceeded(&format!("a # comment\n + {deep}")), Some(Limit::QUERY_NESTING));
+        assert_eq!(exceeded(&format!(r#""\\" + {deep}"#)), Some(Limit::QUERY_NESTING));
         assert!(!passes(r#"{a=~"\é"}"#) && !passes(r#"{a=~"\"#));
     }
 
     #[test]
     fn operators_of_all_kinds_count() {
-        assert!(passes("1 + 2 - 3 * 4"));
-        for query in
-            ["----a", "a and b or c unless d or e", "a<b>c<=d!=e", "a offset 1m @ 1 + 2 ^ 3"]
-        {
-            assert!(!passes(query), "{query}");
+        let signs = "+ - * / % ^ == != < <= > >= @ and or unless atan2 OR offset".split(' ');
+        // In `:1e+`, the lexer reads the name `:1e` and a plus, and not a number with an exponent.
+        for link in signs.map(|sign| format!("a {sign} ")).chain([":1e+".into()]) {
+            assert!(passes(&(link.repeat(500) + "a")), "{link}");
+            assert_eq!(exceeded(&(link.repeat(501) + "a")), Some(Limit::QUERY_OPERATORS), "{link}");
         }
     }
 
     #[test]
-    fn regular_expressions_are_bounded_in_number_and_size() {
-        assert!(passes(r#"{a=~"b+c*"}"#));
-        assert!(!passes(r#"{a=~"b", c!~"d"}"#));
-        assert!(!passes(r#"{a=~"(((a{50}){50}){50}){50}"}"#));
+    fn regular_expressions_are_bounded_in_number_time_and_size() {
+        let matchers =
+            |pattern: &str, count| format!("{{{}}}", format!("a=~`{pattern}`,").repeat(count));
+        assert!(passes(&matchers("b+c*", 128)) && passes(&matchers(r"(?i)[a-z]+\w+[\w-]", 4)));
+        assert_eq!(exceeded(&matchers("b", 129)), Some(Limit::REGEXES));
+        assert_eq!(exceeded(&matchers("x{20000}", 64)), Some(Limit::REGEX_BYTES));
+        assert!(!passes(&matchers("(((a{50}){50}){50}){50}", 1)));
+        for class in [r"\p{Any}", r"[\s\S]", r"[\x00-\x{10FFFF}]", "[[^a]]", "[[:^alpha:]]"] {
+            let pattern = format!(")((?i){}", class.repeat(33));
+            for query in
+                [matchers(&pattern, 1), format!("label_replace(a, '', '', '', (`{pattern}`))")]
+            {
+                assert_eq!(exceeded(&query), Some(Limit::REGEX_CLASSES), "{query}");
+            }
+        }
     }
 
     #[test]
     fn raw_strings_become_quoted_ones() {
-        let out = check("{a=~`\\d+\"`} ", &limits()).expect("passes");
+        let out = checked("{a=~`\\d+\"`} ").expect("passes");
         assert_eq!(out, r#"{a=~"\\d+\""} "#);
     }
 
@@ -298,9 +242,19 @@ mod tests {
             "a[5m:1e20]",
             "a[0xffffffffffff]",
         ] {
-            assert!(matches!(check(query, &limits()), Err(Error::Duration(_))), "{query}");
+            assert!(matches!(checked(query), Err(Error::Duration(_))), "{query}");
         }
         assert!(passes("a[4294967295ms] offset 1e9"));
         assert!(passes("a + 1e30"));
+    }
+
+    #[test]
+    fn capture_groups_count_in_the_memory_of_a_pattern() {
+        let checked = |groups: &str, count| {
+            let query = format!("label_replace(a, `b`, `$1`, `c`, `{}`)", groups.repeat(count));
+            check(&query, &mut RegexBudget::default())
+        };
+        assert!(checked(r"(\w+)-", 9).is_ok());
+        assert!(checked("()", 10_000).unwrap_err().to_string().contains("regex_bytes"));
     }
 }

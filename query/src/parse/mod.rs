@@ -4,17 +4,17 @@
 //! every node, and frees and copies trees by recursion, so a long or deep query overflows the
 //! stack, which aborts the process, or takes minutes. It also panics on some durations. Therefore:
 //!
-//! 1. [`guard`] reads the text with the same rules as the parser's lexer, and rejects text that is
-//!    too large for the parser;
+//! 1. [`guard`] counts the tokens of the parser's lexer, and rejects text that is too large for the parser.
+//!    [`regex_budget`] does so for regular expressions;
 //! 2. [`tree`] calls the parser, and turns a panic into an error;
 //! 3. [`selector`] converts the parser's matchers to those of the store.
 
 mod guard;
-mod limits;
+mod regex_budget;
 mod selector;
 mod tree;
 
-pub use limits::Limits;
+pub use regex_budget::RegexBudget;
 pub(crate) use selector::matchers;
-pub use selector::parse_selector;
+pub use selector::{parse_selector, parse_selectors};
 pub(crate) use tree::parse;

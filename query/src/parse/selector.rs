@@ -2,16 +2,27 @@
 
 use promql_parser::label::{MatchOp as ParsedOp, Matchers};
 use promql_parser::parser::{Expr, VectorSelector};
-use tributary_spanmetrics::METRIC_NAME;
+use tributary_spanmetrics::{Limit, METRIC_NAME};
 use tributary_store::{MatchOp, Matcher};
 
-use super::limits::Limits;
-use super::tree::parse;
+use super::regex_budget::RegexBudget;
+use super::tree::{parse, parse_within};
 use crate::error::Error;
 
-/// Parses a series selector without modifiers, as in a `match[]` parameter.
-pub fn parse_selector(text: &str, limits: &Limits) -> Result<Vec<Matcher>, Error> {
-    match parse(text, limits)? {
+/// Parses a series selector without modifiers.
+pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
+    plain_matchers(parse(text)?)
+}
+
+/// Parses all selectors of a request, such as its `match[]` parameters. They share the limits on regular expressions.
+pub fn parse_selectors(texts: &[&str]) -> Result<Vec<Vec<Matcher>>, Error> {
+    Limit::SELECTORS.check(texts.len())?;
+    let mut regexes = RegexBudget::default();
+    texts.iter().map(|text| plain_matchers(parse_within(text, &mut regexes)?)).collect()
+}
+
+fn plain_matchers(expr: Expr) -> Result<Vec<Matcher>, Error> {
+    match expr {
         Expr::VectorSelector(selector @ VectorSelector { offset: None, at: None, .. }) => {
             matchers(&selector)
         }
@@ -46,7 +57,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> String {
-        match parse_selector(text, &Limits::default()) {
+        match parse_selector(text) {
             Ok(matchers) => matchers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
             Err(e) => format!("error: {e}"),
         }

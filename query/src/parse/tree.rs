@@ -5,20 +5,27 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use promql_parser::parser::Expr;
 
 use super::guard;
-use super::limits::Limits;
+use super::regex_budget::RegexBudget;
 use crate::error::Error;
 
-pub(crate) fn parse(query: &str, limits: &Limits) -> Result<Expr, Error> {
-    let checked = guard::check(query, limits)?;
+pub(crate) fn parse(query: &str) -> Result<Expr, Error> {
+    parse_within(query, &mut RegexBudget::default())
+}
+
+/// Parses one of several texts whose regular expressions share a budget.
+pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Expr, Error> {
+    let parse =
+        || promql_parser::parser::parse(&guard::check(query, regexes)?).map_err(Error::Parse);
     // The guard rejects text that is known to make the parser panic. Any other panic fails only
     // this query. The parser has no state that a panic could corrupt.
-    catch_unwind(AssertUnwindSafe(|| promql_parser::parser::parse(&checked)))
+    catch_unwind(AssertUnwindSafe(parse))
         .map_err(|_| Error::Parse("the parser failed on this query".into()))?
-        .map_err(Error::Parse)
 }
 
 #[cfg(test)]
 mod tests {
+    use tributary_spanmetrics::Limit;
+
     use super::*;
 
     /// The stack size of a tokio worker thread.
@@ -30,24 +37,26 @@ mod tests {
     }
 
     fn error(query: &str) -> String {
-        parse(query, &Limits::default()).expect_err("refused").to_string()
+        parse(query).expect_err("refused").to_string()
     }
 
     fn accepts(query: &str) -> bool {
-        parse(query, &Limits::default()).is_ok()
+        parse(query).is_ok()
     }
 
     #[test]
     fn hostile_queries_are_refused() {
         on_a_small_stack(|| {
-            assert!(error(&"a".repeat(1 << 20)).contains("bytes 1048576 exceeds the limit"));
+            assert!(
+                error(&"a".repeat(1 << 20)).contains("1048576 bytes in a query exceed the limit")
+            );
             let deep = format!("{}1{}", "(".repeat(30_000), ")".repeat(30_000));
             assert!(error(&deep).contains("nesting"));
             assert!(error(&format!("1{}", "+1".repeat(30_000))).contains("operators"));
             assert!(error(&format!("a{}", " or b".repeat(5_000))).contains("operators"));
             assert!(error(&format!("{}a", "-".repeat(60_000))).contains("operators"));
-            assert!(error(&"sum(".repeat(10_000)).contains("nesting"));
-            assert!(error(&"a[".repeat(10_000)).contains("nesting"));
+            assert!(error(&(":1e+".repeat(8_000) + "a")).contains("operators"));
+            assert!(!accepts(&"sum(".repeat(10_000)) && !accepts(&"a[".repeat(10_000)));
             let regexes = "a=~\"x{9}\",".repeat(1_000);
             assert!(error(&format!("{{{regexes}}}")).contains("regular expressions"));
             assert!(error("{a=~\"((x{99}){99}){99}\"}").contains("regular expression"));
@@ -57,7 +66,9 @@ mod tests {
     #[test]
     fn largest_queries_within_the_limits_do_not_overflow_the_stack() {
         on_a_small_stack(|| {
-            let Limits { nesting, operators, .. } = Limits::default();
+            let (nesting, operators) =
+                (Limit::QUERY_NESTING.allowed, Limit::QUERY_OPERATORS.allowed);
+            assert!(accepts(&("#\n".repeat(30_000) + "a")));
             let chain = "a+".repeat(operators) + "a";
             assert!(accepts(&chain));
             assert!(accepts(&format!("{}a", "a^".repeat(operators))));

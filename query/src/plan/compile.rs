@@ -343,12 +343,12 @@ fn millis(duration: Duration) -> Result<TimeMs, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::{Limits, parse};
+    use crate::parse::parse;
     use crate::plan::{Arithmetic, BinaryOp, Matching};
     use crate::source::{AggregateOp, Grouping};
 
     fn plan(query: &str) -> Result<Plan, Error> {
-        compile(&parse(query, &Limits::default())?, Steps::instant(0))
+        compile(&parse(query)?, Steps::instant(0))
     }
 
     fn error(query: &str) -> String {

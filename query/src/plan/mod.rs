@@ -9,7 +9,7 @@
 use tributary_store::Matcher;
 
 use crate::error::Error;
-use crate::parse::{Limits, parse};
+use crate::parse::parse;
 use crate::source::Grouping;
 use crate::steps::Steps;
 
@@ -45,9 +45,8 @@ pub(crate) struct Plan {
 }
 
 /// The matchers of each distinct selector in a query and its subqueries.
-pub fn selectors(query: &str, limits: &Limits) -> Result<Vec<Vec<Matcher>>, Error> {
-    let (mut found, mut plans) =
-        (Vec::new(), vec![compile(&parse(query, limits)?, Steps::instant(0))?]);
+pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
+    let (mut found, mut plans) = (Vec::new(), vec![compile(&parse(query)?, Steps::instant(0))?]);
     while let Some(plan) = plans.pop() {
         for selector in plan.selectors {
             match selector.subquery {

@@ -3,7 +3,7 @@
 use regex_automata::meta::Regex;
 use regex_automata::util::captures::Captures;
 use regex_automata::util::interpolate;
-use tributary_spanmetrics::Labels;
+use tributary_spanmetrics::{Labels, Limit, LimitExceeded};
 use tributary_store::REGEX_SIZE_LIMIT_BYTES;
 
 use crate::error::Error;
@@ -49,37 +49,48 @@ impl Relabel {
         }
     }
 
-    pub(crate) fn apply(&self, labels: &mut Labels) {
-        match self {
+    /// Sets the label, and returns its size in bytes. The length of the value is checked before it is built.
+    pub(crate) fn apply(&self, labels: &mut Labels) -> Result<usize, LimitExceeded> {
+        let (to, value) = match self {
             Relabel::Replace { to, replacement, from, regex } => {
                 let text = labels.get(from).unwrap_or_default();
                 let mut found = regex.create_captures();
                 regex.captures(text, &mut found);
-                if found.is_match() {
-                    let value = expand(replacement, text, regex, &found);
-                    labels.set(to.as_str(), value);
+                if !found.is_match() {
+                    return Ok(0);
                 }
+                (to, expand(replacement, text, regex, &found)?)
             }
             Relabel::Join { to, separator, from } => {
                 let values: Vec<_> =
                     from.iter().map(|name| labels.get(name).unwrap_or_default()).collect();
-                let value = values.join(separator);
-                labels.set(to.as_str(), value);
+                let separators = values.len().saturating_sub(1) * separator.len();
+                let length = separators + values.iter().map(|value| value.len()).sum::<usize>();
+                Limit::RESULT_LABEL_LENGTH.check(length)?;
+                (to, values.join(separator))
             }
-        }
+        };
+        labels.set(to, &value);
+        Ok(to.len() + value.len())
     }
 }
 
 /// Replaces `$1` and `${name}` by what the groups of the expression have found.
-fn expand(replacement: &str, text: &str, regex: &Regex, found: &Captures) -> String {
-    let mut value = String::new();
+fn expand(
+    replacement: &str,
+    text: &str,
+    regex: &Regex,
+    found: &Captures,
+) -> Result<String, LimitExceeded> {
+    let (limit, mut value, mut left_out) = (Limit::RESULT_LABEL_LENGTH, String::new(), 0);
     interpolate::string(
         replacement,
         |group, value| {
-            value.push_str(found.get_group(group).map_or("", |span| &text[span.range()]));
+            let part = found.get_group(group).map_or("", |span| &text[span.range()]);
+            if value.len() > limit.allowed { left_out += part.len() } else { value.push_str(part) }
         },
         |name| regex.group_info().to_index(found.pattern().expect("it matches"), name),
         &mut value,
     );
-    value
+    limit.check(value.len() + left_out).map(|()| value)
 }

@@ -38,14 +38,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
-use tributary_journal::disk::DiskError;
+use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_proto::{Clock, DAY_MS, EdgeId, OtherNodes};
 use tributary_spanmetrics::{
     Group, GroupId, Labels, Layout, METRIC_NAME, Metadata, Naming, SeriesId,
 };
 use tributary_store::{
-    CounterSum, DeltaColumns, GroupHistory, LayoutHistory, Matcher, Projection, RetentionCutoffs,
-    ShardFailure, StoreHandle, Tier, View,
+    CounterSum, DeltaColumns, GroupHistory, LayoutHistory, Matcher, Projection, ReadBudget,
+    RetentionCutoffs, ShardFailure, StoreHandle, Tier, View,
 };
 
 use self::columns::CounterColumns;
@@ -54,7 +54,7 @@ use self::grid::Grid;
 use self::lag::Lag;
 use self::nodes::with_retries;
 use self::requested_series::RequestedSeries;
-use crate::memory::MemoryCheck;
+use crate::memory::{MEMORY_IS_SHORT, MemoryCheck, POINT_BYTES};
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelVisitor, Selection, Series, SeriesSet,
     SeriesSource, SourceError, TimeMs,
@@ -128,6 +128,22 @@ const MAX_EXACT_LABELS_MS: TimeMs = 6 * 3600 * 1000;
 impl SpanSeries {
     pub fn new(store: StoreHandle, options: Options, clock: Arc<dyn Clock>) -> Self {
         SpanSeries { store, options, clock, others: None }
+    }
+
+    /// Lets the views of one selection load as many bytes of labels and samples as a query may have.
+    fn limit_reads(&self, views: &mut [View]) {
+        let Options { max_points, memory, .. } = self.options.clone();
+        let (loaded, limit) = (AtomicUsize::new(0), max_points.saturating_mul(POINT_BYTES));
+        let budget: ReadBudget = Arc::new(move |bytes| {
+            let all = loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            if all > limit {
+                return Err(format!(
+                    "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on query.memory"
+                ));
+            }
+            memory.check(all / POINT_BYTES).map_err(|_| MEMORY_IS_SHORT.into())
+        });
+        views.iter_mut().for_each(|view| view.set_budget(budget.clone()));
     }
 
     async fn read(
@@ -409,7 +425,8 @@ impl ShardReader<'_> {
                 continue;
             }
             let columns = CounterColumns::of(&history, self.requested, base, &self.options.naming);
-            self.count(columns.metrics() * if self.visit.is_some() { 1 } else { times.len() })?;
+            let points = if self.visit.is_some() { 1 } else { times.len() };
+            self.count(columns.metrics() * (points + base.bytes() / POINT_BYTES))?;
             let series = columns.series(&times, self.complete_to, self.visit.is_some());
             self.add_series(series, answer);
         }
@@ -430,7 +447,7 @@ impl ShardReader<'_> {
             if points.is_empty() {
                 continue;
             }
-            self.count(points.len())?;
+            self.count(points.len() + labels.bytes() / POINT_BYTES)?;
             let (times, values): (Vec<_>, _) =
                 points.into_iter().map(|(time, value)| (time, f64::from(value))).unzip();
             let (labels, times) = (labels.clone(), times.into());
@@ -459,7 +476,10 @@ fn missing(failed: &[ShardFailure]) -> Vec<String> {
 }
 
 fn store_error(error: DiskError) -> SourceError {
-    SourceError::Store(error.to_string())
+    match error.kind {
+        ErrorKind::OverBudget => SourceError::TooMuch(error.reason),
+        _ => SourceError::Store(error.to_string()),
+    }
 }
 
 #[cfg(test)]

@@ -92,6 +92,7 @@ impl SpanSeries {
         // This comes before the views are taken, so that none is from the time when its replica still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
         let (mut views, mut failed) = self.store.views_and_failures();
+        self.limit_reads(&mut views);
         let others = others.map(|(others, mut elsewhere)| {
             // A replica may have been deleted in between.
             let lacks_view =

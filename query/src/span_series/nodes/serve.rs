@@ -24,6 +24,7 @@ impl SpanSeries {
     pub async fn answer_node(&self, shards: &[ShardId], request: &[u8]) -> Result<Vec<u8>, String> {
         let mut views = self.store.views();
         views.retain(|view| shards.contains(&view.shard()));
+        self.limit_reads(&mut views);
         if views.len() < shards.len() {
             return Err("this core cannot read one of the shards".into());
         }
