@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 use tributary_query::Sample;
-use tributary_spanmetrics::{Labels, METRIC_NAME};
+use tributary_spanmetrics::{Labels, Limit, METRIC_NAME};
 
 pub use self::alert::{Alert, AlertPhase};
 pub use self::querier::WrapQuery;
@@ -23,8 +23,6 @@ use crate::template::{Answers, Expansion, External, Scope, Template};
 const MAX_ALERTS: usize = 10_000;
 /// The size of the labels and annotations of all alerts of a rule, in bytes.
 const MAX_ALERT_BYTES: usize = 16 << 20;
-/// The number of queries that one template may make.
-const MAX_TEMPLATE_QUERIES: usize = 100;
 
 /// A rule group from one timestamp to the next.
 #[derive(Default)]
@@ -160,17 +158,19 @@ impl Inputs<'_> {
         results: &Results,
     ) -> Result<String, String> {
         let scope = Scope { sample, external: self.external, now_ms: self.now_ms() };
-        for _ in 0..=MAX_TEMPLATE_QUERIES {
+        let mut queries = 0;
+        loop {
             match template.expand(&scope, answers) {
                 Expansion::Text(text) => return Ok(text),
                 Expansion::Failed(error) => return Err(error),
                 Expansion::NeedsQuery(query) => {
+                    queries += 1;
+                    Limit::TEMPLATE_QUERIES.check(queries).map_err(|error| error.to_string())?;
                     let answer = self.querier.instant(results, &query, self.time_ms).await;
                     answers.insert(query, answer);
                 }
             }
         }
-        Err(format!("it makes more than {MAX_TEMPLATE_QUERIES} queries"))
     }
 
     /// The time by which alerts go.

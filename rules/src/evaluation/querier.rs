@@ -11,7 +11,7 @@ use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value};
 use tributary_spanmetrics::{Labels, Tenant};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::results::{Results, WithResults};
 
@@ -28,7 +28,7 @@ const SLOW_QUERY: Duration = Duration::from_secs(2);
 pub(crate) struct Permits {
     all: Semaphore,
     of_slow: Semaphore,
-    /// The hashes of the queries that are slow.
+    /// The hashes of the queries that are slow, each with its tenant.
     slow: Mutex<BTreeSet<u64>>,
 }
 
@@ -38,9 +38,9 @@ impl Permits {
         Permits { all, of_slow, slow: Mutex::default() }
     }
 
-    async fn run<T>(&self, query: &str, running: impl Future<Output = T>) -> T {
+    async fn run<T>(&self, tenant: &Tenant, query: &str, running: impl Future<Output = T>) -> T {
         let slow = || self.slow.lock().expect("nothing panics while it is held");
-        let hash = xxh3_64(query.as_bytes());
+        let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
         let (_place, began) = (self.all.acquire().await, Instant::now());
@@ -117,7 +117,7 @@ impl Querier {
                     Box::pin(self.engine.instant(&source, &self.tenant, query, time_ms, &params))
                 }
             };
-            match self.permits.run(query, (self.wrap)(running)).await {
+            match self.permits.run(&self.tenant, query, (self.wrap)(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
                     if Instant::now() < self.retry_until => {}
                 answer => return answer,

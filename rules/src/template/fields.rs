@@ -1,17 +1,22 @@
 //! Rewrites each `x.name` of a parsed template as a call of a function.
 //!
 //! In Go, a label that is missing is empty text, and times have methods. The values of `gotmpl` have no types that could say so. It also
-//! prints large numbers without Go's exponent, so each printed value passes a function too.
+//! prints large numbers without Go's exponent, so each printed value passes a function too. The same rewrite adds the calls
+//! that count the work of a template.
 
-use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, PipeNode, Pos};
+use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos};
 use gotmpl::{Result, Value};
+use tributary_spanmetrics::Limit;
 
 use super::functions::{self, fail, text};
-use super::times;
+use super::{times, work};
 
 /// The names of the functions that the rewritten templates call.
 pub(super) const FIELD: &str = "_field";
 pub(super) const PRINT: &str = "_print";
+
+/// The functions of Go that write their arguments into a new text.
+const PRINTING: [&str; 6] = ["print", "printf", "println", "html", "js", "urlquery"];
 
 /// Also checks that all functions and variables exist.
 pub(super) fn rewrite(
@@ -19,7 +24,7 @@ pub(super) fn rewrite(
 ) -> std::result::Result<gotmpl::Template, String> {
     for name in Vec::from_iter(template.templates().into_iter().map(str::to_owned)) {
         let Some(mut tree) = template.lookup(&name).cloned() else { continue };
-        Rewriter { variables: vec!["$".into()] }.list(&mut tree)?;
+        Rewriter { variables: vec!["$".into()], depth: 0 }.list(&mut tree)?;
         template = template.add_parse_tree(&name, tree);
     }
     Ok(template)
@@ -48,6 +53,8 @@ pub(super) fn field(arguments: &[Value]) -> Result<Value> {
 struct Rewriter {
     /// The variables that are declared at the current place.
     variables: Vec<String>,
+    /// The number of parentheses and fields around the current place. The execution recurses for each.
+    depth: usize,
 }
 
 type Checked = std::result::Result<(), String>;
@@ -59,9 +66,7 @@ impl Rewriter {
                 Node::List(list) => self.list(list)?,
                 Node::Action(ActionNode { pos, pipe }) => {
                     self.pipe(pipe)?;
-                    let print =
-                        CommandNode { pos: *pos, args: vec![Expr::Identifier(*pos, PRINT.into())] };
-                    pipe.commands.extend(pipe.decl.is_empty().then_some(print));
+                    pipe.commands.extend(pipe.decl.is_empty().then(|| call(*pos, PRINT, None)));
                 }
                 Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
                     let outside = self.variables.len();
@@ -76,22 +81,44 @@ impl Rewriter {
                 Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => {}
             }
         }
+        let (pos, nodes) = (list.pos, Number::Int(list.nodes.len() as i64));
+        let pipe = pipe_of(call(pos, work::STEP, Some(Expr::Number(pos, nodes))));
+        list.nodes.insert(0, Node::Action(ActionNode { pos, pipe }));
         Ok(())
     }
 
     fn pipe(&mut self, pipe: &mut PipeNode) -> Checked {
-        for command in &mut pipe.commands {
+        for CommandNode { pos, args } in std::mem::take(&mut pipe.commands) {
+            let count = args.len().saturating_sub(1);
+            Limit::TEMPLATE_ARGUMENTS.check(count).map_err(|error| error.to_string())?;
+            let printing = match args.first() {
+                Some(Expr::Identifier(_, name)) => {
+                    PRINTING.into_iter().find(|known| *known == &**name)
+                }
+                _ => None,
+            };
+            // The check of an argument of a printing function. The value from the pipe comes last.
+            let check = |at| {
+                if (printing, at) == (Some("printf"), 1) { work::FORMAT } else { work::PRINTED }
+            };
             let mut rewritten = Vec::new();
-            for argument in std::mem::take(&mut command.args) {
+            for (at, argument) in args.into_iter().enumerate() {
                 let (pos, words) = (argument.pos(), self.words(argument)?);
-                // A method gets the arguments that follow it.
-                if rewritten.is_empty() {
-                    rewritten = words;
-                } else {
-                    rewritten.push(group(pos, words));
+                match (at, printing) {
+                    // A method gets the arguments that follow it.
+                    (0, _) => rewritten = words,
+                    (_, None) => rewritten.push(group(pos, words)),
+                    (_, Some(_)) => {
+                        let checked = call(pos, check(at), Some(group(pos, words)));
+                        rewritten.push(Expr::Pipe(pos, pipe_of(checked)));
+                    }
                 }
             }
-            command.args = rewritten;
+            if printing.is_some() && !pipe.commands.is_empty() {
+                pipe.commands.push(call(pos, check(count + 1), None));
+            }
+            pipe.commands
+                .extend([CommandNode { pos, args: rewritten }, call(pos, work::VALUE, None)]);
         }
         self.variables.extend(pipe.decl.iter().map(ToString::to_string));
         Ok(())
@@ -99,7 +126,14 @@ impl Rewriter {
 
     /// Returns the words of a command that has the value of an expression.
     fn words(&mut self, expression: Expr) -> std::result::Result<Vec<Expr>, String> {
-        let pos = expression.pos();
+        let (pos, outside) = (expression.pos(), self.depth);
+        self.depth += match &expression {
+            Expr::Variable(.., fields) | Expr::Field(_, fields) | Expr::Chain(.., fields) => {
+                fields.len()
+            }
+            _ => 1,
+        };
+        Limit::TEMPLATE_NESTING.check(self.depth).map_err(|error| error.to_string())?;
         let (mut words, fields) = match expression {
             Expr::Identifier(_, name) if !functions::exists(&name) => {
                 return Err(format!("there is no function {name}"));
@@ -122,6 +156,7 @@ impl Rewriter {
             let name = Expr::String(pos, (*name).into());
             words = vec![Expr::Identifier(pos, FIELD.into()), group(pos, words), name];
         }
+        self.depth = outside;
         Ok(words)
     }
 }
@@ -131,6 +166,15 @@ fn group(pos: Pos, mut args: Vec<Expr>) -> Expr {
     if args.len() == 1 {
         return args.remove(0);
     }
-    let commands = vec![CommandNode { pos, args }];
-    Expr::Pipe(pos, PipeNode { pos, decl: Vec::new(), commands, is_assign: false })
+    Expr::Pipe(pos, pipe_of(CommandNode { pos, args }))
+}
+
+fn pipe_of(command: CommandNode) -> PipeNode {
+    PipeNode { pos: command.pos, decl: Vec::new(), commands: vec![command], is_assign: false }
+}
+
+/// A call of a function. Without an argument, it takes the value from the pipe.
+fn call(pos: Pos, function: &str, argument: Option<Expr>) -> CommandNode {
+    let name = Expr::Identifier(pos, function.into());
+    CommandNode { pos, args: [name].into_iter().chain(argument).collect() }
 }

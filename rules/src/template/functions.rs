@@ -7,7 +7,7 @@ use gotmpl::{Result, TemplateError, Value};
 use regex::Regex;
 
 use super::fields::{FIELD, PRINT, field};
-use super::{humanize, query_link, times};
+use super::{humanize, query_link, times, work};
 use crate::duration::parse_duration;
 
 type Function = fn(&[Value]) -> Result<Value>;
@@ -21,6 +21,10 @@ const OF_GO: [&str; 18] = [
 
 const FUNCTIONS: &[(&str, Function)] = &[
     (FIELD, field),
+    (work::STEP, work::step),
+    (work::VALUE, work::value),
+    (work::PRINTED, work::printed),
+    (work::FORMAT, work::format),
     (PRINT, |arguments| match only(PRINT, arguments)? {
         Value::Float(number) => Ok(text(humanize::shortest(*number))),
         other => Ok(other.clone()),
@@ -43,11 +47,13 @@ const FUNCTIONS: &[(&str, Function)] = &[
     }),
     ("reReplaceAll", |arguments| {
         let [pattern, replacement, input] = texts("reReplaceAll", arguments)?;
-        Ok(text(Regex::new(pattern).map_err(fail)?.replace_all(input, replacement)))
+        // There may be a match at each byte, whose search reads the rest of the text.
+        work::charge((input.len() + 1) * (replacement.len() + input.len() / 16))?;
+        Ok(text(work::regex(pattern, input)?.replace_all(input, replacement)))
     }),
     ("match", |arguments| {
         let [pattern, input] = texts("match", arguments)?;
-        Ok(Value::Bool(Regex::new(pattern).map_err(fail)?.is_match(input)))
+        Ok(Value::Bool(work::regex(pattern, input)?.is_match(input)))
     }),
     ("parseDuration", |arguments| {
         let [input] = texts("parseDuration", arguments)?;

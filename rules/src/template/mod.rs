@@ -7,15 +7,17 @@ mod fields;
 mod functions;
 mod humanize;
 mod times;
+mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use gotmpl::Value;
 use gotmpl::parse::Node;
 use tributary_query::Sample;
-use tributary_spanmetrics::Labels;
+use tributary_spanmetrics::{Labels, Limit};
 
 use self::functions::{fail, text};
 pub(crate) use self::humanize::scientific;
@@ -25,8 +27,8 @@ const PRELUDE: &str = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabel
                        {{$externalURL := .ExternalURL}}{{$value := .Value}}";
 /// The name of the outermost template.
 const NAME: &str = "__alert";
-/// The size of an expanded template, in bytes.
-const MAX_TEXT_BYTES: usize = 64 << 10;
+/// An error may quote a large value, and becomes the text of a label.
+const MAX_MESSAGE_CHARS: usize = 500;
 /// The iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
 
@@ -51,9 +53,13 @@ pub(crate) struct Scope<'a> {
     pub(crate) now_ms: i64,
 }
 
-/// The answers to the queries of templates, by their text.
+/// What the templates of all alerts of a rule share at one timestamp.
 #[derive(Clone, Default)]
-pub(crate) struct Answers(Arc<BTreeMap<String, Result<Value, String>>>);
+pub(crate) struct Answers {
+    /// The answers to their queries, by the text.
+    by_query: Arc<BTreeMap<String, Result<Value, String>>>,
+    work: Arc<AtomicUsize>,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Expansion {
@@ -64,6 +70,7 @@ pub(crate) enum Expansion {
 
 impl Template {
     pub fn parse(text: &str) -> Result<Self, String> {
+        Limit::TEMPLATE_BYTES.check(text.len()).map_err(|error| error.to_string())?;
         let parse = || {
             let template =
                 functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
@@ -82,8 +89,25 @@ impl Template {
         &self.text
     }
 
+    /// Expands the template for one sample, which is also the answer to each of its queries. Returns the text or the error.
+    #[cfg(feature = "fuzzing")]
+    pub fn expand_for(&self, sample: &Sample) -> Result<String, String> {
+        let (external, mut answers) = (External::default(), Answers::default());
+        for _ in 0..Limit::TEMPLATE_QUERIES.allowed {
+            match self.expand(&Scope { sample, external: &external, now_ms: 0 }, &answers) {
+                Expansion::Text(text) => return Ok(text),
+                Expansion::Failed(error) => return Err(error),
+                Expansion::NeedsQuery(query) => answers.insert(query, Ok(vec![sample.clone()])),
+            }
+        }
+        Err("too many queries".into())
+    }
+
     pub(crate) fn expand(&self, scope: &Scope<'_>, answers: &Answers) -> Expansion {
         let Some(parsed) = &self.parsed else { return Expansion::Text(self.text.clone()) };
+        if let Err(error) = Limit::RULE_TEMPLATE_WORK.check(answers.work.load(Relaxed)) {
+            return Expansion::Failed(error.to_string());
+        }
         let needed = Arc::new(Mutex::new(None));
         let uses_scope = functions::OF_SCOPE.iter().any(|name| self.text.contains(name));
         let bound =
@@ -95,15 +119,18 @@ impl Template {
             ("ExternalURL".into(), text(&scope.external.url)),
         ]);
         let mut expanded = LimitedText(String::new());
-        let outcome =
-            bound.as_ref().unwrap_or(parsed).execute_template_fmt(&mut expanded, NAME, &data);
+        let template = bound.as_ref().unwrap_or(parsed);
+        let (outcome, work) =
+            work::measured(|| template.execute_template_fmt(&mut expanded, NAME, &data));
+        answers.work.fetch_add(work, Relaxed);
         match (needed.lock().expect("nothing panics while it is held").take(), outcome) {
             (Some(query), _) => Expansion::NeedsQuery(query),
             (None, Ok(())) => Expansion::Text(expanded.0),
-            (None, Err(_)) if expanded.0.len() > MAX_TEXT_BYTES => {
-                Expansion::Failed(format!("the text is longer than {MAX_TEXT_BYTES} bytes"))
-            }
-            (None, Err(error)) => Expansion::Failed(describe(&error)),
+            (None, Err(error)) => Expansion::Failed(
+                Limit::TEMPLATE_BYTES
+                    .check(expanded.0.len())
+                    .map_or_else(|exceeded| exceeded.to_string(), |()| describe(&error)),
+            ),
         }
     }
 }
@@ -115,7 +142,7 @@ impl Answers {
             Value::from_entries([("Labels".into(), map(&sample.labels)), ("Value".into(), value)])
         };
         let answer = answer.map(|samples| Value::List(samples.iter().map(sample).collect()));
-        Arc::make_mut(&mut self.0).insert(query, answer);
+        Arc::make_mut(&mut self.by_query).insert(query, answer);
     }
 }
 
@@ -136,7 +163,7 @@ fn bind(
     let path = text(after_scheme.find('/').map_or("", |at| &after_scheme[at..]));
     let query = move |arguments: &[Value]| {
         let [query] = functions::texts("query", arguments)?;
-        let answer = answers.0.get(query).cloned().unwrap_or_else(|| {
+        let answer = answers.by_query.get(query).cloned().unwrap_or_else(|| {
             *needed.lock().expect("nothing panics while it is held") = Some(query.into());
             Err(String::new())
         });
@@ -157,7 +184,9 @@ fn map(labels: &Labels) -> Value {
 fn describe(error: &gotmpl::TemplateError) -> String {
     use gotmpl::TemplateError::{Exec, Lex, Parse};
     match error {
-        Parse { message, .. } | Lex { message, .. } | Exec(message) => message.clone(),
+        Parse { message, .. } | Lex { message, .. } | Exec(message) => {
+            message.chars().take(MAX_MESSAGE_CHARS).collect()
+        }
         other => other.to_string(),
     }
 }
@@ -167,7 +196,7 @@ struct LimitedText(String);
 impl fmt::Write for LimitedText {
     fn write_str(&mut self, more: &str) -> fmt::Result {
         self.0.push_str(more);
-        if self.0.len() > MAX_TEXT_BYTES { Err(fmt::Error) } else { Ok(()) }
+        Limit::TEMPLATE_BYTES.check(self.0.len()).map_err(|_| fmt::Error)
     }
 }
 
@@ -235,5 +264,46 @@ mod tests {
             assert!(matches!(expand(template), Expansion::Failed(_)), "{template}");
         }
         assert_eq!(expand(r#"{{ query "down" }}"#), Expansion::NeedsQuery("down".into()));
+    }
+
+    #[test]
+    fn a_small_template_cannot_cause_much_work() {
+        let doubling = |step: &str| {
+            format!(
+                r#"{{{{ $a := "xxxxxxxx" }}}}{{{{ range 60 }}}}{{{{ $a = {step} }}}}{{{{ end }}}}{{{{ $a }}}}"#
+            )
+        };
+        let calls = String::from_iter((0..60).map(|level| {
+            let call = format!(r#"{{{{ template "t{}" }}}}"#, level + 1);
+            format!(r#"{{{{ define "t{level}" }}}}{call}{call}{{{{ end }}}}"#)
+        }));
+        for (template, limit) in [
+            (doubling(r#"printf "%s%s" $a $a"#), "template_bytes"),
+            (doubling("args $a $a"), "template_work"),
+            (doubling(r#"reReplaceAll "x" $a $a"#), "template_bytes"),
+            (calls + r#"{{ define "t60" }}{{ end }}{{ template "t0" }}"#, "template_work"),
+        ] {
+            let outcome = expand(&template);
+            assert!(
+                matches!(&outcome, Expansion::Failed(reason) if reason.contains(limit)),
+                "{template}: {outcome:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn deep_templates_do_not_overflow_the_stack() {
+        for template in [
+            format!("{{{{ {}1{} }}}}", "(".repeat(30_000), ")".repeat(30_000)),
+            format!("{{{{ $labels{} }}}}", ".a".repeat(30_000)),
+            format!("{{{{ 1{} }}}}", "|not".repeat(15_000)),
+            format!("{{{{if 0}}}}{}{{{{end}}}}", "{{else if 0}}".repeat(5_000)),
+            format!("{}{}", "{{if 1}}".repeat(4_000), "{{end}}".repeat(4_000)),
+            r#"{{ define "t" }}{{ template "t" }}{{ end }}{{ template "t" }}"#.into(),
+        ] {
+            if Template::parse(&template).is_ok() {
+                expand(&template);
+            }
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The notation of series in unit tests.
 
-use tributary_query::{Limits, parse_selector};
+use tributary_query::parse_selector;
 use tributary_spanmetrics::{Labels, SampleValue};
 use tributary_store::MatchOp;
 
@@ -12,8 +12,7 @@ pub(super) fn labels(text: &str) -> Result<Labels, String> {
     if text.chars().all(|c| "{} ".contains(c)) {
         return Ok(Labels::default());
     }
-    let matchers =
-        parse_selector(text, &Limits::default()).map_err(|error| format!("{text}: {error}"))?;
+    let matchers = parse_selector(text).map_err(|error| format!("{text}: {error}"))?;
     if matchers.iter().any(|matcher| matcher.op() != MatchOp::Equal) {
         return Err(format!("{text}: the labels of a series are written with ="));
     }
