@@ -12,6 +12,7 @@ use super::changes::refusal;
 pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesAnswer {
     ListRulesAnswer {
         groups: rules.groups(tenant).into_iter().map(group_status).collect(),
+        unreadable: rules.unreadable(tenant),
         backfills: rules
             .backfills(tenant)
             .into_iter()
@@ -37,6 +38,7 @@ pub(super) fn status(error: RulesError) -> Status {
             Status::invalid_argument(String::from_iter(error.to_string().chars().take(2000)))
         }
         RulesError::NotFound(reason) => Status::not_found(reason),
+        RulesError::Unreadable(_) => Status::data_loss(error.to_string()),
         RulesError::Change(error) => refusal(error),
     }
 }

@@ -111,10 +111,13 @@ pub(super) async fn run(command: RuleCommand) -> Result<()> {
             print!("{lines}");
         }
         RuleCommand::List(of) => match (list(&of).await?, of.admin.output) {
-            (ListRulesAnswer { groups, backfills }, Output::Json) => print_json(&json!({
-                "groups": Vec::from_iter(groups.iter().map(group_to_json)),
-                "backfills": Vec::from_iter(backfills.iter().map(backfill_to_json)),
-            })),
+            (ListRulesAnswer { groups, backfills, unreadable }, Output::Json) => {
+                print_json(&json!({
+                    "unreadable": unreadable,
+                    "groups": Vec::from_iter(groups.iter().map(group_to_json)),
+                    "backfills": Vec::from_iter(backfills.iter().map(backfill_to_json)),
+                }));
+            }
             (answer, Output::Table) => print_list(&answer),
         },
         RuleCommand::Show { file, of: TenantArgs { tenant, admin } } => {
@@ -183,7 +186,7 @@ async fn backfill(
     Ok(())
 }
 
-fn print_list(ListRulesAnswer { groups, backfills }: &ListRulesAnswer) {
+fn print_list(ListRulesAnswer { groups, backfills, unreadable }: &ListRulesAnswer) {
     let header = ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "TOOK", "FIRING", "PENDING"]
         .map(str::to_owned);
     let row = |group: &RuleGroupStatus| {
@@ -211,6 +214,7 @@ fn print_list(ListRulesAnswer { groups, backfills }: &ListRulesAnswer) {
         ]
     };
     print!("{}", table([header].into_iter().chain(groups.iter().map(row)).collect()));
+    unreadable.iter().for_each(|error| println!("Error: {error}"));
     let mut gaps = BTreeMap::<_, Vec<&str>>::new();
     for group in groups {
         group.errors.iter().for_each(|error| {

@@ -23,6 +23,8 @@ pub(crate) struct CatalogueFile {
     pub(crate) name: String,
     pub(crate) text: String,
     pub(crate) groups: Vec<Arc<RuleGroup>>,
+    /// A sentence that says why the file cannot be read. It has no groups then.
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Default)]
@@ -173,6 +175,7 @@ mod tests {
 - { name: nodes, rules: [{ record: r, expr: up, labels: { of: nodes } }] }";
         let groups = parse_file("f", text).expect("valid").into_iter().map(Arc::new).collect();
         let file = CatalogueFile {
+            error: None,
             tenant: Tenant::default(),
             name: "f".into(),
             text: text.into(),

@@ -45,7 +45,9 @@ pub(crate) fn pack(content: &impl Serialize) -> Arc<str> {
     STANDARD.encode(zstd::bulk::compress(&json, 1).expect("there is memory")).into()
 }
 
-/// `None` if the document is of another release, which this one cannot read.
-pub(crate) fn unpack<T: DeserializeOwned>(document: &str) -> Option<T> {
-    serde_json::from_slice(&zstd::decode_all(&STANDARD.decode(document).ok()?[..]).ok()?).ok()
+/// Fails if the document is of another release, which this one cannot read.
+pub(crate) fn unpack<T: DeserializeOwned>(document: &str) -> Result<T, String> {
+    let compressed = STANDARD.decode(document).map_err(|error| error.to_string())?;
+    let json = zstd::decode_all(&compressed[..]).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&json).map_err(|error| error.to_string())
 }

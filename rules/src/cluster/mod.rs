@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
-use tributary_proto::Clock;
+use tributary_proto::{Clock, off_runtime};
 use tributary_raft::{ChangeError, Cluster, DocumentChanges, Documents, MetaCommand, RuleChange};
 use tributary_spanmetrics::{Layout, Naming, Tenant};
 
@@ -18,7 +18,7 @@ use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
 use self::document::{Kind, pack, unpack};
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
-use crate::evaluation::{GroupState, WrapQuery};
+use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, Objectives};
 use crate::template::External;
 
@@ -58,6 +58,9 @@ pub enum RulesError {
     Invalid(String),
     #[error("{0}")]
     NotFound(String),
+    /// A document that another release has written.
+    #[error("{0}")]
+    Unreadable(String),
     #[error(transparent)]
     Change(#[from] ChangeError),
 }
@@ -112,7 +115,7 @@ impl Rules {
     ) -> Result<(), RulesError> {
         let mut changes = checked(tenant, files, true)?;
         for (key, file) in &*self.cluster.node.state().rules.files {
-            if unpack(file).is_some_and(|file: StoredFile| file.is_configured) {
+            if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
                 changes.entry(key.clone()).or_insert(None);
             }
         }
@@ -146,7 +149,12 @@ impl Rules {
     pub fn file(&self, tenant: &Tenant, name: &str) -> Result<String, RulesError> {
         let catalogue = self.catalogue();
         let file = catalogue.files.iter().find(|file| file.tenant == *tenant && file.name == name);
-        file.map(|file| file.text.clone()).ok_or_else(|| no_file(tenant, name))
+        match file.ok_or_else(|| no_file(tenant, name))?.as_ref() {
+            CatalogueFile { error: Some(error), text, .. } if text.is_empty() => {
+                Err(RulesError::Unreadable(error.clone()))
+            }
+            file => Ok(file.text.clone()),
+        }
     }
 
     pub async fn apply_objectives(&self, tenant: &Tenant, text: String) -> Result<(), RulesError> {
@@ -159,27 +167,50 @@ impl Rules {
     }
 
     /// The text that was applied. It is empty while the defaults hold.
-    pub fn objectives_text(&self, tenant: &Tenant) -> String {
+    pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
         let files = self.cluster.node.state().rules.files.clone();
-        let file = files
-            .get(&Kind::File.key(tenant, SLO_FILE))
-            .and_then(|file| unpack::<StoredFile>(file));
-        file.map(|file| file.text).unwrap_or_default()
+        let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
+            return Ok(String::new());
+        };
+        unpack::<StoredFile>(file).map(|file| file.text).map_err(unreadable_objectives)
     }
 
     /// The objectives of a tenant, and the bounds of its buckets.
-    pub fn objectives(&self, tenant: &Tenant) -> (Objectives, Vec<u64>) {
-        (
-            Objectives::parse(&self.objectives_text(tenant)).unwrap_or_default(),
-            self.bounds_ns(tenant),
-        )
+    pub fn objectives(&self, tenant: &Tenant) -> Result<(Objectives, Vec<u64>), RulesError> {
+        let objectives = Objectives::parse(&self.objectives_text(tenant)?);
+        Ok((objectives.map_err(unreadable_objectives)?, self.bounds_ns(tenant)))
+    }
+
+    /// A sentence for each rule file and backfill that cannot be read, with its tenant.
+    pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
+        let (catalogue, book) = (self.catalogue(), self.cluster.node.state().rules.clone());
+        let files = catalogue.files.iter();
+        let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
+        let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
+            let error = unpack::<Backfill>(backfill).err()?;
+            Some((
+                tenant,
+                format!("the backfill {name} cannot be read, and does not run ({error})"),
+            ))
+        });
+        files.chain(backfills).collect()
+    }
+
+    /// The same for one tenant.
+    pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
+        let all = self.all_unreadable().into_iter();
+        all.filter(|(of, _)| of == tenant).map(|(_, sentence)| sentence).collect()
     }
 
     /// The rule groups of a tenant, in the order of their files.
     pub fn groups(&self, tenant: &Tenant) -> Vec<GroupStatus> {
         let (catalogue, backfills) = (self.catalogue(), self.backfills(tenant));
         let status = |scheduled: &Arc<ScheduledGroup>| {
-            let mut state = self.saved_state(scheduled);
+            let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
+                let failed = RuleState { error: Some(error), ..RuleState::default() };
+                let rules = scheduled.group.rules.iter().map(|rule| (rule.id, failed.clone()));
+                GroupState { rules: rules.collect(), ..GroupState::default() }
+            });
             state.gaps.retain(|gap| {
                 !backfills.iter().any(|backfill| backfill.has_filled(scheduled, gap))
             });
@@ -197,7 +228,7 @@ impl Rules {
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
         let book = self.cluster.node.state().rules.clone();
         let own = Kind::Backfill.all(&book.states).filter(|(of, ..)| of == tenant);
-        own.filter_map(|(.., backfill)| unpack(backfill)).collect()
+        own.filter_map(|(.., backfill)| unpack(backfill).ok()).collect()
     }
 
     /// Orders a backfill, and returns it.
@@ -230,15 +261,13 @@ impl Rules {
         self.change(RuleChange::PutStates { evaluator: None, states }).await.map(|()| backfill)
     }
 
-    pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> GroupState {
-        self.cluster
-            .node
-            .state()
-            .rules
-            .states
-            .get(&scheduled.key)
-            .and_then(|state| unpack(state))
-            .unwrap_or_default()
+    /// A rule group that was never evaluated has the default state. The error is a sentence for operators.
+    pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> Result<GroupState, String> {
+        let book = self.cluster.node.state().rules.clone();
+        let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
+        saved.map(Option::unwrap_or_default).map_err(|error| {
+            format!("the saved state of the rule group cannot be read, so its alerts start again ({error})")
+        })
     }
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
@@ -256,42 +285,36 @@ impl Rules {
         if known.0 != inputs {
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
                 let is_same = |file: &&Arc<CatalogueFile>| {
-                    (&file.tenant, &file.name, &file.text) == (&tenant, &name, &text)
+                    (&file.tenant, &file.name, Ok(&file.text)) == (&tenant, &name, text.as_ref())
                 };
-                known
-                    .1
-                    .files
-                    .iter()
-                    .find(is_same)
-                    .cloned()
-                    .unwrap_or_else(|| load(tenant, name, text))
+                let loaded = known.1.files.iter().find(is_same).cloned();
+                loaded.unwrap_or_else(|| load(tenant, name, text))
             });
-            let catalogue = Catalogue::new(files.collect(), &self.options.naming);
+            let catalogue = off_runtime(|| Catalogue::new(files.collect(), &self.options.naming));
             *known = (inputs, Arc::new(catalogue));
         }
         known.1.clone()
     }
 
-    /// The texts of all rule files, the built-in ones included.
-    fn texts(&self, inputs: &CatalogueInputs) -> BTreeMap<(Tenant, String), String> {
-        let stored = Kind::File.all(&inputs.files);
-        let stored = stored.filter_map(|(tenant, name, file)| {
-            Some(((tenant, name.into()), unpack::<StoredFile>(file)?.text))
+    /// The texts of all rule files, the built-in ones included, or why they cannot be read.
+    fn texts(
+        &self,
+        inputs: &CatalogueInputs,
+    ) -> BTreeMap<(Tenant, String), Result<String, String>> {
+        let stored = Kind::File.all(&inputs.files).map(|(tenant, name, file)| {
+            ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
         });
         let mut texts = BTreeMap::from_iter(stored);
         for (tenant, bounds_ns) in &inputs.bounds_ns {
-            let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_default();
-            *text = slo::rule_file(
-                &Objectives::parse(text).unwrap_or_default(),
-                &self.options.naming,
-                bounds_ns,
-            );
+            let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_insert(Ok(String::new()));
+            let objectives = text.clone().and_then(|text| Objectives::parse(&text));
+            *text = objectives.map(|own| slo::rule_file(&own, &self.options.naming, bounds_ns));
         }
         texts.extend(
             self.options
                 .own_alerts
                 .clone()
-                .map(|(tenant, text)| ((tenant, OWN_ALERTS_FILE.into()), text.into())),
+                .map(|(tenant, text)| ((tenant, OWN_ALERTS_FILE.into()), Ok(text.into()))),
         );
         texts
     }
@@ -328,8 +351,8 @@ fn checked(
     is_configured: bool,
 ) -> Result<DocumentChanges, RulesError> {
     files.iter().try_for_each(|file| check_name(&file.name))?;
-    let invalid =
-        Vec::from_iter(files.iter().filter_map(|file| parse_file(&file.name, &file.text).err()));
+    let invalid = files.iter().filter_map(|file| parse_file(&file.name, &file.text).err());
+    let invalid = off_runtime(|| Vec::from_iter(invalid));
     if !invalid.is_empty() {
         return Err(RulesError::InvalidFiles(invalid));
     }
@@ -354,15 +377,29 @@ fn no_file(tenant: &Tenant, name: &str) -> RulesError {
     ))
 }
 
-fn load(tenant: Tenant, name: String, text: String) -> Arc<CatalogueFile> {
-    let groups = parse_file(&name, &text).unwrap_or_else(|invalid| {
-        error!(%tenant, "this release cannot read a rule file that another one has accepted: {invalid}");
-        Vec::new()
-    });
+fn unreadable_objectives(error: String) -> RulesError {
+    RulesError::Unreadable(format!(
+        "the objectives cannot be read ({error}): apply them again with 'tributary ctl slo apply'"
+    ))
+}
+
+fn load(tenant: Tenant, name: String, text: Result<String, String>) -> Arc<CatalogueFile> {
+    let parse =
+        |text: String| parse_file(&name, &text).map_err(|invalid| invalid.mistakes.join("; "));
+    let (groups, error) = match text.clone().and_then(parse) {
+        Ok(groups) => (groups, None),
+        Err(error) => {
+            let error = format!(
+                "the rule file {name} cannot be read, so its rules are not evaluated ({error}): apply it again, or run the release that accepted it"
+            );
+            error!(%tenant, "{error}");
+            (Vec::new(), Some(error))
+        }
+    };
     let is_silent = |group: &RuleGroup| name == SLO_FILE && group.name == slo::SILENT_GROUP;
     let groups = groups
         .into_iter()
         .map(|group| Arc::new(RuleGroup { is_silent: is_silent(&group), ..group }))
         .collect();
-    Arc::new(CatalogueFile { tenant, name, text, groups })
+    Arc::new(CatalogueFile { tenant, name, text: text.unwrap_or_default(), groups, error })
 }

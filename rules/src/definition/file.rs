@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_saphyr::Spanned;
 use thiserror::Error;
-use tributary_query::{Limits, selectors};
+use tributary_query::selectors;
 use tributary_spanmetrics::METRIC_NAME;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -101,7 +101,7 @@ impl Checker {
         self.unknown(&fields.unknown, RuleFields::FIELDS);
         let expr = given(fields.expr);
         let selectors = match &expr {
-            Some(expr) => self.check(expr, "expr", selectors(&expr.value, &Limits::default())),
+            Some(expr) => self.check(expr, "expr", selectors(&expr.value)),
             None => {
                 self.report(line, "a rule needs expr");
                 None

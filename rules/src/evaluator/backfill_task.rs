@@ -40,7 +40,7 @@ pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
         let book = context.rules.cluster.node.state().rules.clone();
         let all = Kind::Backfill
             .all(&book.states)
-            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order)?)));
+            .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
         let needs_work = |(_, order): &(_, Backfill)| {
             !order.is_finished || order.ordered_ms < context.now_ms() - LISTED_MS
         };
@@ -241,7 +241,8 @@ impl BackfillTask<'_> {
             .collect();
         let selection =
             Selection { tenant: tenant.clone(), matchers, start: chunk.start - 1, end: chunk.end };
-        let (mut replaced, gaps) = (Vec::new(), context.rules.saved_state(scheduled).gaps);
+        let (mut replaced, gaps) =
+            (Vec::new(), context.rules.saved_state(scheduled).unwrap_or_default().gaps);
         for stored in context.source.select(&selection).await.map_err(Error::from)?.series {
             let old: Points = stored
                 .times

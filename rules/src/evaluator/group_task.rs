@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use tracing::warn;
+use tracing::{error, warn};
 use tributary_raft::DocumentChanges;
 
 use super::context::{Context, POLL_INTERVAL, Position};
@@ -59,7 +59,13 @@ impl GroupTask {
         context: Arc<Context>,
         scheduled: Arc<ScheduledGroup>,
     ) -> Result<(), Deposed> {
-        let evaluation = GroupEvaluation::new(context.rules.saved_state(&scheduled));
+        let saved = context.rules.saved_state(&scheduled).inspect_err(|error| {
+            let ScheduledGroup { tenant, file, group, .. } = &*scheduled;
+            error!(%tenant, file, group = group.name, "{error}");
+            *lock(&context.metrics.lost_states).entry(tenant.clone()).or_default() =
+                context.now_ms();
+        });
+        let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
         let (results, recent, absent, unsaved) = Default::default();
         let began_ms = context.now_ms();
         let mut task = GroupTask {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tributary_proto::{Counter, Gauge, Metric, MetricValue};
+use tributary_spanmetrics::Tenant;
 
 use super::role::lock;
 use crate::cluster::catalogue::ScheduledGroup;
@@ -16,7 +17,14 @@ pub struct RuleMetrics {
     pub(super) failures: Counter,
     pub(super) missed: Counter,
     pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
+    /// The tenant of each rule file and backfill that cannot be read.
+    pub(super) unreadable: Mutex<Vec<Tenant>>,
+    /// For each tenant, when a saved state last turned out to be unreadable. The next evaluation replaces that state.
+    pub(super) lost_states: Mutex<BTreeMap<Tenant, i64>>,
 }
+
+/// How long an unreadable state is reported, so that an alert can fire.
+const LOST_STATE_MS: i64 = 15 * 60_000;
 
 pub(super) struct GroupMetrics {
     pub(super) scheduled: Arc<ScheduledGroup>,
@@ -41,6 +49,20 @@ impl RuleMetrics {
                 "Timestamps that rule groups left out, since they take longer than their interval.",
             ),
         ];
+        let mut unreadable = lock(&self.unreadable).clone();
+        let lost_states = lock(&self.lost_states).clone().into_iter();
+        unreadable.extend(
+            lost_states
+                .filter(|(_, at_ms)| now_ms - at_ms < LOST_STATE_MS)
+                .map(|(tenant, _)| tenant),
+        );
+        unreadable.sort();
+        all.extend(unreadable.chunk_by(PartialEq::eq).map(|of_tenant| Metric {
+            name: "tributary_rules_unreadable",
+            help: "Rule files and backfills that cannot be read, and one more for 15 minutes after the state of a rule group could not be read.",
+            labels: vec![("tenant", of_tenant[0].to_string())],
+            value: MetricValue::Gauge(of_tenant.len() as f64),
+        }));
         for GroupMetrics { scheduled, due_ms, failing, seconds } in lock(&self.groups).values() {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
             let labels = vec![

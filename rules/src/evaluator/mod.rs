@@ -89,6 +89,8 @@ impl Tasks {
         context.catalogue.send_if_modified(|known| {
             !Arc::ptr_eq(&std::mem::replace(known, catalogue.clone()), &catalogue)
         });
+        let unreadable = context.rules.all_unreadable().into_iter().map(|(tenant, _)| tenant);
+        *lock(&context.metrics.unreadable) = unreadable.collect();
         self.running.retain(|key, task| match task.now_or_never() {
             None => true,
             Some(ended) => {
@@ -130,5 +132,6 @@ impl Drop for Tasks {
         self.running.values().for_each(JoinHandle::abort);
         self.context.metrics.is_evaluator.set(0);
         lock(&self.context.metrics.groups).clear();
+        lock(&self.context.metrics.unreadable).clear();
     }
 }

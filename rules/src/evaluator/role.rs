@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tributary_proto::{Ack, ShardId};
 use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetaCommand, RuleChange};
 use tributary_spanmetrics::{
-    GroupTable, Labels, Point, RequestSamplesBuilder, SeriesId, Tenant, WindowDeltas,
+    GroupTable, Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant, WindowDeltas,
 };
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
@@ -18,7 +18,7 @@ use crate::evaluation::Points;
 
 /// How long a confirmation of the role holds. No other core can be elected sooner.
 const LEASE: Duration = Duration::from_millis(500);
-/// The size of one entry of samples, and of one entry of states, in bytes.
+/// The size of one entry of states, in bytes.
 const ENTRY_BYTES: usize = 512 << 10;
 
 #[derive(Clone)]
@@ -122,25 +122,23 @@ impl Role {
     ) -> Result<Result<(), String>, Deposed> {
         let (mut samples, shards) =
             (RequestSamplesBuilder::new(tenant), self.0.cluster.store.shards());
+        let mut refused = Ok(());
         for (labels, points) in series {
             let points: Vec<Point> = points
                 .range(after_ms.saturating_add(1)..)
                 .map(|(time_ms, value)| (*time_ms, *value))
                 .collect();
-            samples.add(&mut labels.iter().collect(), &points);
+            let fits = |_, _: &[(&str, &str)], bytes| Limit::SERIES_BYTES.check(bytes);
+            refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
         }
-        let (samples, mut bytes) = (samples.finish(), vec![0; shards.into()]);
-        samples.series_bytes().for_each(|(id, more)| bytes[usize::from(id.shard(shards))] += more);
-        let parts = (bytes.into_iter().max().unwrap_or(0) / ENTRY_BYTES + 1)
-            .min(usize::from(u16::MAX / shards)) as u16;
+        let (samples, groups) = ([samples.finish()], GroupTable::new(1));
         let batches =
-            WindowDeltas::default().batches(&[samples], shards, parts, &GroupTable::new(1));
-        self.write(
-            batches
-                .into_iter()
-                .map(|(part, payload)| (part / parts, RuleWrite::Samples(payload.into()))),
-        )
-        .await
+            WindowDeltas::default().batches(|_| true, &samples, shards, |_| usize::MAX, &groups);
+        let writes = batches.into_iter().flat_map(|(shard, payloads)| {
+            payloads.into_iter().map(move |payload| (shard, RuleWrite::Samples(payload.into())))
+        });
+        let written = self.write(Vec::from_iter(writes).into_iter()).await?;
+        Ok(written.and(refused.map_err(|error| error.to_string())))
     }
 
     /// Deletes the samples of some series in a range of time.

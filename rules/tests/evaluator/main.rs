@@ -3,6 +3,7 @@
 mod world;
 
 use tributary_proto::{Ack, ShardId};
+use tributary_raft::{MetaCommand, RuleChange};
 use tributary_rules::{RuleFilter, slo};
 use tributary_spanmetrics::{DeltaSet, Naming, Tenant};
 use tributary_store::{RuleWrite, ShardCommand};
@@ -222,7 +223,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     world.deliver(1, history, 10).await;
     world.until(10).await;
 
-    let (naming, objectives) = (Naming::default(), world.rules.objectives(&tenant));
+    let (naming, objectives) = (Naming::default(), world.rules.objectives(&tenant).unwrap());
     let (budgets, _) =
         slo::budgets(&world.source, &tenant, &naming, &objectives, START_MS).await.expect("reads");
     let of_pay = budgets.iter().filter(|budget| budget.service == "pay");
@@ -249,4 +250,26 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         notified.len() == 1 && notified[0].2.contains("40% of its requests fail"),
         "{notified:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
+    let mut world =
+        World::with("{ name: g, interval: 10s, rules: [{ alert: A, expr: vector(1) }] }").await;
+    world.until(65).await;
+    world.stop_evaluator();
+    let book = world.cluster.node.state().rules.clone();
+    let change = async |change| {
+        world.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await.unwrap()
+    };
+    let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
+    change(RuleChange::PutStates { evaluator: None, states }).await;
+    let group = world.group("g");
+    assert!(group.state.of(&group.scheduled.group.rules[0]).unwrap().error.is_some());
+
+    assert!(world.rules.unreadable(&Tenant::default()).is_empty());
+    let files = book.files.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
+    change(RuleChange::PutFiles(files)).await;
+    let errors = world.rules.unreadable(&Tenant::default());
+    assert!(errors.len() == 1 && errors[0].contains("rules.yml cannot be read"), "{errors:?}");
 }

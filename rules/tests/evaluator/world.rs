@@ -11,9 +11,9 @@ use tributary_proto::{
     Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
     Shutdown,
 };
+use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::{self, SpanSeries};
-use tributary_query::{Limits, parse_selector};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::{
     EvaluatorService, FileChange, GroupStatus, Notification, Notifier, Role, Rules,
@@ -177,7 +177,7 @@ impl World {
 
     /// The samples of the one series that matches, with `None` for a stale marker.
     pub(crate) async fn samples(&self, selector: &str) -> Vec<(i64, Option<f64>)> {
-        let matchers = parse_selector(selector, &Limits::default()).expect("valid");
+        let matchers = parse_selector(selector).expect("valid");
         let selection =
             Selection { tenant: Tenant::default(), matchers, start: 0, end: self.clock.now_ms() };
         let all = self.source.select(&selection).await.expect("reads").series;
