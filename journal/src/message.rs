@@ -103,6 +103,27 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
     Ok((message, NO_TIME))
 }
 
+/// The length that a compressed batch states for its payload. Zero for other records, and for those that cannot be decoded.
+pub fn inflated_bytes(record: &[u8]) -> usize {
+    let stated = |r: &mut Reader<'_>| {
+        if r.fixed()? != [RECORD_V1, BATCH] {
+            return Ok(0);
+        }
+        // The producer, the number, the shard, both times and the digest.
+        let _ = (
+            r.raw(ProducerId::BYTES)?,
+            r.varint()?,
+            r.varint()?,
+            r.signed()?,
+            r.signed()?,
+            r.raw(16)?,
+        );
+        if r.u8()? == ZSTD { r.varint() } else { Ok(0) }
+    };
+    let stated = stated(&mut Reader::new(record)).ok().and_then(|len| usize::try_from(len).ok());
+    stated.filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
+}
+
 /// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones exceed the limit of a
 /// log record, and a damaged length must not make the decoder allocate more.
 const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=MAX_RECORD_BYTES;

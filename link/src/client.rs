@@ -173,7 +173,10 @@ impl Link {
             frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk).await?;
             // A slow network may take longer for the request, but not the core for its answer.
             send.stopped().await.map_err(std::io::Error::other)?;
-            let answer = frame::read_message::<LinkAnswer>(&mut receive, MAX_ANSWER_BYTES);
+            let answer = async {
+                let lengths = frame::read_lengths(&mut receive, MAX_ANSWER_BYTES).await?;
+                frame::read_content::<LinkAnswer>(&mut receive, lengths).await
+            };
             timeout(answer_timeout, answer).await.map_err(std::io::Error::from)?
         };
         match exchange.await {

@@ -4,10 +4,11 @@ use std::io;
 
 use bytes::Bytes;
 use prost::Message;
-use quinn::{RecvStream, SendStream};
+use quinn::SendStream;
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The maximum length of a request, without bulk data.
-pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 20;
+pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The maximum length of the bulk data behind it.
 pub(crate) const MAX_BULK_BYTES: usize = 64 << 20;
 
@@ -25,12 +26,19 @@ pub(crate) async fn write(
     stream.finish().map_err(io::Error::other)
 }
 
-/// Reads a message of up to `most` bytes, and the length of the bulk data behind it. An error of the kind `InvalidData`
-/// means that the peer has violated the protocol.
-pub(crate) async fn read_message<M: Message + Default>(
-    stream: &mut RecvStream,
+/// What a peer says that it will send. Nothing is allocated for it until it is read.
+#[derive(Clone, Copy, Debug)]
+pub struct Lengths {
+    pub message: usize,
+    pub bulk: usize,
+}
+
+/// Reads the start of a frame whose message may have `most` bytes. Here and below, an error of the kind `InvalidData` means that the peer
+/// has violated the protocol.
+pub async fn read_lengths(
+    stream: &mut (impl AsyncRead + Unpin),
     most: usize,
-) -> io::Result<(M, usize)> {
+) -> io::Result<Lengths> {
     let mut lengths = [[0; 4]; 2];
     stream.read_exact(lengths.as_flattened_mut()).await.map_err(io::Error::other)?;
     let [message, bulk] = lengths.map(|length| u32::from_be_bytes(length) as usize);
@@ -39,17 +47,24 @@ pub(crate) async fn read_message<M: Message + Default>(
             "a message of {message} bytes with {bulk} bytes of bulk data is too long"
         )));
     }
-    let mut encoded = vec![0; message];
-    stream.read_exact(&mut encoded).await.map_err(io::Error::other)?;
-    Ok((M::decode(Bytes::from(encoded)).map_err(invalid)?, bulk))
+    Ok(Lengths { message, bulk })
+}
+
+/// Reads the rest of a frame: the message, and the bulk data.
+pub async fn read_content<M: Message + Default>(
+    stream: &mut (impl AsyncRead + Unpin),
+    lengths: Lengths,
+) -> io::Result<(M, Bytes)> {
+    let message = M::decode(read_bytes(stream, lengths.message).await?).map_err(invalid)?;
+    Ok((message, read_bytes(stream, lengths.bulk).await?))
+}
+
+async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), length: usize) -> io::Result<Bytes> {
+    let mut bytes = vec![0; length];
+    stream.read_exact(&mut bytes).await.map_err(io::Error::other)?;
+    Ok(bytes.into())
 }
 
 fn invalid(reason: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
-}
-
-pub(crate) async fn read_bulk(stream: &mut RecvStream, length: usize) -> io::Result<Bytes> {
-    let mut bulk = vec![0; length];
-    stream.read_exact(&mut bulk).await.map_err(io::Error::other)?;
-    Ok(bulk.into())
 }

@@ -12,9 +12,10 @@
 //!
 //! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has TLS for the other ports.
 
+mod budget;
 mod client;
 mod connect;
-mod frame;
+pub mod frame;
 pub mod pki;
 mod protocol_errors;
 mod server;

@@ -142,7 +142,8 @@ impl Authority {
         self.sign(params, key)
     }
 
-    /// Issues the certificate that a node shows to clients. It is valid for `hosts` and for loopback.
+    /// Issues the certificate that a node shows to clients. It is valid for `hosts`, and that of a core also for loopback. An edge
+    /// with such a certificate could pass for a core at the end of an SSH tunnel or a `kubectl port-forward`.
     pub fn server_certificate(
         &self,
         name: &PeerName,
@@ -152,8 +153,10 @@ impl Authority {
     ) -> Result<String, PkiError> {
         hosts.iter().try_for_each(|host| check_host(host))?;
         let mut names = hosts.to_vec();
-        names.extend(LOOPBACK_HOSTS.into_iter().chain([NODE_DNS_NAME]).map(str::to_owned));
-        names.extend(name.is_core().then(|| CORE_DNS_NAME.to_owned()));
+        names.push(NODE_DNS_NAME.to_owned());
+        if name.is_core() {
+            names.extend(LOOPBACK_HOSTS.into_iter().chain([CORE_DNS_NAME]).map(str::to_owned));
+        }
         let mut params = parameters(name.to_string(), now_ms, SERVER_LIFETIME);
         params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);

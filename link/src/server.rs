@@ -1,8 +1,8 @@
 //! The side that answers.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -11,13 +11,13 @@ use quinn::{
     Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
 };
 use rustls::pki_types::CertificateDer;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::Fingerprint;
 use tributary_proto::Shutdown;
 use tributary_proto::link::{AnswerKind, LinkAnswer, LinkRequest, RequestKind};
 
+use crate::budget::{Budget, PeerBudget};
 use crate::frame;
 use crate::pki::PeerName;
 use crate::tasks::Tasks;
@@ -42,6 +42,11 @@ pub trait LinkService: Send + Sync + 'static {
         false
     }
 
+    /// The size to which [`LinkService::answer`] would inflate the bulk data. The server reserves that memory first.
+    fn inflated_bytes(&self, _request: &RequestKind, _bulk: &[u8]) -> usize {
+        0
+    }
+
     /// `bulk` is what followed the request.
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind;
 }
@@ -54,15 +59,18 @@ pub struct LinkServer {
 /// What all connections share.
 struct Shared {
     service: Arc<dyn LinkService>,
-    /// One permit for each byte of bulk data that may be in memory: for edges, and for cores. What edges propose waits for
-    /// messages between cores, so it must not hold them up.
-    bulk_permits: [Semaphore; 2],
+    budget: Budget,
     /// When a refused connection was logged last. Peers try again and again.
     logged: Mutex<Option<Instant>>,
 }
 
-/// The memory for the bulk data of the requests of all edges, and of all cores. Further requests wait, and so do their senders.
-const BULK_BYTES: usize = 256 << 20;
+/// The handshakes that may be under way. Above the first number, a peer has to show that it receives packets at its address.
+/// One address may have twice that number.
+const FEW_HANDSHAKES: usize = 64;
+const MAX_HANDSHAKES: usize = 1024;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A message of up to this size, without bulk data, waits for no memory. So heartbeats and reports pass a backlog of batches.
+const SMALL_BYTES: usize = 16 << 10;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long bulk data may take to arrive while it holds its permits. No sender waits as long for its answer.
@@ -72,22 +80,22 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 impl LinkServer {
     /// The endpoint must accept connections: see [`Identity::server_config`](crate::Identity::server_config).
     pub fn new(endpoint: Endpoint, service: Arc<dyn LinkService>) -> Self {
-        let bulk_permits = [(); 2].map(|()| Semaphore::new(BULK_BYTES));
         LinkServer {
             endpoint,
-            shared: Arc::new(Shared { service, bulk_permits, logged: Mutex::default() }),
+            shared: Arc::new(Shared { service, budget: Budget::new(), logged: Mutex::default() }),
         }
     }
 
     /// Answers requests until the shutdown. Requests under way have a few seconds to end.
     pub async fn run(self, shutdown: Shutdown) {
         let mut connections = Tasks::default();
+        let mut handshakes = Handshakes::default();
         loop {
             tokio::select! {
                 () = shutdown.requested() => break,
                 incoming = self.endpoint.accept() => match incoming {
-                    Some(incoming) => {
-                        connections.spawn(serve(incoming, self.shared.clone(), shutdown.clone()));
+                    Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
+                        connections.spawn(serve(admitted, self.shared.clone(), shutdown.clone()));
                     }
                     None => break,
                 },
@@ -102,9 +110,34 @@ impl LinkServer {
     }
 }
 
-async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
+/// The handshakes under way, which anyone can begin. Each has its peer's address, and lasts as long as its [`Handshake`].
+#[derive(Default)]
+struct Handshakes(Vec<Weak<IpAddr>>);
+
+type Handshake = Arc<IpAddr>;
+
+impl Handshakes {
+    fn admit(&mut self, incoming: Incoming) -> Option<(Incoming, Handshake)> {
+        self.0.retain(|handshake| handshake.strong_count() > 0);
+        if self.0.len() >= FEW_HANDSHAKES && !incoming.remote_address_validated() {
+            drop(incoming.retry());
+            return None;
+        }
+        let new = Arc::new(incoming.remote_address().ip());
+        let of_address = self.0.iter().filter_map(Weak::upgrade).filter(|other| *other == new);
+        // A connection that is dropped is refused.
+        (self.0.len() < MAX_HANDSHAKES && of_address.count() < 2 * FEW_HANDSHAKES).then(|| {
+            self.0.push(Arc::downgrade(&new));
+            (incoming, new)
+        })
+    }
+}
+
+async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, shutdown: Shutdown) {
     let address = incoming.remote_address();
-    let connection = match incoming.await {
+    let handshake = timeout(HANDSHAKE_TIMEOUT, incoming.into_future()).await;
+    drop(permit);
+    let connection = match handshake.unwrap_or(Err(ConnectionError::TimedOut)) {
         Ok(connection) => connection,
         // The peer has tried several cores at once, and another one was quicker.
         Err(ConnectionError::ApplicationClosed(_)) => return,
@@ -120,6 +153,7 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
         return shared.log_refusal(address, "the certificate does not name a node");
     };
     debug!(%address, peer = %name, "connected");
+    let budget = shared.budget.of(&name, &connection);
     let (peer, mut requests) = (Arc::new(PeerIdentity { name, key }), Tasks::default());
     // A certificate is still valid during the second that it names as its last.
     let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
@@ -134,9 +168,9 @@ async fn serve(incoming: Incoming, shared: Arc<Shared>, shutdown: Shutdown) {
         };
         // When the connection ends, so do its requests: the peer sends them again.
         let Ok((send, receive)) = stream else { return };
-        let (peer, shared) = (peer.clone(), shared.clone());
+        let (peer, budget, shared) = (peer.clone(), budget.clone(), shared.clone());
         requests.spawn(async move {
-            if let Err(error) = shared.answer(&peer, send, receive).await {
+            if let Err(error) = shared.answer(&peer, &budget, send, receive).await {
                 debug!(peer = %peer.name, "a request broke: {error}");
             }
         });
@@ -148,20 +182,25 @@ impl Shared {
     async fn answer(
         &self,
         peer: &PeerIdentity,
+        budget: &PeerBudget,
         mut send: SendStream,
         mut receive: RecvStream,
     ) -> io::Result<()> {
-        let read = frame::read_message::<LinkRequest>(&mut receive, frame::MAX_REQUEST_BYTES);
-        let (request, bulk) = read.await?;
-        if bulk > 0 && self.service.is_removed(peer) {
+        let lengths = frame::read_lengths(&mut receive, frame::MAX_REQUEST_BYTES).await?;
+        if lengths.bulk > 0 && self.service.is_removed(peer) {
             return Err(io::Error::other("the node was removed"));
         }
-        let is_core = peer.name.is_core();
-        let permits = self.bulk_permits[usize::from(is_core)].acquire_many(bulk as u32).await;
-        let _permits = permits.map_err(io::Error::other)?;
-        let bulk = timeout(BULK_TIMEOUT, frame::read_bulk(&mut receive, bulk))
-            .await
-            .map_err(io::Error::other)??;
+        let is_small = lengths.bulk == 0 && lengths.message <= SMALL_BYTES;
+        let bytes = lengths.message + lengths.bulk;
+        let received = if is_small { None } else { Some(budget.receive(bytes).await?) };
+        let content =
+            timeout(BULK_TIMEOUT, frame::read_content::<LinkRequest>(&mut receive, lengths));
+        let (request, bulk) = content.await.map_err(io::Error::other)??;
+        let inflated =
+            match request.kind.as_ref().map(|kind| self.service.inflated_bytes(kind, &bulk)) {
+                None | Some(0) => None,
+                Some(bytes) => Some(budget.inflate(bytes).await),
+            };
         let kind = match request.kind {
             _ if request.to.is_some_and(|to| to != self.service.core_id()) => {
                 AnswerKind::Elsewhere(
@@ -177,6 +216,7 @@ impl Shared {
                 "this core does not know the request: run the same release on all nodes".into(),
             ),
         };
+        drop((received, inflated));
         frame::write(&mut send, &LinkAnswer { kind: Some(kind) }, Bytes::new()).await?;
         // The stream is open until the peer has the whole answer.
         let _ = send.stopped().await;

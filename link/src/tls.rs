@@ -15,6 +15,7 @@ use tributary_access::Fingerprint;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::budget::CONNECTION_WINDOW_BYTES;
 use crate::pki::{LEEWAY, NodeKey, PeerName};
 
 /// The protocol's name in the TLS handshake. Other versions get another name.
@@ -178,7 +179,7 @@ fn transport(control: CongestionControl) -> Arc<quinn::TransportConfig> {
     transport
         .max_concurrent_bidi_streams(MAX_REQUESTS.into())
         .max_concurrent_uni_streams(0u8.into());
-    transport.initial_rtt(INITIAL_ROUND_TRIP);
+    transport.initial_rtt(INITIAL_ROUND_TRIP).receive_window(CONNECTION_WINDOW_BYTES.into());
     if control == CongestionControl::Bbr {
         transport.congestion_controller_factory(Arc::new(BbrConfig::default()));
     }

@@ -10,6 +10,15 @@ use tributary_link::tcp::{Alpn, ServerCertificates, TlsAcceptor, TlsPolicy, conn
 
 /// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` behind it.
 async fn handshake(issuer: &Authority, trusted: &Authority, name: &str) -> Result<(), String> {
+    handshake_as(CORE_DNS_NAME, issuer, trusted, name).await
+}
+
+async fn handshake_as(
+    host: &'static str,
+    issuer: &Authority,
+    trusted: &Authority,
+    name: &str,
+) -> Result<(), String> {
     let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
     let own = issuer.server_certificate(&name, &key.public(), &[], now_ms()).expect("issues");
     let certificates = Arc::new(ServerCertificates::default());
@@ -19,8 +28,7 @@ async fn handshake(issuer: &Authority, trusted: &Authority, name: &str) -> Resul
     let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
     let accepted = acceptor.accept(listener.accept().await.expect("accepts").0);
     let authority = fingerprint_of(&trusted.certificate).expect("is PEM");
-    let (_, connected) =
-        tokio::join!(accepted, connect(stream, authority, CORE_DNS_NAME, Alpn::Http2));
+    let (_, connected) = tokio::join!(accepted, connect(stream, authority, host, Alpn::Http2));
     connected.map(drop).map_err(|error| error.to_string())
 }
 
@@ -34,4 +42,13 @@ async fn neither_an_edge_nor_a_stranger_who_shows_the_authority_passes_for_a_cor
     handshake(&ours, &ours, "core/a").await.expect("is a core");
     assert!(handshake(&theirs, &ours, "core/a").await.unwrap_err().contains("another cluster"));
     assert!(handshake(&ours, &ours, "edge/a").await.unwrap_err().contains("not that of a core"));
+}
+
+#[tokio::test]
+async fn an_edge_does_not_pass_for_a_core_at_the_end_of_a_tunnel() {
+    let ours = Authority::create(now_ms()).expect("creates");
+    for host in ["localhost", "127.0.0.1"] {
+        handshake_as(host, &ours, &ours, "core/a").await.expect("is valid for loopback");
+        assert!(handshake_as(host, &ours, &ours, "edge/a").await.is_err(), "{host}");
+    }
 }

@@ -82,7 +82,9 @@ class Fleet:
 
     def add_edge(self, name, **edge):
         offset = self.offset + APART * (len(self.cores) + len(self.edges))
-        self.edges.append(Node(self, "edge", name, offset, {"link": {}, "edge": edge, "listen": self.cores[0].config.get("listen", {})}, "--region", name))
+        listen = self.cores[0].config.get("listen", {})
+        hosts = ("--host", "127.0.0.1", "--host", "localhost") if "address" in listen else ()  # the names in its certificate
+        self.edges.append(Node(self, "edge", name, offset, {"link": {}, "edge": edge, "listen": listen}, "--region", name, *hosts))
         return self.edges[-1]
 
     def start(self, *nodes):

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tracing::info;
-use tributary_journal::decode_message;
+use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_proto::link::{
     AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, Watch,
     WatchAnswer, Watermarks, WatermarksAnswer,
 };
+use tributary_proto::off_runtime_if_large;
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
 
 use crate::cluster::edge_reports::EdgeReport;
@@ -127,7 +128,8 @@ impl EdgeService<'_> {
     }
 
     pub(super) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
-        let message = decode_message(&encoded).map_err(|invalid| {
+        let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
+        let message = message.map_err(|invalid| {
             Refusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
         })?;
         self.admit(&request.cluster, message.producer().edge).await?;

@@ -12,6 +12,7 @@ use rand::Rng;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_journal::disk::Disk;
+use tributary_journal::message::inflated_bytes;
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_proto::Clock;
@@ -247,6 +248,10 @@ impl LinkService for LinkedCore {
 
     fn is_removed(&self, peer: &PeerIdentity) -> bool {
         self.service.get().is_some_and(|service| service.has_removed_edge(peer))
+    }
+
+    fn inflated_bytes(&self, request: &RequestKind, bulk: &[u8]) -> usize {
+        if matches!(request, RequestKind::Propose(_)) { inflated_bytes(bulk) } else { 0 }
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
