@@ -41,6 +41,8 @@ mod outbox;
 pub mod receivers;
 mod record;
 mod remote_shards;
+#[cfg(feature = "receivers")]
+pub mod remote_write;
 mod replay;
 mod segment_definitions;
 mod sequencer;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use tributary_access::{KeyPolicy, Permission, Scope};
+use tributary_proto::off_runtime_if_large;
 use tributary_spanmetrics::{Encoding, Tenant};
 
 use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
@@ -108,22 +109,40 @@ impl ExportHandler {
         };
         let partial = match signal {
             Signal::Traces => {
-                let begun = self.handle.begin(TraceRequest { tenant, encoding, body: bytes });
+                let length = bytes.len();
+                let request = TraceRequest { tenant, encoding, body: bytes };
+                let begun = off_runtime_if_large(length, || self.handle.begin(request));
                 drop((processing_permit, permit));
                 self.partial_success(&self.handle.answer(begun).await?)
             }
             Signal::Metrics => {
-                let rejected = count::data_points(&bytes, encoding)?;
+                let rejected =
+                    off_runtime_if_large(bytes.len(), || count::data_points(&bytes, encoding))?;
                 self.metrics().rejected_data_points.add(rejected);
-                all_rejected(rejected, "metrics")
+                self.reject_all(&tenant, rejected, "metrics", "otlp_metrics")
             }
             Signal::Logs => {
-                let rejected = count::log_records(&bytes, encoding)?;
+                let rejected =
+                    off_runtime_if_large(bytes.len(), || count::log_records(&bytes, encoding))?;
                 self.metrics().rejected_log_records.add(rejected);
-                all_rejected(rejected, "logs")
+                self.reject_all(&tenant, rejected, "logs", "otlp_logs")
             }
         };
         Ok(ExportResponse { signal, partial })
+    }
+
+    fn reject_all(
+        &self,
+        tenant: &Tenant,
+        rejected: u64,
+        signal: &str,
+        reason: &'static str,
+    ) -> Option<PartialSuccess> {
+        (rejected > 0).then(|| {
+            let message = format!("this edge accepts only traces: send {signal} elsewhere");
+            self.handle.tenants.access.account(tenant).reject(reason, rejected, &message);
+            PartialSuccess { rejected, message }
+        })
     }
 
     fn partial_success(&self, answer: &TraceAnswer) -> Option<PartialSuccess> {
@@ -155,11 +174,6 @@ fn unpacker(
         return Err(RejectReason::TooLarge { limit_bytes });
     }
     Unpacker::new(coding, limit_bytes, declared_len, budget)
-}
-
-fn all_rejected(rejected: u64, signal: &str) -> Option<PartialSuccess> {
-    let message = format!("this edge accepts only traces: send {signal} elsewhere");
-    (rejected > 0).then_some(PartialSuccess { rejected, message })
 }
 
 /// A duration in its largest whole unit: `30 d`, `10 min`.

@@ -3,26 +3,24 @@
 //! They go through the journal of this process's own edge, and are acknowledged once they are durable there. So a sender
 //! repeats only what was not acknowledged, and a repeated sample changes nothing.
 
-mod decode;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tributary_access::{Access, Caller, TenantSlots, Volume};
+use tributary_access::{Access, Caller, FairSlots, Share, Volume};
+use tributary_edge::remote_write::{Format, SeriesChecks, decode};
 use tributary_edge::{EdgeHandle, IngestError, SampleDelivery};
-use tributary_proto::{Counter, Metric};
-use tributary_spanmetrics::Tenant;
+use tributary_proto::{Clock, Counter, Metric};
+use tributary_spanmetrics::{Limit, Tenant};
 
-use self::decode::{Format, MAX_BYTES, decode};
+use crate::http::read_body;
 
 /// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
 const MAX_WAITING: usize = 128;
@@ -31,14 +29,17 @@ const MAX_REQUESTS: usize = 8;
 /// How long a body may take to arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Tells how long a tenant's data is kept.
+pub(crate) type RetentionOf = Arc<dyn Fn(&Tenant) -> Duration + Send + Sync>;
+
 #[derive(Clone)]
 pub(crate) struct RemoteWrite {
     edge: EdgeHandle,
     access: Arc<Access>,
-    permits: Arc<Semaphore>,
-    /// A tenant among others gets half of the permits at most.
-    tenant_permits: Arc<TenantSlots>,
-    waiting: Arc<TenantSlots>,
+    retention: RetentionOf,
+    clock: Arc<dyn Clock>,
+    running: FairSlots,
+    waiting: FairSlots,
     metrics: Arc<RemoteWriteMetrics>,
 }
 
@@ -64,16 +65,14 @@ impl RemoteWriteMetrics {
 }
 
 impl RemoteWrite {
-    pub(crate) fn new(edge: EdgeHandle, access: Arc<Access>) -> Self {
-        let permits = Arc::new(Semaphore::new(MAX_REQUESTS));
-        RemoteWrite {
-            edge,
-            access,
-            permits,
-            tenant_permits: Arc::default(),
-            waiting: Arc::default(),
-            metrics: Arc::default(),
-        }
+    pub(crate) fn new(
+        edge: EdgeHandle,
+        access: Arc<Access>,
+        retention: RetentionOf,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let (running, waiting) = (FairSlots::new(MAX_REQUESTS), FairSlots::new(usize::MAX));
+        RemoteWrite { edge, access, retention, clock, running, waiting, metrics: Arc::default() }
     }
 
     pub(crate) fn metrics(&self) -> &Arc<RemoteWriteMetrics> {
@@ -107,13 +106,8 @@ async fn write(
         Err(reason) => Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, reason)),
     };
     let (samples, outcome) = match outcome {
-        Ok((samples, 0)) => (samples, Ok(StatusCode::NO_CONTENT)),
-        Ok((samples, histograms)) => {
-            let reason = format!(
-                "{histograms} native histograms were dropped, since they are not supported; all other samples were stored"
-            );
-            (samples, Err((StatusCode::BAD_REQUEST, reason)))
-        }
+        Ok((samples, None)) => (samples, Ok(StatusCode::NO_CONTENT)),
+        Ok((samples, Some(rejected))) => (samples, Err((StatusCode::BAD_REQUEST, rejected))),
         Err(refusal) => (0, Err(refusal)),
     };
     target.metrics.refused.add(u64::from(outcome.is_err()));
@@ -127,32 +121,32 @@ async fn write(
 }
 
 impl RemoteWrite {
-    /// Returns the numbers of samples that were stored, and of native histograms. A sender drops what is answered with a status of 400 to 499, and repeats the rest.
+    /// Returns the number of samples that were stored, and why others were not. A sender drops what is answered with a status of 400 to 499, and repeats the rest.
     async fn store(
         &self,
         tenant: &Tenant,
         format: Format,
         body: Body,
-    ) -> Result<(u64, usize), Refusal> {
+    ) -> Result<(u64, Option<String>), Refusal> {
         let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
-        let waiting = self.waiting.of(tenant, MAX_WAITING).try_acquire_owned();
-        let _waiting = waiting.map_err(|_| {
+        let waiting = self.waiting.try_acquire(tenant, Share::AtMost(MAX_WAITING));
+        let _waiting = waiting.ok_or_else(|| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!("{MAX_WAITING} requests of this tenant wait already: try again"),
             )
         })?;
-        let own = self.tenant_permits.of(
-            tenant,
-            if self.access.is_shared(tenant) { MAX_REQUESTS / 2 } else { MAX_REQUESTS },
-        );
-        let _own_permit = own.acquire().await.expect("never closed");
-        let _permit = self.permits.acquire().await.expect("never closed");
-        let body = timeout(READ_TIMEOUT, to_bytes(body, MAX_BYTES)).await;
+        let _running = self.running.acquire(tenant, self.access.share(tenant)).await;
+        let body = timeout(READ_TIMEOUT, read_body(body, Limit::WRITE_BYTES)).await;
         // Prometheus would drop what is answered with the status for timeouts.
         let late = |_| (StatusCode::SERVICE_UNAVAILABLE, "the body did not arrive in time".into());
         let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
-        let (samples, histograms) = decode(tenant, format, &body).map_err(bad)?;
+        let (account, limits) =
+            (self.access.account(tenant), self.access.directory().limits(tenant));
+        let checks =
+            SeriesChecks::new(&account, &limits, self.clock.now_ms(), (self.retention)(tenant));
+        let (samples, rejected) = decode(checks, format, &body).map_err(bad)?;
+        drop(body);
         let count = samples.len() as u64;
         let written = self.edge.ingest_series(samples, SampleDelivery::Soon).await;
         written.map_err(|error: IngestError| {
@@ -163,7 +157,8 @@ impl RemoteWrite {
             }
         })?;
         self.metrics.samples.add(count);
-        self.access.account(tenant).add(Volume::Samples, count);
-        Ok((count, histograms))
+        account.add(Volume::Samples, count);
+        rejected.iter().for_each(|(reason, count, problem)| account.reject(reason, count, problem));
+        Ok((count, rejected.message()))
     }
 }

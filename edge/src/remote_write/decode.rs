@@ -1,17 +1,15 @@
 //! Reads the body of a request in place: labels go from its bytes straight into the journal's encoding.
 
-use axum::http::HeaderMap;
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::HeaderMap;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use tributary_proto::{DAY_MS, off_runtime_if_large};
 use tributary_spanmetrics::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
-use tributary_spanmetrics::{Point, RequestSamples, RequestSamplesBuilder, SampleValue, Tenant};
+use tributary_spanmetrics::{
+    Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue,
+};
 
-/// The maximum size of a request, both compressed and decompressed. Prometheus sends some hundred kilobytes.
-pub(super) const MAX_BYTES: usize = 32 << 20;
-/// The maximum size of one series in a request, the memory of all samples with their labels, and the number of symbols. They keep a
-/// small request from using much memory.
-const MAX_SERIES_BYTES: usize = 2 << 20;
-const MAX_DECODED_BYTES: usize = 64 << 20;
-const MAX_SYMBOLS: usize = 1 << 20;
+use super::checks::{Rejected, SeriesChecks};
+
 /// The memory of a series without its labels and points.
 const SERIES_OVERHEAD_BYTES: usize = 48;
 
@@ -20,22 +18,22 @@ const SERIES_OVERHEAD_BYTES: usize = 48;
 enum BadMessage {
     #[error("the body is no valid protobuf message of remote write: {0}")]
     Wire(#[from] BrokenWire),
-    #[error("the request has too many samples and labels: lower max_samples_per_send")]
-    TooMuch,
+    #[error("{0}: lower max_samples_per_send")]
+    TooMuch(#[from] LimitExceeded),
     #[error("{0}")]
     Labels(&'static str),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Format {
-    is_version_2: bool,
+pub struct Format {
+    pub is_version_2: bool,
     /// vmagent prefers zstd to snappy.
-    is_zstd: bool,
+    pub is_zstd: bool,
 }
 
 impl Format {
     /// The error says what is not supported.
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, String> {
+    pub fn of(headers: &HeaderMap) -> Result<Self, String> {
         let header =
             |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let message = header(CONTENT_TYPE)
@@ -58,21 +56,23 @@ impl Format {
         }
     }
 
-    fn decompress(self, body: &[u8]) -> Result<Vec<u8>, String> {
+    /// The length of the decompressed body. If it states none, the largest that is allowed.
+    fn stated_bytes(self, body: &[u8]) -> usize {
         let stated = if self.is_zstd {
-            zstd::zstd_safe::get_frame_content_size(body)
-                .ok()
-                .flatten()
-                .and_then(|length| length.try_into().ok())
+            let stated = zstd::zstd_safe::get_frame_content_size(body).ok().flatten();
+            stated.and_then(|length| length.try_into().ok())
         } else {
             snap::raw::decompress_len(body).ok()
         };
-        if let Some(length) = stated.filter(|length| *length > MAX_BYTES) {
-            return Err(format!("the request has {length} bytes, and {MAX_BYTES} are allowed"));
-        }
+        stated.unwrap_or(Limit::WRITE_BYTES.allowed)
+    }
+
+    fn decompress(self, body: &[u8]) -> Result<Vec<u8>, String> {
+        let bytes = self.stated_bytes(body);
+        Limit::WRITE_BYTES.check(bytes).map_err(|over| BadMessage::from(over).to_string())?;
         if self.is_zstd {
-            zstd::bulk::decompress(body, stated.unwrap_or(MAX_BYTES)).map_err(|error| {
-                format!("the body is no zstd frame of at most {MAX_BYTES} bytes: {error}")
+            zstd::bulk::decompress(body, bytes).map_err(|error| {
+                format!("the body is no zstd frame of at most {bytes} bytes: {error}")
             })
         } else {
             snap::raw::Decoder::new()
@@ -82,42 +82,55 @@ impl Format {
     }
 }
 
-/// Returns the samples, and the number of native histograms. Exemplars and metadata are left out.
-pub(super) fn decode(
-    tenant: &Tenant,
+/// Returns the samples that pass the checks, and what does not. Exemplars and metadata are left out.
+pub fn decode(
+    checks: SeriesChecks<'_>,
     format: Format,
     body: &[u8],
-) -> Result<(RequestSamples, usize), String> {
-    let message = format.decompress(body)?;
-    read_message(tenant, format, &message).map_err(|error| error.to_string())
+) -> Result<(RequestSamples, Rejected), String> {
+    // References to symbols make the labels of version 2.0 many times as large as the message.
+    let work = format.stated_bytes(body).saturating_mul(if format.is_version_2 { 16 } else { 1 });
+    off_runtime_if_large(work, || {
+        let message = format.decompress(body)?;
+        read_message(checks, format, &message).map_err(|error| error.to_string())
+    })
 }
 
 fn read_message(
-    tenant: &Tenant,
+    mut checks: SeriesChecks<'_>,
     format: Format,
     message: &[u8],
-) -> Result<(RequestSamples, usize), BadMessage> {
+) -> Result<(RequestSamples, Rejected), BadMessage> {
     let mut reader = SeriesReader {
         symbols: format.is_version_2.then(|| symbols(message)).transpose()?,
         ..SeriesReader::default()
     };
-    let (mut samples, mut decoded_bytes) = (RequestSamplesBuilder::new(tenant), 0);
+    let (mut samples, mut decoded_bytes) = (RequestSamplesBuilder::new(checks.tenant()), 0);
     each_message(message, if format.is_version_2 { 5 } else { 1 }, |series| {
         reader.read(series)?;
+        let SeriesReader { labels, points, .. } = &mut reader;
         // Labels that are dropped count too, since they take time.
-        let label_bytes = reader.labels.iter().map(|(name, value)| 2 + name.len() + value.len());
-        let series_bytes = label_bytes.sum::<usize>() + size_of_val(&reader.points[..]);
-        decoded_bytes += SERIES_OVERHEAD_BYTES + series_bytes;
-        if series_bytes > MAX_SERIES_BYTES || decoded_bytes > MAX_DECODED_BYTES {
-            return Err(BadMessage::TooMuch);
-        }
-        samples.add(&mut reader.labels, &reader.points);
-        if reader.labels.is_empty() && !reader.points.is_empty() {
+        let label_bytes =
+            labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum::<usize>();
+        let point_bytes = size_of_val(&points[..]);
+        Limit::WRITE_SERIES_BYTES.check(label_bytes + point_bytes)?;
+        checks.keep_storable(points);
+        // The index has the labels once for each day.
+        decoded_bytes += (SERIES_OVERHEAD_BYTES + label_bytes) * days(points) + point_bytes;
+        Limit::WRITE_DECODED_BYTES.check(decoded_bytes)?;
+        checks.add(&mut samples, labels, points);
+        if labels.is_empty() && !points.is_empty() {
             return Err(BadMessage::Labels("a series has no labels"));
         }
         Ok(())
     })?;
-    Ok((samples.finish(), reader.histograms))
+    Ok((samples.finish(), checks.finish(reader.histograms)))
+}
+
+/// The number of days that have points, if they are in order. Otherwise it is higher.
+fn days(points: &[Point]) -> usize {
+    let day = |(time_ms, _): &Point| time_ms.div_euclid(DAY_MS);
+    1 + points.windows(2).filter(|pair| day(&pair[0]) != day(&pair[1])).count()
 }
 
 /// The texts to which the labels of version 2.0 refer.
@@ -125,7 +138,7 @@ fn symbols(message: &[u8]) -> Result<Vec<&str>, BadMessage> {
     let mut symbols = Vec::new();
     each_message(message, 4, |symbol| {
         symbols.push(text(symbol)?);
-        if symbols.len() > MAX_SYMBOLS { Err(BadMessage::TooMuch) } else { Ok(()) }
+        Ok::<_, BadMessage>(Limit::WRITE_SYMBOLS.check(symbols.len())?)
     })?;
     Ok(symbols)
 }
@@ -146,9 +159,7 @@ impl<'a> SeriesReader<'a> {
         const LABELS: Key = Key::of(1, LENGTH);
         const REFERENCE: Key = Key::of(1, VARINT);
         const SAMPLE: Key = Key::of(2, LENGTH);
-        if series.len() > MAX_SERIES_BYTES {
-            return Err(BadMessage::TooMuch);
-        }
+        Limit::WRITE_SERIES_BYTES.check(series.len())?;
         let SeriesReader { symbols, labels, points, histograms } = self;
         labels.clear();
         points.clear();
@@ -218,8 +229,12 @@ fn text(bytes: &[u8]) -> Result<&str, BadMessage> {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
+    use std::time::Duration;
+
+    use http::HeaderValue;
     use prost::encoding::{bytes, double, int64, uint32};
+    use tributary_access::{Access, Limits};
+    use tributary_spanmetrics::Tenant;
 
     use super::*;
 
@@ -232,20 +247,45 @@ mod tests {
         field
     }
 
+    const NOW_MS: i64 = 1000 * DAY_MS;
+
     fn sample() -> Vec<u8> {
+        sample_at(NOW_MS)
+    }
+
+    fn sample_at(time_ms: i64) -> Vec<u8> {
         let mut sample = Vec::new();
         double::encode(1, &1.5, &mut sample);
-        int64::encode(2, &-7, &mut sample);
+        int64::encode(2, &time_ms, &mut sample);
         field(2, sample)
     }
 
-    fn read(format: Format, message: &[u8]) -> Result<(RequestSamples, usize), String> {
+    /// Decodes the body of a tenant that may have two active series. Returns the reasons of rejected samples too.
+    fn decoded(format: Format, body: &[u8]) -> Result<(RequestSamples, Vec<String>), String> {
+        let account = Access::default().account(&Tenant::default());
+        let limits = Limits { active_series: Some(2), ..Limits::default() };
+        let checks =
+            SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(400 * 86_400));
+        let (samples, rejected) = decode(checks, format, body)?;
+        Ok((
+            samples,
+            rejected.iter().map(|(reason, count, _)| format!("{count} {reason}")).collect(),
+        ))
+    }
+
+    fn read(format: Format, message: &[u8]) -> Result<(RequestSamples, Vec<String>), String> {
         let body = if format.is_zstd {
             zstd::bulk::compress(message, 1).unwrap()
         } else {
             snap::raw::Encoder::new().compress_vec(message).unwrap()
         };
-        decode(&Tenant::default(), format, &body)
+        decoded(format, &body)
+    }
+
+    fn version_1(labels: &[(&str, &str)], samples: &[u8]) -> Vec<u8> {
+        let label =
+            |(name, value): &(&str, &str)| field(1, [field(1, name), field(2, value)].concat());
+        field(1, Vec::from_iter(labels.iter().flat_map(label).chain(samples.iter().copied())))
     }
 
     fn version_2(symbols: &[&str], references: &[u32], rest: &[u8]) -> Vec<u8> {
@@ -257,13 +297,9 @@ mod tests {
     #[test]
     fn all_formats_give_the_same_samples_and_count_histograms() {
         let mut expected = RequestSamplesBuilder::new(&Tenant::default());
-        expected.add(&mut vec![("__name__", "up")], &[(-7, 1.5.into())]);
-        let expected = Ok((expected.finish(), 1));
-        let first = field(
-            1,
-            [field(1, [field(1, "__name__"), field(2, "up")].concat()), sample(), field(4, "")]
-                .concat(),
-        );
+        expected.add(&mut vec![("__name__", "up")], &[(NOW_MS, 1.5.into())]);
+        let expected = Ok((expected.finish(), vec!["1 native_histogram".into()]));
+        let first = version_1(&[("__name__", "up")], &[sample(), field(4, "")].concat());
         assert_eq!(read(VERSION_1, &first), expected);
         assert_eq!(read(Format { is_zstd: true, ..VERSION_1 }, &first), expected);
         assert_eq!(
@@ -284,18 +320,46 @@ mod tests {
         assert!(refusal(&["", "a"], &[1, 2]).contains("refers to"));
         assert!(refusal(&["", "a"], &[1]).contains("no value"));
         assert!(refusal(&["", "a"], &[1, 0]).contains("no labels"));
-        assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 4]).contains("too many"));
+        assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 4]).contains("write_series_bytes"));
         let without_samples = version_2(&[], &[1, 1], &[]).repeat(1000);
         let symbols = version_2(&["", &"x".repeat(1 << 19)], &[], &[]);
-        assert_eq!(
-            read(VERSION_2, &[without_samples, symbols].concat()),
-            Err(BadMessage::TooMuch.to_string())
-        );
+        let refusal = read(VERSION_2, &[without_samples, symbols].concat()).unwrap_err();
+        assert!(refusal.contains("write_decoded_bytes"), "{refusal}");
+        let zeros = vec![0; Limit::WRITE_BYTES.allowed + 1];
         assert!(
-            read(Format { is_zstd: true, ..VERSION_1 }, &vec![0; MAX_BYTES + 1])
-                .is_err_and(|reason| reason.contains("allowed"))
+            read(Format { is_zstd: true, ..VERSION_1 }, &zeros)
+                .unwrap_err()
+                .contains("write_bytes")
         );
-        assert!(decode(&Tenant::default(), VERSION_1, b"\xff\xff\xff\xff\x7f").is_err());
+        assert!(decoded(VERSION_1, b"\xff\xff\xff\xff\x7f").is_err());
+    }
+
+    #[test]
+    fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
+        let (long, names) = ("x".repeat(2049), Vec::from_iter((0..31).map(|n| format!("l{n}"))));
+        let times =
+            [-1, NOW_MS - 400 * DAY_MS - 1, NOW_MS + 600_001, NOW_MS].map(sample_at).concat();
+        let series = [
+            version_1(&[("a", &long[1..])], &sample()),
+            version_1(&[("a", &long)], &sample()),
+            version_1(&[(&long[..1025], "a")], &sample()),
+            version_1(&Vec::from_iter(names.iter().map(|name| (&name[..], "a"))), &sample()),
+            version_1(&[("a", "second")], &times),
+            version_1(&[("a", "third")], &sample()),
+            version_1(&[("a", "second")], &sample()),
+        ];
+        let (samples, rejected) = read(VERSION_1, &series.concat()).unwrap();
+        assert_eq!(samples.len(), 3);
+        let expected = "1 active_series, 1 label_name_length, 1 label_value_length, 1 labels_per_series, 1 too_far_ahead, 2 too_old";
+        assert_eq!(rejected.join(", "), expected);
+    }
+
+    #[test]
+    fn labels_count_once_for_each_day() {
+        let year = Vec::from_iter((0..360).flat_map(|day| sample_at(NOW_MS - day * DAY_MS)));
+        let series = version_1(&[("a", &"x".repeat(2000))], &year);
+        assert!(read(VERSION_1, &series.repeat(10)).is_ok());
+        assert!(read(VERSION_1, &series.repeat(100)).unwrap_err().contains("write_decoded_bytes"));
     }
 
     #[test]
@@ -313,5 +377,14 @@ mod tests {
             format(CONTENT_TYPE, "application/x-protobuf;proto=other").is_err()
                 && format(CONTENT_ENCODING, "gzip").is_err()
         );
+    }
+
+    #[test]
+    fn a_refused_request_leaves_no_active_series() {
+        let account = Access::default().account(&Tenant::new("shop").unwrap());
+        let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::MAX);
+        let message = [version_1(&[("a", "b")], &sample()), version_1(&[], &sample())].concat();
+        assert!(read_message(checks, VERSION_1, &message).is_err());
+        assert_eq!(account.count_active_series(), 0);
     }
 }

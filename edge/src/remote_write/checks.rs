@@ -1,0 +1,124 @@
+//! What a series and its samples have to meet. Those that fail are rejected, and the rest of their request is stored, as in Mimir.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+use tributary_access::{Account, Limits, SeriesLimits};
+use tributary_spanmetrics::{
+    LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SeriesId, Tenant,
+};
+
+/// The number of characters of a metric's name that an error quotes.
+const MAX_NAME_CHARS: usize = 200;
+
+/// The checks for one request.
+pub struct SeriesChecks<'a> {
+    account: &'a Account,
+    limits: SeriesLimits,
+    oldest_ms: i64,
+    latest_ms: i64,
+    rejected: Rejected,
+    /// The series that this request has made active. They are forgotten unless it is read to its end.
+    new_series: Vec<SeriesId>,
+}
+
+/// The number of rejected samples by reason, and what was wrong with the first of each.
+#[derive(Debug, Default)]
+pub struct Rejected(BTreeMap<&'static str, (u64, String)>);
+
+impl<'a> SeriesChecks<'a> {
+    /// `retention` is how long the tenant's data is kept at full resolution.
+    pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
+        account.count_active_series();
+        let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+        SeriesChecks {
+            account,
+            limits: limits.of_series(&account.tenant),
+            oldest_ms: now_ms.saturating_sub(retention_ms).max(0),
+            latest_ms: now_ms + MAX_AHEAD_MS,
+            rejected: Rejected::default(),
+            new_series: Vec::new(),
+        }
+    }
+
+    pub(super) fn tenant(&self) -> &Tenant {
+        &self.account.tenant
+    }
+
+    /// Removes the points whose time the store would not keep.
+    pub(super) fn keep_storable(&mut self, points: &mut Vec<Point>) {
+        points.retain(|(time_ms, _)| {
+            let (reason, problem) = match *time_ms {
+                old if old < self.oldest_ms => ("too_old", "is older than the tenant's retention"),
+                new if new > self.latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
+                _ => return true,
+            };
+            self.rejected.add(reason, 1, || {
+                format!("the timestamp {time_ms} {problem}: check the sender's clock")
+            });
+            false
+        });
+    }
+
+    /// Adds a series to `samples` if it is within the tenant's limits.
+    pub(super) fn add(
+        &mut self,
+        samples: &mut RequestSamplesBuilder,
+        labels: &mut Vec<(&str, &str)>,
+        points: &[Point],
+    ) {
+        let added = samples.add_if(labels, points, |id, labels, bytes| {
+            self.limits.check(labels, bytes)?;
+            let Some(limit) = self.limits.active_series else { return Ok(()) };
+            let is_new = self.account.admit_series(id, limit);
+            is_new.map(|is_new| self.new_series.extend(is_new.then_some(id)))
+        });
+        if let Err::<(), LimitExceeded>(over) = added {
+            self.rejected.add(over.limit.name, points.len() as u64, || {
+                let name = labels
+                    .iter()
+                    .find(|(name, _)| *name == METRIC_NAME)
+                    .map_or("", |(_, value)| value);
+                format!(
+                    "{over}, in the metric {:?}",
+                    String::from_iter(name.chars().take(MAX_NAME_CHARS))
+                )
+            });
+        }
+    }
+
+    pub(super) fn finish(mut self, native_histograms: usize) -> Rejected {
+        if native_histograms > 0 {
+            let problem = || "native histograms are not supported".to_owned();
+            self.rejected.add("native_histogram", native_histograms as u64, problem);
+        }
+        self.new_series.clear();
+        std::mem::take(&mut self.rejected)
+    }
+}
+
+impl Drop for SeriesChecks<'_> {
+    fn drop(&mut self) {
+        self.account.forget_series(self.new_series.drain(..));
+    }
+}
+
+impl Rejected {
+    fn add(&mut self, reason: &'static str, count: u64, problem: impl FnOnce() -> String) {
+        self.0.entry(reason).or_insert_with(|| (0, problem())).0 += count;
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64, &str)> {
+        self.0.iter().map(|(reason, (count, problem))| (*reason, *count, &problem[..]))
+    }
+
+    /// What the sender is told. `None` if nothing was rejected.
+    pub fn message(&self) -> Option<String> {
+        let mut message = String::new();
+        for (_, count, problem) in self.iter() {
+            let _ = write!(message, "{count} samples were rejected: {problem}; ");
+        }
+        (!message.is_empty()).then(|| message + "all other samples were stored")
+    }
+}
