@@ -52,9 +52,12 @@ fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
 fn filter_text(level: Level) -> String {
     match level {
         // openraft logs every step of every group, and each message that another node does not answer.
-        Level::Error | Level::Warn => format!("{},openraft=off", level.word()),
-        Level::Info => "info,openraft=off".to_owned(),
-        Level::Debug | Level::Trace => format!("info,openraft=off,tributary={}", level.word()),
+        // h2 logs each connection that violates the protocol, which anyone can do.
+        Level::Error | Level::Warn => format!("{},openraft=off,h2=off", level.word()),
+        Level::Info => "info,openraft=off,h2=off".to_owned(),
+        Level::Debug | Level::Trace => {
+            format!("info,openraft=off,h2=off,tributary={}", level.word())
+        }
     }
 }
 
@@ -74,8 +77,8 @@ mod tests {
 
     #[test]
     fn only_tributary_logs_debug_output() {
-        assert_eq!(filter_text(Level::Debug), "info,openraft=off,tributary=debug");
-        assert_eq!(filter_text(Level::Error), "error,openraft=off");
+        assert_eq!(filter_text(Level::Debug), "info,openraft=off,h2=off,tributary=debug");
+        assert_eq!(filter_text(Level::Error), "error,openraft=off,h2=off");
     }
 
     #[test]

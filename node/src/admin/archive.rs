@@ -4,9 +4,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -14,16 +15,23 @@ use bytes::BytesMut;
 use futures::stream;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
 use tributary_access::Fingerprint;
 use tributary_proto::admin::ServedArchive;
 use tributary_raft::Cluster;
+
+use crate::http::{CHUNK_BYTES, timed_body};
 
 pub(crate) const SCRIPT_PATH: &str = "/install.sh";
 pub(crate) const ARCHIVE_PATH: &str = "/tributary.tar.gz";
 pub(super) const NO_ARCHIVE: &str =
     "this core was not installed from an archive, so it has none to serve";
-const CHUNK_BYTES: usize = 64 << 10;
+/// The downloads that run at the same time. A further one waits for at most [`WAIT_TIMEOUT`].
+const MAX_DOWNLOADS: usize = 16;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// An archive of 40 MB takes this long at half a megabit a second.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(640);
 
 pub(crate) struct Archive {
     /// The folder of the release, whose `bin` has the running program.
@@ -54,9 +62,10 @@ impl Archive {
     }
 
     pub(super) fn router(&self) -> Router {
+        let downloads = Arc::new(Semaphore::new(MAX_DOWNLOADS));
         [SCRIPT_PATH, ARCHIVE_PATH].into_iter().fold(Router::new(), |router, path| {
-            let file = self.file(path);
-            router.route(path, get(move || send(file)))
+            let (file, downloads) = (self.file(path), downloads.clone());
+            router.route(path, get(move || send(file, downloads)))
         })
     }
 
@@ -65,15 +74,40 @@ impl Archive {
     }
 }
 
-async fn send(path: PathBuf) -> Response {
+async fn send(path: PathBuf, downloads: Arc<Semaphore>) -> Response {
+    let Ok(Ok(permit)) = timeout(WAIT_TIMEOUT, downloads.acquire_owned()).await else {
+        let reason = format!("{MAX_DOWNLOADS} downloads are running: try again\n");
+        return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "10")], reason)
+            .into_response();
+    };
     let Ok((file, metadata)) =
         async { tokio::try_join!(File::open(&path), tokio::fs::metadata(&path)) }.await
     else {
         return (StatusCode::NOT_FOUND, format!("{NO_ARCHIVE}\n")).into_response();
     };
-    let chunks = stream::try_unfold(file, |mut file| async {
+    let chunks = stream::try_unfold((file, permit), |(mut file, permit)| async {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
-        io::Result::Ok((file.read_buf(&mut chunk).await? > 0).then(|| (chunk.freeze(), file)))
+        io::Result::Ok(
+            (file.read_buf(&mut chunk).await? > 0).then(|| (chunk.freeze(), (file, permit))),
+        )
     });
-    ([(header::CONTENT_LENGTH, metadata.len())], Body::from_stream(chunks)).into_response()
+    ([(header::CONTENT_LENGTH, metadata.len())], timed_body(chunks, DOWNLOAD_TIMEOUT))
+        .into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_download_waits_while_the_others_are_not_read() {
+        let (large, downloads) = (std::env::current_exe().unwrap(), Arc::new(Semaphore::new(1)));
+        let unread = send(large.clone(), downloads.clone()).await;
+        let mut next = Box::pin(send(large, downloads.clone()));
+        assert!(poll!(&mut next).is_pending() && downloads.available_permits() == 0);
+        drop(unread);
+        assert_eq!(next.await.status(), StatusCode::OK);
+    }
 }

@@ -12,6 +12,8 @@ use tonic::Status;
 use tributary_access::{Access, Denied, KeyPolicy, Permission};
 use tributary_proto::{Clock, Counter};
 
+use super::serve::SharedActivity;
+
 /// Returns what a path demands of a request, or `None` if it is open.
 pub type Demands = fn(&str) -> Option<Permission>;
 
@@ -26,7 +28,7 @@ pub struct Guard {
 
 impl Guard {
     /// Guards all routes that the router has now. Their handlers find a [`Caller`](tributary_access::Caller) among the
-    /// extensions of the request, and the server among those of the response.
+    /// extensions of the request.
     pub fn protect(&self, router: Router, demands: Demands) -> Router {
         router.layer(from_fn_with_state((self.clone(), demands), check))
     }
@@ -46,10 +48,11 @@ async fn check(
     };
     match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {
         Ok(caller) => {
-            request.extensions_mut().insert(caller.clone());
-            let mut response = next.run(request).await;
-            response.extensions_mut().insert(caller);
-            response
+            if let Some(connection) = request.extensions().get::<SharedActivity>() {
+                connection.set_tenant(&caller.tenant);
+            }
+            request.extensions_mut().insert(caller);
+            next.run(request).await
         }
         Err(denied) => {
             guard.denied.add(1);

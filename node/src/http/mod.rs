@@ -3,9 +3,13 @@
 
 mod escape_request;
 mod guard;
+mod read_body;
 pub mod rfc3339;
 mod serve;
+mod timed_body;
 mod write_timeout;
 
 pub use guard::{Demands, Guard};
+pub(crate) use read_body::{BodyError, read_body};
 pub use serve::{Options, Protocol, serve};
+pub(crate) use timed_body::{CHUNK_BYTES, timed_body};

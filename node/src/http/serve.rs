@@ -4,17 +4,16 @@
 //! within a grace period; then their connections are closed too, so that no client can keep the process alive. When
 //! `serve` returns, all connections are closed.
 //!
-//! When all connections are taken, the oldest one that has not shown a valid key makes room. So strangers cannot block a port.
+//! When all connections are taken, one is closed to make room: see [`one_to_close`]. So neither strangers nor a tenant can block a port.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::Response;
-use futures::TryFutureExt;
 use futures::future::select_all;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -22,12 +21,12 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::task::{AbortHandle, JoinSet, yield_now};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
-use tributary_access::Caller;
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
+use tributary_spanmetrics::Tenant;
 
 use super::escape_request::EscapeRequest;
 use super::write_timeout::WriteTimeout;
@@ -35,10 +34,17 @@ use super::write_timeout::WriteTimeout;
 /// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections. `tributary ctl` connects for
 /// each call.
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
+/// The requests that run at the same time on one HTTP/2 connection.
+const MAX_HTTP2_STREAMS: u32 = 16;
+/// A connection without a valid key counts as this many of a tenant when one has to be closed.
+const STRANGER_WEIGHT: usize = 4;
+/// A request that follows an answer this soon lets other connections run first. Otherwise a client could send hundreds at once, and keep
+/// a thread until all are answered.
+const PIPELINED_WITHIN: Duration = Duration::from_micros(100);
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Maximum number of open connections. Further ones wait in the backlog of the listeners.
+    /// Maximum number of open connections. For a further one, another is closed.
     pub max_connections: usize,
     /// A connection is closed if the headers of the next request have not arrived after this time.
     pub header_timeout: Duration,
@@ -73,8 +79,55 @@ impl Default for Options {
 /// What answers one connection.
 struct Client {
     router: Router,
-    /// Whether the guard has let one of its requests in.
-    is_known: Arc<AtomicBool>,
+    activity: SharedActivity,
+}
+
+struct Activity {
+    /// The tenant of the last request that the guard has let in. `None` for a stranger.
+    tenant: Option<Tenant>,
+    /// Whether a request is being handled.
+    is_busy: bool,
+    since: Instant,
+}
+
+/// Each request has that of its connection among its extensions.
+#[derive(Clone)]
+pub(super) struct SharedActivity(Arc<Mutex<Activity>>);
+
+impl SharedActivity {
+    fn new() -> Self {
+        SharedActivity(Arc::new(Mutex::new(Activity {
+            tenant: None,
+            is_busy: false,
+            since: Instant::now(),
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Activity> {
+        self.0.lock().expect("nothing panics while it is held")
+    }
+
+    fn set_busy(&self, is_busy: bool) {
+        let mut activity = self.lock();
+        (activity.is_busy, activity.since) = (is_busy, Instant::now());
+    }
+
+    pub(super) fn set_tenant(&self, tenant: &Tenant) {
+        self.lock().tenant = Some(tenant.clone());
+    }
+}
+
+/// Picks the tenant with the most connections, or the strangers, and of these the one that has been idle longest.
+fn one_to_close(open: &[(AbortHandle, SharedActivity)]) -> Option<usize> {
+    let all = Vec::from_iter(open.iter().map(|(_, activity)| activity.lock()));
+    let mut weights = BTreeMap::<_, usize>::new();
+    for activity in &all {
+        let weight = if activity.tenant.is_some() { 1 } else { STRANGER_WEIGHT };
+        *weights.entry(&activity.tenant).or_default() += weight;
+    }
+    let (most, _) = weights.into_iter().max_by_key(|(_, weight)| *weight)?;
+    let of_most = all.iter().enumerate().filter(|(_, activity)| activity.tenant == *most);
+    of_most.min_by_key(|(_, activity)| (activity.is_busy, activity.since)).map(|(index, _)| index)
 }
 
 /// Serves until shutdown, and then for at most the grace period.
@@ -90,24 +143,24 @@ pub async fn serve(
         if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
     );
     let mut connections = JoinSet::new();
-    let mut strangers = VecDeque::<(AbortHandle, Arc<AtomicBool>)>::new();
+    let mut open = Vec::<(AbortHandle, SharedActivity)>::new();
     loop {
         tokio::select! {
             () = shutdown.requested() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             (stream, permit) = accept(&listeners, &permits) => {
-                strangers.retain(|(task, is_known)| !task.is_finished() && !is_known.load(Ordering::Relaxed));
-                if permits.available_permits() == 0 && let Some((oldest, _)) = strangers.pop_front() {
-                    oldest.abort();
+                open.retain(|(task, _)| !task.is_finished());
+                if permits.available_permits() == 0 && let Some(index) = one_to_close(&open) {
+                    open.swap_remove(index).0.abort();
                 }
-                let client = Client { router: router.clone(), is_known: Arc::default() };
-                let is_known = client.is_known.clone();
+                let activity = SharedActivity::new();
+                let client = Client { router: router.clone(), activity: activity.clone() };
                 let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
                 let task = connections.spawn(async move {
                     connection.await;
                     drop(permit);
                 });
-                strangers.push_back((task, is_known));
+                open.push((task, activity));
             }
         }
     }
@@ -175,9 +228,9 @@ async fn handle_connection(
             converse(builder, EscapeRequest::new(stream), client, shutdown).await;
         }
         Protocol::Grpc => {
-            let _ =
-                timeout(MAX_HTTP2_AGE, converse(builder.http2_only(), stream, client, shutdown))
-                    .await;
+            let mut builder = builder.http2_only();
+            builder.http2().max_concurrent_streams(MAX_HTTP2_STREAMS);
+            let _ = timeout(MAX_HTTP2_AGE, converse(builder, stream, client, shutdown)).await;
         }
     }
 }
@@ -185,15 +238,22 @@ async fn handle_connection(
 async fn converse(
     builder: Builder<TokioExecutor>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    Client { router, is_known }: Client,
+    Client { router, activity }: Client,
     shutdown: Shutdown,
 ) {
     let router = TowerToHyperService::new(router);
-    let service = service_fn(move |request| {
-        let is_known = is_known.clone();
-        router.call(request).inspect_ok(move |response: &Response| {
-            is_known.fetch_or(response.extensions().get::<Caller>().is_some(), Ordering::Relaxed);
-        })
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let activity = activity.clone();
+        let is_pipelined = activity.lock().since.elapsed() < PIPELINED_WITHIN;
+        activity.set_busy(true);
+        request.extensions_mut().insert(activity.clone());
+        let response = router.call(request);
+        async move {
+            if is_pipelined {
+                yield_now().await;
+            }
+            response.await.inspect(|_| activity.set_busy(false))
+        }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
@@ -219,10 +279,11 @@ fn log_panic(ended: Result<(), tokio::task::JoinError>) {
 
 #[cfg(test)]
 mod tests {
+    use axum::Extension;
+    use axum::extract::Path;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::{Notify, watch};
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -249,6 +310,17 @@ mod tests {
         client.write_all(request.as_bytes()).await.unwrap();
     }
 
+    async fn let_in(Path(name): Path<String>, Extension(activity): Extension<SharedActivity>) {
+        activity.set_tenant(&Tenant::new(&name).unwrap());
+    }
+
+    async fn ask(client: &mut TcpStream, path: &str) {
+        send_get(client, path).await;
+        let mut answer = [0; 1000];
+        let length = timeout(LONG, client.read(&mut answer)).await.expect("is served").unwrap();
+        assert!(answer[..length].starts_with(b"HTTP/1.1 200"));
+    }
+
     #[tokio::test]
     async fn idle_connection_does_not_delay_the_shutdown() {
         let router = Router::new().route("/", get(|| async { "here" }));
@@ -263,23 +335,32 @@ mod tests {
 
     #[tokio::test]
     async fn strangers_make_room_and_a_known_client_keeps_its_connection() {
-        let router = Router::new().route("/", get(|| async { axum::Extension(Caller::default()) }));
+        let router = Router::new().route("/{name}", get(let_in));
         let (mut known, _stop, _served) =
             started(router, Options { max_connections: 3, ..Options::default() }).await;
         let address = known.peer_addr().unwrap();
-        let ask = async |client: &mut TcpStream| {
-            send_get(client, "/").await;
-            let mut answer = [0; 1000];
-            let length = timeout(LONG, client.read(&mut answer)).await.expect("is served").unwrap();
-            assert!(answer[..length].starts_with(b"HTTP/1.1 200"));
-        };
-        ask(&mut known).await;
+        ask(&mut known, "/a").await;
         let mut silent = Vec::new();
         for _ in 0..10 {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
-        ask(&mut TcpStream::connect(address).await.unwrap()).await;
-        ask(&mut known).await;
+        ask(&mut TcpStream::connect(address).await.unwrap(), "/a").await;
+        ask(&mut known, "/a").await;
+    }
+
+    #[tokio::test]
+    async fn the_tenant_with_most_connections_makes_room() {
+        let options = Options { max_connections: 8, ..Options::default() };
+        let (mut quiet, _stop, _served) =
+            started(Router::new().route("/{name}", get(let_in)), options).await;
+        ask(&mut quiet, "/quiet").await;
+        let mut hoard = Vec::new();
+        for _ in 0..20 {
+            let mut client = TcpStream::connect(quiet.peer_addr().unwrap()).await.unwrap();
+            ask(&mut client, "/noisy").await;
+            hoard.push(client);
+        }
+        ask(&mut quiet, "/quiet").await;
     }
 
     #[tokio::test]

@@ -1,0 +1,31 @@
+//! Reads the body of a request up to a limit.
+
+use axum::body::{Body, Bytes, HttpBody};
+use futures::TryStreamExt;
+use tributary_spanmetrics::{Limit, LimitExceeded};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BodyError {
+    #[error(transparent)]
+    TooLarge(#[from] LimitExceeded),
+    #[error("the body of the request cannot be read: {0}")]
+    Broken(#[from] axum::Error),
+}
+
+/// A body that is too large is read up to the limit nevertheless: most clients read no answer while they send.
+pub(crate) async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
+    let stated = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    let (mut chunks, mut all, mut bytes) = (body.into_data_stream(), Vec::new(), 0);
+    while let Some(chunk) = chunks.try_next().await? {
+        bytes += chunk.len();
+        if bytes > limit.allowed {
+            limit.check(bytes.max(stated))?;
+        }
+        if bytes == stated && all.is_empty() {
+            return Ok(chunk);
+        }
+        all.reserve(stated.min(limit.allowed).saturating_sub(all.len()));
+        all.extend_from_slice(&chunk);
+    }
+    Ok(all.into())
+}

@@ -1,0 +1,63 @@
+//! A response body that its client has to read in time.
+//!
+//! A server polls a body only while its client reads. So a body cannot time out by itself, and would hold its memory, its file and its
+//! place among the requests for as long as the client likes. Here a task holds all that, and gives up.
+
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use futures::{Stream, StreamExt, stream};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// The size that the chunks of such a body should have.
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+/// How long a client may take to read one chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Sends `chunks`, and drops them after the last one, when the client stalls, or after `limit`. The client sees an incomplete body fail.
+pub(crate) fn timed_body(
+    chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    limit: Duration,
+) -> Body {
+    // `None` marks the end of a complete body.
+    let (send, receive) = mpsc::channel(1);
+    tokio::spawn(timeout(limit, async move {
+        let mut chunks = pin!(chunks);
+        while let Ok(Ok(room)) = timeout(CHUNK_TIMEOUT, send.reserve()).await {
+            let Some(chunk) = chunks.next().await else { return room.send(None) };
+            room.send(Some(chunk));
+        }
+    }));
+    Body::from_stream(stream::try_unfold(receive, |mut receive| async {
+        let late = || io::Error::new(io::ErrorKind::TimedOut, "the client has read too slowly");
+        let chunk = receive.recv().await.ok_or_else(late)?;
+        io::Result::Ok(chunk.transpose()?.map(|chunk| (chunk, receive)))
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::to_bytes;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_that_is_not_read_frees_what_it_holds_and_then_fails() {
+        let body = || {
+            let (held, freed) = oneshot::channel::<()>();
+            let chunks = stream::iter(["a", "b", "c"]).map(move |text| {
+                let _ = &held;
+                Ok(Bytes::from(text))
+            });
+            (timed_body(chunks, Duration::from_secs(3600)), freed)
+        };
+        assert_eq!(to_bytes(body().0, 3).await.unwrap(), "abc");
+        let (unread, freed) = body();
+        assert!(timeout(2 * CHUNK_TIMEOUT, freed).await.is_ok());
+        assert!(to_bytes(unread, 3).await.is_err());
+    }
+}
