@@ -5,6 +5,7 @@
 //! - [`ctl`]: the operator's commands. [`identity`]: how a node enrols, and renews its certificates.
 //! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
 //! - [`api`]: the Prometheus HTTP API. [`web`]: the web page at `/`.
+//! - [`workers`]: the threads for queries and rules.
 //! - [`config`]: the configuration file. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
 //! - [`retention`]: the task that expires old data.
@@ -37,6 +38,7 @@ pub mod scrape;
 pub mod self_metrics;
 mod shard_reader;
 pub mod web;
+pub mod workers;
 
 pub use clock::SystemClock;
 

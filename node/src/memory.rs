@@ -10,6 +10,9 @@
 //!
 //! The memory of queries is counted apart, so that a large query cannot make the edge reject spans. While a thread polls
 //! a part of a query, its allocations also add to that query, until its answer is sent.
+//!
+//! Large queries share a quarter of `query.memory`. The rest is for one query at a time, which has the *memory turn*. So when many
+//! need much, they are answered one after the other, instead of all failing half way.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::{Cell, RefCell};
@@ -18,16 +21,17 @@ use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::thread::available_parallelism;
 use std::time::Instant;
 
-use http_body::{Body, Frame, SizeHint};
 use mimalloc::MiMalloc;
+use tributary_access::{FairSlots, Share, Slot};
 use tributary_journal::disk::real::BlockingRead;
 use tributary_proto::{Metric, MetricValue};
+use tributary_spanmetrics::Tenant;
 
 /// The allocator of the process, for `#[global_allocator]`.
 pub struct CountingAllocator;
@@ -98,9 +102,47 @@ pub fn queries_bytes() -> usize {
 #[derive(Debug, Default)]
 struct QueryMemory {
     bytes: AtomicI64,
+    /// `None` for a query that cannot wait for the memory turn, as that of a rule. It may use all memory that is free.
+    tenant: Option<Tenant>,
+    turn: OnceLock<Slot>,
+    /// Whether it was refused memory because another query had the turn.
+    was_refused: AtomicBool,
+}
+
+static MEMORY_TURN: LazyLock<FairSlots> = LazyLock::new(|| FairSlots::new(1));
+static TURN_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
+
+/// Whether the large query that this thread is polling has to stop. If it needs the memory turn and that is free, it takes it.
+pub fn is_short_for_query(limit_bytes: usize) -> bool {
+    let (all, shared) = (queries_bytes(), limit_bytes / 4);
+    if all <= shared {
+        return false;
+    }
+    let query = POLLED.with_borrow(Clone::clone).unwrap_or_default();
+    let Some(tenant) = query.tenant.as_ref().filter(|_| query.turn.get().is_none()) else {
+        return all > limit_bytes;
+    };
+    let holder = TURN_HOLDER.lock().expect("nothing panics while it is held").upgrade();
+    let of_holder = holder.map_or(0, |holder| holder.bytes.load(Relaxed).max(0) as usize);
+    if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
+        return false;
+    }
+    match MEMORY_TURN.try_acquire(tenant, Share::All) {
+        Some(turn) => query.begin_turn(turn),
+        None => query.was_refused.store(true, Relaxed),
+    }
+    query.turn.get().is_none() || all > limit_bytes
+}
+
+impl QueryMemory {
+    fn begin_turn(self: &Arc<Self>, turn: Slot) {
+        *TURN_HOLDER.lock().expect("nothing panics while it is held") = Arc::downgrade(self);
+        self.turn.get_or_init(|| turn);
+    }
 }
 
 impl Drop for QueryMemory {
+    /// The turn ends after this, so the next query finds the memory free.
     fn drop(&mut self) {
         OF_QUERIES.fetch_sub(self.bytes.load(Relaxed), Relaxed);
     }
@@ -111,11 +153,32 @@ thread_local! {
     static POLLED: RefCell<Option<Arc<QueryMemory>>> = const { RefCell::new(None) };
 }
 
-/// A part of a query, whose memory is counted in [`queries_bytes`]: a future or the body of an answer.
+/// A part of a query, whose memory is counted in [`queries_bytes`].
 pub struct CountedQuery<T> {
     /// Present until it is dropped.
     part: Option<Pin<Box<T>>>,
     memory: Arc<QueryMemory>,
+}
+
+impl CountedQuery<()> {
+    /// A new query that can wait for the memory turn. [`CountedQuery::with`] makes its parts.
+    pub fn of_tenant(tenant: &Tenant) -> Self {
+        let mut memory = QueryMemory::default();
+        memory.tenant = Some(tenant.clone());
+        CountedQuery { part: None, memory: Arc::new(memory) }
+    }
+
+    /// Whether a part has failed because another query had the memory turn. It is `false` again after the call.
+    pub fn needs_turn(&self) -> bool {
+        self.memory.was_refused.swap(false, Relaxed)
+    }
+
+    /// The query keeps the turn until all its parts are dropped.
+    pub async fn wait_for_turn(&self) {
+        if let (Some(tenant), None) = (&self.memory.tenant, self.memory.turn.get()) {
+            self.memory.begin_turn(MEMORY_TURN.acquire(tenant, Share::All).await);
+        }
+    }
 }
 
 impl<T> CountedQuery<T> {
@@ -175,26 +238,6 @@ impl<F: Future> Future for CountedQuery<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         self.counted(|work| work.as_mut().expect(PRESENT).as_mut().poll(context))
-    }
-}
-
-impl<B: Body> Body for CountedQuery<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        self.counted(|body| body.as_mut().expect(PRESENT).as_mut().poll_frame(context))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.part.as_ref().is_none_or(Body::is_end_stream)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.part.as_ref().map_or_else(SizeHint::default, Body::size_hint)
     }
 }
 
@@ -400,9 +443,37 @@ unsafe impl GlobalAlloc for CountingAllocator {
 mod tests {
     use super::*;
 
+    /// The count belongs to the process.
+    static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+    #[tokio::test]
+    async fn queries_that_need_much_memory_take_turns() {
+        const MIB: i64 = 1 << 20;
+        let _alone = ONE_TEST.lock().await;
+        let grow = async |query: &CountedQuery<()>, bytes| {
+            let part = query.with(async move {
+                count(bytes);
+                is_short_for_query(100 << 20)
+            });
+            part.await
+        };
+        let [first, second] = [(); 2].map(|()| CountedQuery::of_tenant(&Tenant::default()));
+        assert!(!grow(&first, 60 * MIB).await, "it takes the turn");
+        assert!(!grow(&second, 20 * MIB).await, "it fits into the shared part");
+        assert!(grow(&second, 20 * MIB).await && second.needs_turn());
+        grow(&second, -40 * MIB).await;
+        let mut waiting = Box::pin(second.wait_for_turn());
+        assert!(futures::poll!(&mut waiting).is_pending());
+        drop(first);
+        waiting.await;
+        assert!(!grow(&second, 90 * MIB).await);
+        assert!(grow(&second, 20 * MIB).await && !second.needs_turn(), "waiting would not help");
+    }
+
     /// Tests run with another allocator, so the test counts itself.
     #[tokio::test]
     async fn memory_of_a_query_is_counted_until_it_ends() {
+        let _alone = ONE_TEST.lock().await;
         let (go_on, wait) = tokio::sync::oneshot::channel::<()>();
         let mut query = Box::pin(CountedQuery::new(async {
             count(1 << 20);

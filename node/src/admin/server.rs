@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use axum::Router;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
-use tributary_access::Permission;
+use tributary_access::{Caller, Denied, Permission, Scope};
 use tributary_proto::Clock;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::enrolment_server::EnrolmentServer;
@@ -75,6 +75,15 @@ impl Admin for AdminService {
     ) -> Result<Response<LeavingCore>, Status> {
         let node = self.cluster.remove(&request.get_ref().core).await.map_err(refusal)?;
         Ok(Response::new(LeavingCore { node }))
+    }
+
+    async fn skip_entry(
+        &self,
+        request: Request<SkipEntryRequest>,
+    ) -> Result<Response<SkipEntryAnswer>, Status> {
+        let SkipEntryRequest { shard, index } = request.into_inner();
+        self.cluster.skip_entry(shard, index).await.map_err(refusal)?;
+        Ok(Response::new(SkipEntryAnswer {}))
     }
 
     async fn change_setting(
@@ -243,7 +252,10 @@ impl Admin for AdminService {
         request: Request<RulesOfTenant>,
     ) -> Result<Response<ObjectivesFile>, Status> {
         let tenant = request.into_inner().tenant;
-        let yaml = self.rules.objectives_text(&self.tenants.find_in_use(&tenant)?);
+        let yaml = self
+            .rules
+            .objectives_text(&self.tenants.find_in_use(&tenant)?)
+            .map_err(rules::status)?;
         Ok(Response::new(ObjectivesFile { tenant, yaml }))
     }
 
@@ -251,9 +263,13 @@ impl Admin for AdminService {
         &self,
         request: Request<ExplainRequest>,
     ) -> Result<Response<Explanation>, Status> {
+        let allowed = request.extensions().get::<Caller>().map(|caller| caller.tenant.clone());
         let ExplainRequest { tenant, parameters } = request.into_inner();
-        let explained =
-            self.api.explain(self.tenants.find_in_use(&tenant)?, parameters.into_iter().collect());
+        let tenant = self.tenants.find_in_use(&tenant)?;
+        if allowed.as_ref() != Some(&tenant) {
+            return Err(Status::permission_denied(Denied::OtherTenant.to_string()));
+        }
+        let explained = self.api.explain(tenant, parameters.into_iter().collect());
         let explanation = explained.await.map_err(Status::failed_precondition)?;
         Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
     }
@@ -376,6 +392,7 @@ pub(crate) fn demands(path: &str) -> Option<Permission> {
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
             | "GetAuthority" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives",
         )) => Some(Permission::Observe),
+        Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),
     }
 }

@@ -53,6 +53,7 @@ fn storage(rig: &Rig) -> Storage {
         naming: Naming::default(),
         source,
         rules: rig.rules.clone(),
+        cluster: rig.cluster.clone(),
     }
 }
 
@@ -78,7 +79,7 @@ impl World {
         rig.values("sold", 2).await;
         let own = Target::page("gone", closed_port().await, "/metrics").with_label("region", "n");
         let targets = rig.probe(own, vec![], Registry::default());
-        let options = Options { max_form_bytes: 100_000, ..Options::default() };
+        let options = Options::default();
         let (clock, source) = (Arc::new(SystemClock), rig.source.clone());
         let engine = Engine::default();
         let api = Api::new(options, engine, source, storage(&rig), Arc::default(), targets, clock);
@@ -534,7 +535,7 @@ async fn errors_name_the_parameter_as_in_prometheus() {
 #[tokio::test]
 async fn large_forms_and_wrong_methods_are_errors() {
     let world = World::start().await;
-    let long = format!("query=up&x={}", "x".repeat(200_000));
+    let long = "x".repeat(tributary_spanmetrics::Limit::FORM_BYTES.allowed + 1);
     let (status, answer) = world.post("/api/v1/query", &long).await;
     assert_eq!((status, &answer["errorType"]), (413, &json!("bad_data")));
     let (status, answer) = world.post("/api/v1/targets", "").await;
@@ -618,4 +619,51 @@ async fn panic_in_a_query_becomes_an_internal_error() {
         assert_eq!((status, &answer["errorType"]), (500, &json!("internal")));
     }
     assert_eq!(world.errors("internal"), 20.0);
+}
+
+#[tokio::test]
+async fn a_request_above_a_limit_is_told_its_name_and_both_numbers() {
+    let world = World::start().await;
+    let selectors = |count, selector: &str| vec![format!("match[]={selector}"); count].join("&");
+    let two_regexes = "{a=~%22a.%22,b=~%22b.%22}";
+    for path in ["series", "labels", "admin/tsdb/delete_series"] {
+        for (form, expected) in [
+            (selectors(101, "a"), "101 selectors in a request exceed the limit selectors of 100"),
+            (selectors(100, two_regexes), "exceed the limit regexes of 128"),
+            (
+                "a&".repeat(10_001),
+                "10001 parameters in a request exceed the limit parameters of 10000",
+            ),
+        ] {
+            let (status, answer) = world.post(&format!("/api/v1/{path}"), &form).await;
+            assert!(
+                status == 400 && answer["error"].as_str().unwrap().contains(expected),
+                "{answer}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_parsed_or_deleted_without_a_place() {
+    let world = World::start().await;
+    let take = || world.api.admission().take_place(&Tenant::default()).ok();
+    let _all = Vec::from_iter(std::iter::from_fn(take));
+    for path in ["format_query", "parse_query", "query", "series", "admin/tsdb/delete_series"] {
+        assert_eq!(
+            world.post(&format!("/api/v1/{path}"), "query=(&match[]=(").await.0,
+            503,
+            "{path}"
+        );
+    }
+    assert_eq!(get(world.at, "/health").await.0, 200);
+}
+
+#[tokio::test]
+async fn a_tenant_is_told_what_was_rejected_of_its_own_data() {
+    let world = World::start().await;
+    let account = |name| world.rig.cluster.node.access.account(&Tenant::new(name).unwrap());
+    account("default").reject("otlp_logs", 7, "");
+    account("other").reject("otlp_metrics", 1, "");
+    assert_eq!(world.data("/api/v1/status/rejections").await, json!({ "otlp_logs": 7 }));
 }

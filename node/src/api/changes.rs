@@ -21,16 +21,10 @@ const DEFAULT_RANGE_MS: i64 = 3_600_000;
 const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
 
 pub(super) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let (period, matchers) = (period(&api, &parameters)?, matchers(&api, &parameters)?);
-    let work = async {
-        let reader = reader(&api, matchers).await?;
-        Ok::<_, QueryError>((
-            tributary_explain::overview(&reader, period).await?,
-            reader.into_warnings(),
-        ))
-    };
-    let (overview, warnings) = api.admit(api.engine().options().timeout, Box::pin(work)).await?;
-    success(overview, &warnings, &[])
+    let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
+    let reader = reader(&api, matchers).await?;
+    let overview = Box::pin(tributary_explain::overview(&reader, period)).await?;
+    success(overview, &reader.into_warnings(), &[])
 }
 
 pub(super) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -45,8 +39,19 @@ impl Api {
         tenant: Tenant,
         parameters: Vec<(String, String)>,
     ) -> Result<Explanation, String> {
-        let api = TenantApi::new(self.clone(), Caller { tenant, is_operator: true });
-        Ok(explain(&api, &Parameters(parameters)).await.map_err(|error| error.message)?.0)
+        let place = self.admission().take_place(&tenant).map_err(|error| error.message)?;
+        let work = |_| {
+            let caller = Caller { tenant: tenant.clone(), is_operator: false };
+            let (api, parameters) =
+                (TenantApi::new(self.clone(), caller), Parameters(parameters.clone()));
+            async move { explain(&api, &parameters).await }
+        };
+        Ok(self
+            .run_admitted(&place, self.engine().options().timeout, work)
+            .await
+            .flatten()
+            .map_err(|error| error.message)?
+            .0)
     }
 }
 
@@ -55,7 +60,7 @@ async fn explain(
     api: &TenantApi,
     parameters: &Parameters,
 ) -> Result<(Explanation, Vec<String>), ApiError> {
-    let (period, mut matchers) = (period(api, parameters)?, matchers(api, parameters)?);
+    let (period, mut matchers) = (period(api, parameters)?, matchers(parameters)?);
     let service = parameters.all("service").next();
     let service = service
         .ok_or_else(|| ApiError::bad_parameter("service", "the name of a service is expected"))?;
@@ -72,14 +77,9 @@ async fn explain(
             "it has to be at least as long as the range, and at most 100 years",
         ));
     }
-    let work = async {
-        let reader = reader(api, matchers).await?;
-        Ok::<_, QueryError>((
-            tributary_explain::explain(&reader, period, offset_ms).await?,
-            reader.into_warnings(),
-        ))
-    };
-    api.admit(api.engine().options().timeout, Box::pin(work)).await
+    let reader = reader(api, matchers).await?;
+    let explanation = Box::pin(tributary_explain::explain(&reader, period, offset_ms)).await?;
+    Ok((explanation, reader.into_warnings()))
 }
 
 fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
@@ -93,12 +93,12 @@ fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> 
     Ok(Period { start_ms, end_ms })
 }
 
-fn matchers(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
+fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
     let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
     // PromQL demands a matcher that empty values do not satisfy.
     let selector = format!("spans{text}");
-    let mut matchers = parse_selector(&selector, &api.engine().options().limits)
-        .map_err(|error| ApiError::bad_parameter("match", error))?;
+    let mut matchers =
+        parse_selector(&selector).map_err(|error| ApiError::bad_parameter("match", error))?;
     matchers.retain(|matcher| matcher.name() != METRIC_NAME);
     if !text.starts_with('{') || matchers.iter().any(|matcher| matcher.name() == "le") {
         return Err(ApiError::bad_parameter(

@@ -3,10 +3,11 @@
 //! As in Prometheus, all data of these series is deleted without `start` and `end`, and the response has no body.
 
 use axum::http::StatusCode;
-use tributary_query::parse_selector;
+use tributary_proto::ProposeError;
 use tributary_query::span_series::whole_groups;
-use tributary_store::{DeleteId, DeleteRequest, TimeRange};
+use tributary_store::{DeleteId, DeleteRequest, Matcher, TimeRange};
 
+use super::discover::selectors;
 use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
@@ -29,7 +30,8 @@ pub(super) async fn delete_series(
     }
     let latest = api.now_ms().saturating_add(MAX_AHEAD_MS);
     let range = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
-    let deletes = parameters.all("match[]").map(|text| delete_request(&api, text, range));
+    let deletes =
+        selectors(&parameters)?.into_iter().map(|series| delete_request(&api, series, range));
     let deletes = deletes.collect::<Result<Vec<_>, _>>()?;
     if deletes.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
@@ -40,17 +42,15 @@ pub(super) async fn delete_series(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Parses a selector. All selectors are parsed before anything is deleted.
+/// All selectors are checked before anything is deleted.
 fn delete_request(
     api: &TenantApi,
-    text: &str,
+    series: Vec<Matcher>,
     range: TimeRange,
 ) -> Result<DeleteRequest, ApiError> {
-    let invalid = |error: String| ApiError::bad_parameter("match[]", error);
-    let series = parse_selector(text, &api.engine().options().limits);
-    let series = series.map_err(|error| invalid(error.to_string()))?;
     let naming = api.storage().naming.clone();
-    let groups = whole_groups(&series, &naming).map_err(|error| invalid(error.to_string()))?;
+    let groups = whole_groups(&series, &naming)
+        .map_err(|error| ApiError::bad_parameter("match[]", error))?;
     let (id, tenant) = (DeleteId(rand::random()), api.tenant().clone());
     Ok(DeleteRequest { id, tenant, groups, naming, series, range })
 }
@@ -60,6 +60,9 @@ async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError>
     loop {
         match api.storage().store.delete(request.clone()).await {
             Ok(()) => return Ok(()),
+            Err(error) if !error.errors.iter().any(ProposeError::is_retryable) => {
+                return Err(ApiError::new(ApiErrorKind::Execution, error.to_string()));
+            }
             Err(_) if attempt < MAX_ATTEMPTS => attempt += 1,
             Err(error) => return Err(ApiError::new(ApiErrorKind::Unavailable, error.to_string())),
         }

@@ -12,7 +12,7 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use tributary_query::json::Metric;
-use tributary_query::parse_selector;
+use tributary_query::parse_selectors;
 use tributary_query::source::{LabelVisitor, Selection};
 use tributary_spanmetrics::Labels;
 use tributary_store::Matcher;
@@ -100,33 +100,17 @@ async fn find(
     visit: LabelVisitor<'_>,
 ) -> Result<Vec<String>, ApiError> {
     parameters.limit()?;
-    let selections = selections(api, parameters)?;
-    let work = async {
-        let mut warnings = BTreeSet::new();
-        for selection in &selections {
-            warnings.extend(api.source().labels(selection, visit).await?);
-        }
-        Ok::<_, ApiError>(warnings.into_iter().collect())
-    };
-    api.admit(api.engine().options().timeout, work).await
+    let mut warnings = BTreeSet::new();
+    for selection in selections(api, parameters)? {
+        warnings.extend(api.source().labels(&selection, visit).await?);
+    }
+    Ok(warnings.into_iter().collect())
 }
 
 /// The matchers of each `match[]`.
-pub(super) fn selectors(
-    api: &TenantApi,
-    parameters: &Parameters,
-) -> Result<Vec<Vec<Matcher>>, ApiError> {
-    let limits = &api.engine().options().limits;
-    let mut matchers = Vec::new();
-    for text in parameters.all("match[]") {
-        if matchers.len() == api.options().max_selectors {
-            let problem = format!("more than {} selectors; split the request", matchers.len());
-            return Err(ApiError::bad_parameter("match[]", problem));
-        }
-        let selector = parse_selector(text, limits);
-        matchers.push(selector.map_err(|error| ApiError::bad_parameter("match[]", error))?);
-    }
-    Ok(matchers)
+pub(super) fn selectors(parameters: &Parameters) -> Result<Vec<Vec<Matcher>>, ApiError> {
+    parse_selectors(&Vec::from_iter(parameters.all("match[]")))
+        .map_err(|error| ApiError::bad_parameter("match[]", error))
 }
 
 fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>, ApiError> {
@@ -137,7 +121,7 @@ fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>
         let problem = "end timestamp must not be before start timestamp";
         return Err(ApiError::bad_parameter("end", problem));
     }
-    let mut matchers = selectors(api, parameters)?;
+    let mut matchers = selectors(parameters)?;
     if matchers.is_empty() {
         matchers.push(Vec::new());
     }

@@ -19,22 +19,17 @@ pub(super) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
         return Err(ApiError::bad_parameter("end", problem));
     }
     let query = parameters.get("query").unwrap_or_default();
-    let options = api.engine().options();
-    let matchers = selectors(query, &options.limits)
-        .map_err(|error| ApiError::bad_parameter("query", error))?;
-    let work = async {
-        let mut found = ExemplarSet::default();
-        for matchers in matchers {
-            let (tenant, start) = (api.tenant().clone(), start.max(0) - 1);
-            let selection = Selection { tenant, matchers, start, end };
-            let of_selector = api.source().exemplars(&selection).await?;
-            found.series.extend(of_selector.series);
-            found.warnings.extend(of_selector.warnings);
-            found.infos.extend(of_selector.infos);
-        }
-        Ok::<_, ApiError>(found)
-    };
-    let ExemplarSet { mut series, warnings, infos } = api.admit(options.timeout, work).await?;
+    let matchers = selectors(query).map_err(|error| ApiError::bad_parameter("query", error))?;
+    let mut found = ExemplarSet::default();
+    for matchers in matchers {
+        let (tenant, start) = (api.tenant().clone(), start.max(0) - 1);
+        let selection = Selection { tenant, matchers, start, end };
+        let of_selector = api.source().exemplars(&selection).await?;
+        found.series.extend(of_selector.series);
+        found.warnings.extend(of_selector.warnings);
+        found.infos.extend(of_selector.infos);
+    }
+    let ExemplarSet { mut series, warnings, infos } = found;
     // Several selectors may match the same series.
     series.sort_by(|a, b| a.labels.cmp(&b.labels));
     series.dedup_by(|a, b| a.labels == b.labels);

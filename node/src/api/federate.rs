@@ -16,22 +16,18 @@ use super::tenant_api::TenantApi;
 use crate::escape::escape_value;
 
 pub(super) async fn federate(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let selectors = selectors(&api, &parameters)?;
+    let selectors = selectors(&parameters)?;
     if selectors.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
     let (engine, now) = (api.engine(), api.now_ms());
-    let work = async {
-        let mut found = BTreeMap::new();
-        for matchers in selectors {
-            let samples = engine.latest(api.source(), api.tenant(), matchers, now).await?;
-            found.extend(
-                samples.into_iter().map(|Sample { labels, time, value }| (labels, (time, value))),
-            );
-        }
-        Ok::<_, ApiError>(found)
-    };
-    let found = api.admit(engine.options().timeout, work).await?;
+    let mut found = BTreeMap::new();
+    for matchers in selectors {
+        let samples = engine.latest(api.source(), api.tenant(), matchers, now).await?;
+        found.extend(
+            samples.into_iter().map(|Sample { labels, time, value }| (labels, (time, value))),
+        );
+    }
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((content_type, text(&found)).into_response())
 }

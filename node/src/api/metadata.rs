@@ -53,8 +53,7 @@ pub(super) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
     let collect = |labels: &Labels| {
         stored.lock().expect("not poisoned: no holder panics").extend(Metadata::of(labels));
     };
-    let work = async { Ok::<_, ApiError>(api.source().labels(&selection, &collect).await?) };
-    let warnings = api.admit(api.engine().options().timeout, work).await?;
+    let warnings = api.source().labels(&selection, &collect).await?;
     let of_spans = api.storage().naming.metadata().into_iter();
     let of_spans =
         of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));

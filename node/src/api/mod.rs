@@ -1,13 +1,13 @@
 //! Prometheus's HTTP API: <https://prometheus.io/docs/prometheus/latest/querying/api/>.
 //!
 //! ```text
-//! request ─ guard ─▶ parameters ─ limiter ─▶ query engine ─ envelope ─▶ {"status":"success","data":…}
+//! request ─ guard ─▶ admission ─▶ parameters ─▶ engine ─ envelope ───▶ {"status":"success","data":…}
 //!             └ counts requests, catches panics       any error ──────▶ {"status":"error","errorType":…}
 //! ```
 //!
 //! * `demands` says which key each path needs. A handler gets the tenant of its request only through `TenantApi`.
 //! * All errors have a JSON body, even for unknown paths. A metric counts them by reason.
-//! * The number of running and of waiting queries is limited. Further queries get the status 503.
+//! * A handler that parses or reads anything runs on the workers, and only after `admission` has let its request in.
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as in Prometheus.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
 //! * `status/tsdb` returns the number of series, and how much memory and disk space the store uses.
@@ -17,6 +17,7 @@
 //! `tributary_query` evaluates the queries. The web page at `/` is in `web`.
 
 mod admin;
+mod admission;
 mod cardinality;
 mod changes;
 mod delete;
@@ -26,7 +27,6 @@ mod error;
 mod exemplars;
 mod federate;
 mod label_name;
-mod limiter;
 mod metadata;
 mod metrics;
 mod options;
@@ -34,6 +34,7 @@ mod origin;
 mod params;
 mod query;
 mod regions;
+mod rejections;
 mod router;
 mod rules;
 mod shared_answers;

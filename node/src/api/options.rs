@@ -1,8 +1,10 @@
-//! The API's limits, with their defaults, and what it tells of the server. The query engine has further limits.
+//! The API's limits, with their defaults, and what it tells of the server. Those on one request are in the table of `Limit`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use crate::workers::Workers;
 
 #[derive(Clone)]
 pub struct Options {
@@ -10,12 +12,10 @@ pub struct Options {
     pub max_running: usize,
     /// Maximum number of waiting queries. Further ones are rejected.
     pub max_waiting: usize,
-    /// Maximum size of the form in a POST request. The query engine has a much lower limit for the query in it.
-    pub max_form_bytes: usize,
+    /// The threads that run queries. They should be more than `max_running`.
+    pub workers: Workers,
     /// Time in which a client has to send its form.
     pub form_timeout: Duration,
-    /// Maximum number of `match[]` parameters in a request. Each of them searches the index.
-    pub max_selectors: usize,
     /// The server's configuration as YAML, for `status/config`.
     pub configuration: String,
     /// The URL of each Alertmanager, with the tenants whose alerts it gets. No tenant stands for all.
@@ -40,9 +40,8 @@ impl Default for Options {
         Options {
             max_running: 16,
             max_waiting: 64,
-            max_form_bytes: 4 << 20,
+            workers: Workers::default(),
             form_timeout: Duration::from_secs(10),
-            max_selectors: 100,
             configuration: String::new(),
             alertmanagers: Vec::new(),
             retention: Arc::new(String::new),

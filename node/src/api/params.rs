@@ -1,13 +1,19 @@
 //! The parameters of a request, from its form and its URL. Those of the form have priority, as in Prometheus.
 
-use axum::Form;
-use axum::extract::{FromRequest, Query, Request};
-use axum::http::{StatusCode, header};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest, Request};
+use axum::http::request::Parts;
+use axum::http::{Method, header};
+use tokio::time::timeout;
 use tributary_query::source::TimeMs;
+use tributary_spanmetrics::Limit;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;
 use super::units;
+use crate::http::{BodyError, read_body};
 
 type Pairs = Vec<(String, String)>;
 
@@ -41,34 +47,45 @@ impl FromRequest<Api> for Parameters {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
-        let Query(from_url) = Query::<Pairs>::try_from_uri(request.uri())
-            .map_err(|error| ApiError::new(ApiErrorKind::BadData, error.body_text()))?;
-        let mut pairs = if has_form(&request) { form(request, api).await? } else { Pairs::new() };
-        pairs.extend(from_url);
-        Ok(Parameters(pairs))
+        let (head, body) = request.into_parts();
+        let form = read_form(&head, body, api.options().form_timeout).await?;
+        let texts = [&form[..], head.uri.query().unwrap_or_default().as_bytes()];
+        let pairs = || texts.into_iter().flat_map(form_urlencoded::parse);
+        let counted = Limit::PARAMETERS.check(pairs().count());
+        counted.map_err(|error| ApiError::new(ApiErrorKind::BadData, error.to_string()))?;
+        Ok(Parameters(pairs().map(|(name, value)| (name.into(), value.into())).collect()))
     }
 }
 
-/// Whether the request has a form. Bodies of other types are ignored.
-fn has_form(request: &Request) -> bool {
-    let content_type = request.headers().get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok());
-    let form = content_type.is_some_and(|v| v.starts_with("application/x-www-form-urlencoded"));
-    form && request.method() == axum::http::Method::POST
+/// The parameter `timeout`, which also limits the wait for admission. The handler reports an invalid one. A form that is larger than any
+/// query is not searched.
+pub(super) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
+    let texts = [form, head.uri.query().unwrap_or_default().as_bytes()].into_iter();
+    let mut pairs = texts
+        .filter(|text| text.len() <= 4 * Limit::QUERY_BYTES.allowed)
+        .flat_map(form_urlencoded::parse);
+    units::positive_duration("timeout", &pairs.find(|(name, _)| name == "timeout")?.1).ok()
 }
 
-async fn form(request: Request, api: &Api) -> Result<Pairs, ApiError> {
-    let options = api.options();
-    let read = Form::<Pairs>::from_request(request, api);
-    match tokio::time::timeout(options.form_timeout, read).await {
-        Ok(Ok(Form(pairs))) => Ok(pairs),
-        Ok(Err(error)) if error.status() == StatusCode::PAYLOAD_TOO_LARGE => Err(ApiError::new(
-            ApiErrorKind::TooLarge,
-            format!("the form is larger than {} bytes; split the query", options.max_form_bytes),
-        )),
-        Ok(Err(error)) => Err(ApiError::new(ApiErrorKind::BadData, error.body_text())),
-        Err(_) => Err(ApiError::new(
-            ApiErrorKind::SlowForm,
-            format!("the form did not arrive within {:?}", options.form_timeout),
-        )),
+/// The bytes of a request's form. Bodies of other types are ignored.
+pub(super) async fn read_form(
+    head: &Parts,
+    body: Body,
+    limit: Duration,
+) -> Result<Bytes, ApiError> {
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok());
+    let is_form = content_type.is_some_and(|v| v.starts_with("application/x-www-form-urlencoded"));
+    if !is_form || head.method != Method::POST {
+        return Ok(Bytes::new());
     }
+    let late = |_| {
+        ApiError::new(ApiErrorKind::SlowForm, format!("the form did not arrive within {limit:?}"))
+    };
+    let form = timeout(limit, read_body(body, Limit::FORM_BYTES)).await.map_err(late)?;
+    form.map_err(|error| match error {
+        BodyError::TooLarge(_) => {
+            ApiError::new(ApiErrorKind::TooLarge, format!("{error}; split the query"))
+        }
+        BodyError::Broken(_) => ApiError::new(ApiErrorKind::BadData, error.to_string()),
+    })
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -10,23 +11,31 @@ use tributary_query::{
 };
 use tributary_spanmetrics::Naming;
 
+use super::admission::Admitted;
 use super::envelope::{success, truncate};
 use super::error::ApiError;
-use super::limiter::RunningSlot;
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
 use super::units;
 
-pub(super) async fn instant(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let request = QueryRequest::new(&api, &parameters)?;
+pub(super) async fn instant(
+    api: TenantApi,
+    Extension(admitted): Extension<Admitted>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let request = QueryRequest::new(&api, admitted, &parameters)?;
     let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
     let (source, tenant) = (api.source(), api.tenant());
     let work = request.engine.instant(source, tenant, &request.query, time, &request.params);
     request.respond(&api, work).await
 }
 
-pub(super) async fn range(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let request = QueryRequest::new(&api, &parameters)?;
+pub(super) async fn range(
+    api: TenantApi,
+    Extension(admitted): Extension<Admitted>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let request = QueryRequest::new(&api, admitted, &parameters)?;
     let required = |name| parameters.get(name).unwrap_or_default();
     let start = units::time("start", required("start"))?;
     let end = units::time("end", required("end"))?;
@@ -52,11 +61,10 @@ struct QueryRequest {
     params: Params,
     /// The query engine, with the timeout and the lookback of this request.
     engine: Engine,
-    timeout: Duration,
+    queued: Duration,
     /// Zero: no limit.
     max_series: usize,
     has_stats: bool,
-    slot: RunningSlot,
 }
 
 #[derive(Serialize)]
@@ -110,7 +118,7 @@ fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
 }
 
 impl QueryRequest {
-    fn new(api: &TenantApi, parameters: &Parameters) -> Result<Self, ApiError> {
+    fn new(api: &TenantApi, admitted: Admitted, parameters: &Parameters) -> Result<Self, ApiError> {
         let query = parameters.get("query").unwrap_or_default();
         let mut options = api.engine().options().clone();
         if let Some(text) = parameters.get("timeout") {
@@ -127,19 +135,15 @@ impl QueryRequest {
                 "only 0 is supported: it includes the latest data, which may not be complete yet";
             return Err(ApiError::bad_parameter("latency_offset", problem));
         }
-        let slot = RunningSlot::default();
-        options.on_large = OnLarge::new({
-            let slot = slot.clone();
-            move || slot.release()
-        });
+        let queued = admitted.queued;
+        options.on_large = OnLarge::new(move || admitted.release_slot());
         Ok(QueryRequest {
             query: query.to_owned(),
             params: Params { latency_offset_zero: latency_offset.is_some() },
-            timeout: options.timeout,
+            queued,
             engine: Engine::new(options),
             max_series: parameters.limit()?,
             has_stats: parameters.get("stats").is_some(),
-            slot,
         })
     }
 
@@ -150,12 +154,8 @@ impl QueryRequest {
         work: impl Future<Output = Result<QueryAnswer, QueryError>>,
     ) -> Result<Response, ApiError> {
         let began = Instant::now();
-        let timed = async {
-            let queued = began.elapsed();
-            work.await.map(|answer| (answer, queued))
-        };
-        let (answer, queued) = api.admit_in(self.slot.clone(), self.timeout, timed).await?;
-        let total = began.elapsed();
+        let answer = work.await?;
+        let (queued, total) = (self.queued, self.queued + began.elapsed());
         let QueryAnswer { mut value, mut warnings, mut infos, samples } = answer;
         let is_empty = match &mut value {
             Value::Vector(samples) => {

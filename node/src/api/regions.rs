@@ -24,18 +24,15 @@ const REMEMBERED_MS: i64 = 3_600_000;
 pub(super) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;
 
 pub(super) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
-    let work = async {
-        let mut own = own_regions(&api, |_| true).await?;
-        let complete_to_ms = complete_to_ms(&api, &own).await?;
-        own.remove("");
-        let regions =
-            own.iter().map(|(region, to_ms)| json!({ "region": region, "complete_to_ms": to_ms }));
-        let regions = Vec::from_iter(regions);
-        Ok::<_, SourceError>(
-            json!({ "now_ms": api.now_ms(), "complete_to_ms": complete_to_ms, "regions": regions }),
-        )
-    };
-    success(api.admit(api.engine().options().timeout, work).await?, &[], &[])
+    let mut own = own_regions(&api, |_| true).await?;
+    let complete_to_ms = complete_to_ms(&api, &own).await?;
+    own.remove("");
+    let regions =
+        own.iter().map(|(region, to_ms)| json!({ "region": region, "complete_to_ms": to_ms }));
+    let regions = Vec::from_iter(regions);
+    let data =
+        json!({ "now_ms": api.now_ms(), "complete_to_ms": complete_to_ms, "regions": regions });
+    success(data, &[], &[])
 }
 
 /// Up to when each of the tenant's regions is complete. Edges without a region have the empty one.

@@ -3,8 +3,7 @@
 use std::panic::AssertUnwindSafe;
 
 use axum::Router;
-use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -14,18 +13,17 @@ use tower_http::compression::CompressionLayer;
 use tracing::error;
 use tributary_access::{Permission, Scope};
 
+use super::admission::admit;
 use super::error::{ApiError, ApiErrorKind};
 use super::shared_answers::{SharedAnswers, share};
 use super::state::Api;
 use super::{
-    admin, changes, discover, exemplars, federate, metadata, query, regions, rules, slos, status,
-    syntax, targets, tsdb,
+    admin, changes, discover, exemplars, federate, metadata, query, regions, rejections, rules,
+    slos, status, syntax, targets, tsdb,
 };
-use crate::memory::CountedQuery;
 
 /// The routes of the API, `/health`, and Prometheus's `/-/healthy` and `/-/ready`.
 pub fn router(api: Api) -> Router {
-    let max_form_bytes = api.options().max_form_bytes;
     Router::new()
         .route("/api/v1/query", get(query::instant).post(query::instant))
         .route("/api/v1/query_range", get(query::range).post(query::range))
@@ -52,15 +50,16 @@ pub fn router(api: Api) -> Router {
         .route("/api/v1/status/runtimeinfo", get(status::runtime_info))
         .route("/api/v1/status/walreplay", get(status::wal_replay))
         .route("/api/v1/status/regions", get(regions::regions))
+        .route("/api/v1/status/rejections", get(rejections::rejections))
         .route("/api/v1/status/tsdb", get(tsdb::status))
         .route("/federate", get(federate::federate))
         .merge(admin::routes())
         .route("/health", get(|| async { "OK" }))
         .route("/-/healthy", get(|| async { "Tributary is healthy.\n" }))
         .route("/-/ready", get(|| async { "Tributary is ready.\n" }))
+        .route_layer(from_fn_with_state(api.clone(), admit))
         .method_not_allowed_fallback(wrong_method)
         .fallback(no_such_path)
-        .layer(DefaultBodyLimit::max(max_form_bytes))
         .layer(from_fn_with_state(api.clone(), guard))
         // Answers are very repetitive, so a higher level would hardly save more.
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
@@ -77,7 +76,7 @@ pub fn demands(path: &str) -> Option<Permission> {
         | "status/walreplay" | "notifications" => Permission::AnyKey,
         "query" | "query_range" | "query_exemplars" | "labels" | "series" | "metadata"
         | "rules" | "alerts" | "alertmanagers" | "slos" | "services" | "causes" | "status/tsdb"
-        | "status/regions" | "/federate" => Permission::Data(Scope::Read),
+        | "status/regions" | "status/rejections" | "/federate" => Permission::Data(Scope::Read),
         name if name.starts_with("label/") => Permission::Data(Scope::Read),
         "write" => Permission::Data(Scope::Write),
         "admin/tsdb/delete_series" => Permission::Data(Scope::Delete),
@@ -87,13 +86,12 @@ pub fn demands(path: &str) -> Option<Permission> {
     })
 }
 
-/// Counts requests, errors and memory. If a handler panics, answers with an internal error.
+/// Counts requests and errors. If a handler panics, answers with an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     api.metrics().count_request(&path);
     // Unwind safe: handlers share only counters, and permits that are released when a handler unwinds.
-    let mut query = CountedQuery::new(AssertUnwindSafe(next.run(request)).catch_unwind());
-    let outcome = (&mut query).await;
+    let outcome = AssertUnwindSafe(next.run(request)).catch_unwind().await;
     let response = outcome.unwrap_or_else(|_| {
         error!(path, "a request caused a panic; please report this bug with the query");
         ApiError::new(ApiErrorKind::Internal, "internal error: see the log of the server")
@@ -102,7 +100,7 @@ async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response
     if let Some(kind) = response.extensions().get::<ApiErrorKind>() {
         api.metrics().count_error(*kind);
     }
-    response.map(|body| Body::new(query.with(body)))
+    response
 }
 
 async fn wrong_method(request: Request) -> ApiError {

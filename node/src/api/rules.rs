@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde_json::{Value, json};
-use tributary_query::parse_selector;
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
 use tributary_spanmetrics::Labels;
 use tributary_store::Matcher;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::discover::selectors;
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
@@ -20,7 +20,7 @@ use crate::http::rfc3339;
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let filter = Filter::of(&api, &parameters)?;
+    let filter = Filter::of(&parameters)?;
     let mut groups = api.storage().rules.groups(api.tenant());
     if let Some(next) = parameters.get("group_next_token") {
         let problem = "no rule group has this token, so the rules have changed: begin again";
@@ -32,7 +32,7 @@ pub(super) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
     if let Some((next, _)) = passing.next() {
         data["groupNextToken"] = token(next).into();
     }
-    success(data, &[], &[])
+    success(data, &api.storage().rules.unreadable(api.tenant()), &[])
 }
 
 pub(super) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
@@ -42,7 +42,7 @@ pub(super) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
         .flat_map(|of| of.scheduled.group.rules.iter().filter_map(|rule| of.state.of(rule)));
     success(
         json!({ "alerts": Vec::from_iter(rules.flat_map(|rule| &rule.alerts).filter_map(alert)) }),
-        &[],
+        &api.storage().rules.unreadable(api.tenant()),
         &[],
     )
 }
@@ -66,7 +66,7 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    fn of(api: &TenantApi, parameters: &'a Parameters) -> Result<Self, ApiError> {
+    fn of(parameters: &'a Parameters) -> Result<Self, ApiError> {
         let lower = |name| parameters.get(name).map(str::to_lowercase);
         let alerting = match lower("type").as_deref() {
             None => None,
@@ -87,15 +87,7 @@ impl<'a> Filter<'a> {
         let group_limit = group_limit.ok_or_else(|| {
             ApiError::bad_parameter("group_limit", "a whole number above 0 is expected")
         })?;
-        let selector = |text| {
-            parse_selector(text, &api.engine().options().limits)
-                .map_err(|error| ApiError::bad_parameter("match[]", error))
-        };
-        let selectors = parameters
-            .all("match[]")
-            .take(api.options().max_selectors)
-            .map(selector)
-            .collect::<Result<_, _>>()?;
+        let selectors = selectors(parameters)?;
         Ok(Filter { parameters, alerting, selectors, has_alerts, group_limit })
     }
 

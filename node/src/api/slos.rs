@@ -8,7 +8,7 @@ use tributary_rules::format_duration;
 use tributary_rules::slo::{self, Budget, Latency, PERIOD_MS};
 
 use super::envelope::success;
-use super::error::ApiError;
+use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
 use crate::config::Duration;
@@ -18,12 +18,10 @@ pub(super) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let to_ms = parameters.time("time")?.unwrap_or_else(|| api.now_ms()).clamp(0, api.now_ms());
     let (storage, tenant) = (api.storage(), api.tenant());
     let objectives = storage.rules.objectives(tenant);
-    let counted = async {
-        slo::budgets(api.source(), tenant, &storage.naming, &objectives, to_ms)
-            .await
-            .map_err(tributary_query::Error::from)
-    };
-    let (budgets, warnings) = api.admit(api.engine().options().timeout, Box::pin(counted)).await?;
+    let objectives =
+        objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
+    let (budgets, warnings) =
+        Box::pin(slo::budgets(api.source(), tenant, &storage.naming, &objectives, to_ms)).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad } = budget;

@@ -8,11 +8,12 @@ use tributary_proto::Clock;
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
+use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_spanmetrics::Naming;
 use tributary_store::{ScrubHandle, StoreHandle};
 
-use super::limiter::QueryLimiter;
+use super::admission::Admission;
 use super::metrics::ApiMetrics;
 use super::options::Options;
 use super::regions::KnownRegions;
@@ -33,6 +34,7 @@ pub struct Storage {
     /// Reads the statistics of all shards, also those of other cores.
     pub source: SpanSeries,
     pub rules: Arc<Rules>,
+    pub cluster: Cluster,
 }
 
 struct Shared {
@@ -42,7 +44,7 @@ struct Shared {
     storage: Storage,
     targets: probe::Handle,
     clock: Arc<dyn Clock>,
-    limiter: QueryLimiter,
+    admission: Admission,
     metrics: Arc<ApiMetrics>,
     known_regions: KnownRegions,
     started_ms: i64,
@@ -58,7 +60,7 @@ impl Api {
         targets: probe::Handle,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let limiter = QueryLimiter::new(&options, access);
+        let admission = Admission::new(&options, access);
         let metrics = Arc::new(ApiMetrics::default());
         let started_ms = clock.now_ms();
         Api(Arc::new(Shared {
@@ -68,7 +70,7 @@ impl Api {
             storage,
             targets,
             clock,
-            limiter,
+            admission,
             metrics,
             known_regions: KnownRegions::default(),
             started_ms,
@@ -95,8 +97,8 @@ impl Api {
         &self.0.storage
     }
 
-    pub(super) fn limiter(&self) -> &QueryLimiter {
-        &self.0.limiter
+    pub(super) fn admission(&self) -> &Admission {
+        &self.0.admission
     }
 
     pub(super) fn targets(&self) -> &probe::Handle {

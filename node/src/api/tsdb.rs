@@ -79,8 +79,7 @@ pub(super) async fn status(api: TenantApi, parameters: Parameters) -> Result<Res
             return Err(ApiError::bad_parameter("limit", problem));
         }
     };
-    let work = read_status(api.storage(), api.tenant(), limit);
-    let (mut status, warnings) = api.admit(api.engine().options().timeout, work).await?;
+    let (mut status, warnings) = read_status(api.storage(), api.tenant(), limit).await?;
     if !api.is_operator() {
         status.tributary.tenants.retain(|name, _| name == api.tenant().as_str());
         status.tributary.bytes = None;

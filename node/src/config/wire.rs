@@ -8,7 +8,7 @@ use tributary_edge::MemoryLimits;
 use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
-use tributary_query::MemoryCheck;
+use tributary_query::{MemoryCheck, POINT_BYTES};
 use tributary_raft::CoreOptions;
 use tributary_spanmetrics::codec::Writer;
 use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanRules};
@@ -86,8 +86,6 @@ impl Edge {
     }
 }
 
-/// The memory that a query needs for each of its points, with its intermediate results.
-const POINT_BYTES: usize = 16;
 /// The greatest number of points that one query may have, as in Prometheus.
 const MAX_POINTS: usize = 50_000_000;
 
@@ -99,7 +97,7 @@ impl Query {
 
     pub fn memory_check(&self) -> MemoryCheck {
         let limit_bytes = self.memory.in_memory();
-        MemoryCheck::new(move || memory::queries_bytes() > limit_bytes)
+        MemoryCheck::new(move || memory::is_short_for_query(limit_bytes))
     }
 }
 

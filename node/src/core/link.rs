@@ -105,7 +105,8 @@ impl Core {
     /// Accepts the requests of edges and of other cores.
     pub(super) fn accept_links(&mut self, link: RunningLink, own_edge: EdgeId) {
         let CoreLinks { endpoint, identity, protocol_errors } = link.links;
-        let reader = Arc::new(Reader(self.local_series()));
+        let reader =
+            Arc::new(Reader { series: self.local_series(), workers: self.query_workers.clone() });
         link.core.serve(CoreService::new(self.cluster.clone(), reader));
         self.process.registry.add(&[], move || protocol_errors.collect());
         self.link_stage = link.stage;

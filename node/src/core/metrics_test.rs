@@ -15,8 +15,11 @@ const FREE_LABELS: [&str; 3] = ["edge", "tenant", "version"];
 /// The labels of each metric, with their values if the page lists them.
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
-/// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules.
-const OF_CLUSTERS: [&str; 16] = [
+/// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules or rejects data.
+const OF_CLUSTERS: [&str; 19] = [
+    "tributary_rules_unreadable",
+    "tributary_tenant_active_series",
+    "tributary_tenant_rejected_total",
     "tributary_rules_failing",
     "tributary_rule_group_behind_seconds",
     "tributary_rule_group_last_duration_seconds",

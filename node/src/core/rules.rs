@@ -1,10 +1,10 @@
 //! Starts a core's part in the evaluation of rules.
 
+use std::num::NonZero;
 use std::sync::Arc;
+use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, ensure};
-use futures::FutureExt;
-use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 use tributary_rules::{EvaluatorService, External, Options, RuleMetrics, Rules};
 use tributary_spanmetrics::Labels;
@@ -12,6 +12,7 @@ use tributary_spanmetrics::Labels;
 use super::running::Core;
 use crate::memory::CountedQuery;
 use crate::rules::{Alertmanagers, ConfiguredFiles};
+use crate::workers::Workers;
 
 const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 
@@ -54,9 +55,12 @@ impl Core {
             notifier: alertmanagers.clone(),
             metrics: metrics.clone(),
         };
-        let threads = own_threads().context("cannot start the threads for rules")?;
-        process.input_stage.spawn("the evaluator of rules", |shutdown| {
-            threads.spawn(evaluator.run(shutdown)).map(drop)
+        // On the threads of the API, a rule would wait for all running queries each time that it yields.
+        let threads = available_parallelism().map_or(1, NonZero::get);
+        let workers =
+            Workers::start("rules", threads, 0).context("cannot start the threads for rules")?;
+        process.input_stage.spawn("the evaluator of rules", |shutdown| async move {
+            workers.run(evaluator.run(shutdown)).await;
         });
         process.input_stage.spawn_endless("the notifications", alertmanagers.clone().run());
         process
@@ -64,16 +68,4 @@ impl Core {
             .add(&[], move || [metrics.collect(clock.now_ms()), alertmanagers.collect()].concat());
         Ok(files)
     }
-}
-
-/// The kernel gives each thread its share of the processors. On the threads of the API, a rule would wait for all running queries each time
-/// that it yields.
-fn own_threads() -> std::io::Result<Handle> {
-    let runtime = Builder::new_multi_thread()
-        .thread_name("rules")
-        .max_blocking_threads(16)
-        .enable_all()
-        .build()?;
-    // A connection to another core that a rule has opened is still needed when the rules stop.
-    Ok(Box::leak(Box::new(runtime)).handle().clone())
 }

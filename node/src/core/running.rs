@@ -22,10 +22,13 @@ use crate::identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
-use crate::{health, memory};
+use crate::workers::Workers;
+use crate::{api, health, memory};
 
 /// The number of shards in a new folder of `tributary dev`.
 const DEV_SHARDS: u16 = 16;
+/// On a busy processor, a thread with this nice value gets a third as much time as one that takes spans or runs Raft.
+const QUERY_NICE: i32 = 5;
 
 /// A process that holds shards. Its own stages stop after the edges of the process, in the order of the fields.
 pub(super) struct Core {
@@ -34,6 +37,8 @@ pub(super) struct Core {
     /// Whether the process is `tributary dev`, which no other node can reach.
     pub(super) is_dev: bool,
     pub(super) scrub: ScrubHandle,
+    /// The threads that run queries, and the reads of other cores for theirs.
+    pub(super) query_workers: Workers,
     /// Edges of earlier runs, which end once they have sent all data.
     pub(super) draining_stage: Stage,
     store_stage: Stage,
@@ -89,11 +94,17 @@ impl Core {
         let (scrubber, scrub) =
             Scrubber::new(cluster.store.clone(), disk, every, process.clock.clone());
         store_stage.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
+        // One for each running query, and one for each processor, which large queries use.
+        let threads =
+            api::Options::default().max_running + available_parallelism().map_or(1, NonZero::get);
+        let query_workers = Workers::start("queries", threads, QUERY_NICE)
+            .context("cannot start the threads for queries")?;
         let mut core = Core {
             process,
             cluster,
             is_dev: false,
             scrub,
+            query_workers,
             draining_stage: Stage::new(),
             store_stage,
             link_stage: Stage::new(),

@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use tributary_edge::EdgeHandle;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
+use tributary_spanmetrics::Tenant;
 
 use super::running::Core;
 use crate::admin::archive::Archive;
@@ -126,10 +127,12 @@ impl Core {
             naming: config.names.naming(),
             source: source.clone(),
             rules,
+            cluster: self.cluster.clone(),
         };
         let node = self.cluster.node.clone();
         let ports = &self.process.ports;
         let options = api::Options {
+            workers: self.query_workers.clone(),
             regions: Arc::new(move || edges.regions()),
             page: api::PageSettings {
                 otlp_http_port: ports.otlp_http.port,
@@ -182,7 +185,15 @@ impl Core {
     /// The routes of the query API, and of what shares its port.
     fn api_router(&self, api: Api, own_edge: EdgeHandle) -> Router {
         let process = &self.process;
-        let remote_write = RemoteWrite::new(own_edge, self.cluster.node.access.clone());
+        let node = self.cluster.node.clone();
+        let retention = move |tenant: &Tenant| {
+            let usual = Config::from_settings(&node.roster().settings).store.retention;
+            let own = node.access.directory().tenants.get(tenant).map(|spec| spec.retention);
+            usual.with(&own.unwrap_or_default().into()).raw.get()
+        };
+        let access = self.cluster.node.access.clone();
+        let remote_write =
+            RemoteWrite::new(own_edge, access, Arc::new(retention), process.clock.clone());
         let metrics = remote_write.metrics().clone();
         process.registry.add(&[], move || metrics.collect());
         api::router(api)

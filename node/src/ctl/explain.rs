@@ -1,8 +1,9 @@
-//! `tributary ctl explain`.
+//! `tributary ctl explain`. It reads a tenant's data, so it needs a key of that tenant where the core demands keys.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
+use tonic::Request;
 use tributary_proto::admin::ExplainRequest;
 
 use super::client::{Output, print_json};
@@ -40,7 +41,10 @@ pub(super) async fn run(args: ExplainArgs) -> Result<()> {
     ];
     let parameters =
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
-    let request = ExplainRequest { tenant, parameters };
+    let named =
+        tenant.parse().with_context(|| format!("{tenant:?} is not the name of a tenant"))?;
+    let mut request = Request::new(ExplainRequest { tenant, parameters });
+    request.metadata_mut().insert("x-scope-orgid", named);
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
     match (admin.output, answer["causes"].as_array().map_or(&[][..], Vec::as_slice)) {

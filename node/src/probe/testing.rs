@@ -1,4 +1,4 @@
-//! A node for tests: a store and an edge in memory, and real ports. The edge has windows of 100 ms.
+//! A node for tests: a store and an edge in memory, and real ports. The edge has windows of a second.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ pub(crate) struct Rig {
     pub(crate) store: StoreHandle,
     pub(crate) source: Arc<SpanSeries>,
     pub(crate) rules: Arc<Rules>,
+    pub(crate) cluster: Cluster,
     /// Stops all tasks when it is dropped.
     stop: watch::Sender<bool>,
 }
@@ -35,7 +36,7 @@ impl Rig {
     pub(crate) async fn start() -> Self {
         let disk = MemoryDisk::new();
         let (store, shards) = ReplicatedStore::open_alone(&disk, Default::default()).await.unwrap();
-        let layout = Layout::explicit(100, vec![1_000_000]).unwrap();
+        let layout = Layout::explicit(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();
         let config = Config { layout, ..Config::default() };
         let grace = Duration::from_millis(50);
         let options = EdgeOptions { config, grace, ..EdgeOptions::default() };
@@ -45,12 +46,12 @@ impl Rig {
             Edge::open(options, identity, files, clock, Arc::new(shards.clone())).await.unwrap();
         let (stop, shutdown) = Shutdown::channel();
         let cluster = Cluster::new(shards.clone(), store.groups().clone());
-        let rules = Rules::new(cluster, Default::default(), Arc::new(SystemClock));
+        let rules = Rules::new(cluster.clone(), Default::default(), Arc::new(SystemClock));
         tokio::spawn(store.run(shutdown.clone()));
         tokio::spawn(edge.run(shutdown));
         let source =
             Arc::new(SpanSeries::new(shards.clone(), Default::default(), Arc::new(SystemClock)));
-        Rig { edge: handle, store: shards, source, rules, stop }
+        Rig { edge: handle, store: shards, source, rules, cluster, stop }
     }
 
     /// Serves the routes on a free port, and returns its address.

@@ -1,0 +1,264 @@
+//! The one way by which a request reaches the parser, the index or the store.
+//!
+//! ```text
+//! request ─▶ place ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ answer, sent within a deadline
+//!              │                    ▲                  │
+//!              └ none: 429 or 503   └─ memory turn ◀───┘ if it needs more memory than the shared part has
+//! ```
+//!
+//! Tenants take turns for each of the three. A request keeps its place until its answer is sent, so places also bound the memory of forms
+//! and of answers that clients do not read.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::header;
+use axum::middleware::Next;
+use axum::response::Response;
+use futures::stream;
+use tokio::time::{Instant, timeout};
+use tributary_access::{Access, Account, Caller, FairSlots, Permission, Scope, Share, Slot};
+use tributary_query::Error as QueryError;
+use tributary_spanmetrics::Tenant;
+
+use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
+use super::options::Options;
+use super::params::{asked_timeout, read_form};
+use super::router::demands;
+use super::state::Api;
+use crate::http::{CHUNK_BYTES, timed_body};
+use crate::memory::CountedQuery;
+
+pub(super) struct Admission {
+    /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while
+    /// it waits.
+    places: FairSlots,
+    running: FairSlots,
+    /// Counts the requests of each tenant for its limit `running_queries`, which includes large ones.
+    of_tenants: FairSlots,
+    access: Arc<Access>,
+}
+
+/// What a request holds until its answer is sent.
+pub(super) struct Place {
+    tenant: Tenant,
+    memory: CountedQuery<()>,
+    _slot: Slot,
+}
+
+/// What a handler knows of its admission.
+#[derive(Clone, Default)]
+pub(super) struct Admitted {
+    /// How long the request has waited.
+    pub(super) queued: Duration,
+    running: Arc<Mutex<Option<Slot>>>,
+}
+
+impl Admitted {
+    /// A large query gives its running slot back, since it goes on in turn with other large ones.
+    pub(super) fn release_slot(&self) {
+        drop(self.running.lock().expect("nothing panics while it is held").take());
+    }
+}
+
+/// Held by the work itself, which may outlast its request until it next yields.
+struct Running {
+    admitted: Admitted,
+    account: Arc<Account>,
+    _of_tenant: Slot,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.admitted.release_slot();
+        self.account.running_queries.sub(1);
+    }
+}
+
+impl Admission {
+    pub(super) fn new(options: &Options, access: Arc<Access>) -> Self {
+        Admission {
+            places: FairSlots::new(options.max_running + options.max_waiting),
+            running: FairSlots::new(options.max_running),
+            of_tenants: FairSlots::new(usize::MAX),
+            access,
+        }
+    }
+
+    pub(super) fn take_place(&self, tenant: &Tenant) -> Result<Place, ApiError> {
+        let Some(slot) = self.places.try_acquire(tenant, self.access.share(tenant)) else {
+            return Err(if self.places.try_acquire(tenant, Share::All).is_some() {
+                let what = "has too many queries that are running or waiting";
+                let over = self.access.account(tenant).refuse(what, RETRY_AFTER_S);
+                ApiError::new(ApiErrorKind::TenantLimit, over.to_string())
+            } else {
+                ApiError::new(
+                    ApiErrorKind::Unavailable,
+                    "too many queries are running and waiting; try again later, or query shorter time ranges",
+                )
+            });
+        };
+        Ok(Place { tenant: tenant.clone(), memory: CountedQuery::of_tenant(tenant), _slot: slot })
+    }
+
+    /// A request that `has_turn` goes ahead of its tenant's others, since other tenants may be waiting for the memory turn.
+    async fn wait_to_run(&self, tenant: &Tenant, began: Instant, has_turn: bool) -> Running {
+        let acquire = async |slots: &FairSlots, share| {
+            if has_turn {
+                slots.acquire_first(tenant, share).await
+            } else {
+                slots.acquire(tenant, share).await
+            }
+        };
+        let limit = self.access.directory().limits(tenant).running_queries;
+        let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
+        let of_tenant = acquire(&self.of_tenants, own).await;
+        let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);
+        let running = Arc::new(Mutex::new(Some(acquire(&self.running, share).await)));
+        let account = self.access.account(tenant);
+        account.running_queries.add(1);
+        let admitted = Admitted { queued: began.elapsed(), running };
+        Running { admitted, account, _of_tenant: of_tenant }
+    }
+}
+
+impl Api {
+    /// Runs a request on the workers once it is its turn. If it was refused memory, it runs once more when it may have all of it. The
+    /// timeout includes all waiting.
+    pub(super) async fn run_admitted<F>(
+        &self,
+        place: &Place,
+        limit: Duration,
+        mut work: impl FnMut(Admitted) -> F,
+    ) -> Result<F::Output, ApiError>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let began = Instant::now();
+        let attempts = async {
+            let mut has_turn = false;
+            loop {
+                let running = self.admission().wait_to_run(&place.tenant, began, has_turn).await;
+                let (work, started) =
+                    (place.memory.with(work(running.admitted.clone())), Instant::now());
+                let holding = async move {
+                    let _running = running;
+                    work.await
+                };
+                let outcome = self.options().workers.run(holding).await;
+                self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
+                if !place.memory.needs_turn() {
+                    self.metrics().queries.add(1);
+                    return outcome;
+                }
+                drop(outcome);
+                place.memory.wait_for_turn().await;
+                has_turn = true;
+            }
+        };
+        timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
+    }
+}
+
+/// The middleware of all routes. Only those that answer from a few numbers, or that need an operator key, pass without admission.
+pub(super) async fn admit(
+    State(api): State<Api>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let path = request.uri().path();
+    let is_work = matches!(demands(path), Some(Permission::Data(Scope::Read | Scope::Delete)))
+        || matches!(path, "/api/v1/format_query" | "/api/v1/parse_query");
+    let Some(caller) = request.extensions().get::<Caller>().filter(|_| is_work) else {
+        return Ok(next.run(request).await);
+    };
+    let place = api.admission().take_place(&caller.tenant)?;
+    let (head, body) = request.into_parts();
+    let form = read_form(&head, body, api.options().form_timeout).await?;
+    let longest = api.engine().options().timeout;
+    let limit = asked_timeout(&head, &form).map_or(longest, |asked| asked.min(longest));
+    let handle = move |admitted| {
+        let mut request = Request::from_parts(head.clone(), form.clone().into());
+        request.extensions_mut().insert(admitted);
+        next.clone().run(request)
+    };
+    let response = api.run_admitted(&place, limit, handle).await?;
+    Ok(send_holding(place, response, longest).await)
+}
+
+/// The server takes a whole body at once, and keeps it for as long as the client does not read. So a large one is given to it in copies
+/// of its parts.
+async fn send_holding(place: Place, response: Response, limit: Duration) -> Response {
+    if response.body().size_hint().lower() <= 4 * CHUNK_BYTES as u64 {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let Ok(whole) = to_bytes(body, usize::MAX).await else {
+        return Response::from_parts(head, Body::empty());
+    };
+    head.headers.insert(header::CONTENT_LENGTH, whole.len().into());
+    let chunks = (0..whole.len()).step_by(CHUNK_BYTES).map(move |at| {
+        let _held = &place;
+        Ok(Bytes::copy_from_slice(&whole[at..whole.len().min(at + CHUNK_BYTES)]))
+    });
+    Response::from_parts(head, timed_body(stream::iter(chunks), limit))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    fn admission(max_running: usize, max_waiting: usize) -> Admission {
+        Admission::new(&Options { max_running, max_waiting, ..Options::default() }, Arc::default())
+    }
+
+    async fn start(admission: &Admission, tenant: &str) -> Result<(Place, Running), ApiErrorKind> {
+        let tenant = Tenant::new(tenant).unwrap();
+        let place = admission.take_place(&tenant).map_err(|error| error.kind)?;
+        Ok((place, admission.wait_to_run(&tenant, Instant::now(), false).await))
+    }
+
+    #[tokio::test]
+    async fn waiting_queries_run_later_and_further_ones_are_rejected() {
+        let admission = admission(1, 1);
+        let first = start(&admission, "default").await.unwrap();
+        let mut second = Box::pin(start(&admission, "default"));
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(start(&admission, "default").await.err(), Some(ApiErrorKind::Unavailable));
+        drop(first);
+        assert!(second.await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_tenant_leaves_places_for_the_queries_of_others() {
+        let admission = admission(2, 2);
+        let _first = start(&admission, "noisy").await.unwrap();
+        let mut second = Box::pin(start(&admission, "noisy"));
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(start(&admission, "noisy").await.err(), Some(ApiErrorKind::TenantLimit));
+        assert!(start(&admission, "quiet").await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn large_query_lets_others_run() {
+        let admission = admission(1, 64);
+        let (_place, large) = start(&admission, "default").await.unwrap();
+        assert!(poll!(Box::pin(start(&admission, "default"))).is_pending());
+        large.admitted.release_slot();
+        assert!(start(&admission, "default").await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_answer_keeps_its_place_until_the_deadline() {
+        let (admission, tenant) = (admission(1, 0), Tenant::default());
+        let (place, limit) = (admission.take_place(&tenant).unwrap(), Duration::from_secs(5));
+        let _unread = send_holding(place, Response::new(vec![0; 1 << 20].into()), limit).await;
+        assert!(admission.take_place(&tenant).is_err());
+        tokio::time::sleep(2 * limit).await;
+        assert!(admission.take_place(&tenant).is_ok());
+    }
+}
