@@ -109,6 +109,17 @@ groups:
           description: "Requests of the tenant have been refused for five minutes."
           runbook: docs/operations.md#tributarytenantatlimit
 
+      # OTLP metrics and logs are left out: many SDKs send them by default. The web UI and the log name them.
+      - alert: TributarySamplesRejected
+        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*"}[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Samples of the tenant {{ $labels.tenant }} are rejected: {{ $labels.reason }}."
+          description: "Remote write requests have had samples that cannot be stored for five minutes. Senders do not repeat them."
+          runbook: docs/operations.md#tributarysamplesrejected
+
   - name: tributary-nodes
     interval: 15s
     rules:
@@ -387,6 +398,15 @@ groups:
           summary: "Rules of the group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
           description: "These rules in {{ $labels.file }} record nothing, and their alerts do not change."
           runbook: docs/operations.md#tributaryrulesfailing
+
+      - alert: TributaryRulesUnreadable
+        expr: max by (tenant) (last_over_time(tributary_rules_unreadable[1m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A rule file or a saved state of the tenant {{ $labels.tenant }} cannot be read."
+          description: "The rules of such a file are not evaluated, and the alerts of such a state begin anew."
+          runbook: docs/operations.md#tributaryrulesunreadable
 
       # Evaluations wait for about a minute while an edge is late.
       - alert: TributaryRuleGroupBehind

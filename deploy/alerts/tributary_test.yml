@@ -186,3 +186,19 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: '{instance="edge-2:8888", severity="warning"}', value: 1 }
+
+  - name: rejected samples and unreadable rules cause alerts, and rejected OTLP logs do not
+    interval: 15s
+    input_series:
+      - series: 'tributary_tenant_rejected_total{tenant="shop", reason="active_series"}'
+        values: 0+100x40
+      - series: 'tributary_tenant_rejected_total{tenant="shop", reason="otlp_logs"}'
+        values: 0+100x40
+      - series: 'tributary_rules_unreadable{tenant="shop"}'
+        values: 1x40
+    promql_expr_test:
+      - expr: sum without (alertstate) (ALERTS{alertname=~"TributarySamplesRejected|TributaryRulesUnreadable", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="TributarySamplesRejected", tenant="shop", reason="active_series", severity="warning"}', value: 1 }
+          - { labels: '{alertname="TributaryRulesUnreadable", tenant="shop", severity="critical"}', value: 1 }

@@ -52,3 +52,14 @@ test("hostile names stay text, in all views and with the Collector's names", asy
   await page.getByText("1 series").waitFor();
   assert.doesNotMatch(page.url(), /llm_/);
 });
+
+test("rejected OTLP logs are named, and the verdict does not say that all is well", async () => {
+  await fetch(server.otlpUrl.replace("/traces", "/logs"), {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ resourceLogs: [{ scopeLogs: [{ logRecords: [{}, {}] }] }] }),
+  });
+  await page.goto(server.url);
+  await page.getByText("2 OTLP log records rejected.").waitFor();
+  await page.getByRole("status").getByText("Data is being rejected").waitFor();
+});

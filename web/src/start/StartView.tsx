@@ -8,6 +8,7 @@ import { to } from "../core/time";
 import { href, region, serviceHref } from "../core/url";
 import { FirstMinutes } from "../first-minutes/FirstMinutes";
 import { Card, Problem, Warnings } from "../ui/Card";
+import { useRejections } from "./rejections";
 import { ServiceTable } from "./ServiceTable";
 import { type Overview, describeChange, describeOffset, isOngoing, toneOf, useOverview } from "./services";
 import "./start.css";
@@ -19,19 +20,30 @@ export function StartView() {
   const { data: overview, error, isStale } = useOverview();
   const alerts = useAlerts();
   const budgets = useBudgets();
+  const rejections = useRejections();
+  const { rejected = [], unreadableRules = [] } = rejections.data ?? {};
   const { firing = [], failed = [] } = alerts.data ?? {};
   const exhausted = budgets.data?.budgets.filter(isExhausted) ?? [];
   const isEmpty = overview?.services.length === 0;
+  const problem = error ?? alerts.error ?? budgets.error ?? rejections.error;
   const isFirstUse = isEmpty && to.value === "now" && !region.value;
 
   return (
     <>
-      <Problem error={error ?? alerts.error ?? budgets.error} />
+      <Problem error={problem} />
       {!overview && !error && <p class="muted">Loading the services…</p>}
       <Warnings texts={overview?.warnings} />
-      {overview && alerts.data && !isEmpty && !error && !alerts.error && !budgets.error && !isStale && (
-        <Verdict overview={overview} firing={firing.length} failedRules={failed.length} exhausted={exhausted.length} />
+      {overview && alerts.data && rejections.data && !isEmpty && !problem && !isStale && (
+        <Verdict
+          overview={overview}
+          firing={firing.length}
+          failedRules={failed.length}
+          exhausted={exhausted.length}
+          unreadableRules={unreadableRules.length}
+          hasRejected={rejected.length > 0}
+        />
       )}
+      <Warnings texts={[...rejected, ...unreadableRules]} />
       {(firing.length > 0 || exhausted.length > 0) && <Firing alerts={firing} exhausted={exhausted} />}
       {overview && <Findings overview={overview} isStale={isStale} />}
       {overview && !isEmpty && (
@@ -47,9 +59,11 @@ interface VerdictProps {
   firing: number;
   failedRules: number;
   exhausted: number;
+  unreadableRules: number;
+  hasRejected: boolean;
 }
 
-function Verdict({ overview, firing, failedRules, exhausted }: VerdictProps) {
+function Verdict({ overview, firing, failedRules, exhausted, unreadableRules, hasRejected }: VerdictProps) {
   const { services, offset, completeTo } = overview;
   const unusual = services.filter(({ changes }) => changes.some(isOngoing)).length;
   const problems = [
@@ -57,6 +71,8 @@ function Verdict({ overview, firing, failedRules, exhausted }: VerdictProps) {
     unusual && plural(unusual, "unusual service"),
     exhausted && `${plural(exhausted, "error budget")} used up`,
     failedRules && plural(failedRules, "failing rule"),
+    unreadableRules && plural(unreadableRules, "unreadable rule file"),
+    hasRejected && "Data is being rejected",
   ].filter(Boolean);
   const isPartial = completeTo !== null && completeTo < overview.end && isBehind(completeTo);
   const calm = isPartial ? `All was well until ${clock(completeTo)}` : "All is well";
