@@ -21,7 +21,7 @@ DEMO ?= 0
 DIST ?= ./dist
 MODES ?= kill power full eio
 KINDS ?=
-TARGETS ?= protobuf json decompressors records
+TARGETS ?= $(basename $(notdir $(wildcard testing/fuzz/targets/*.rs)))
 HISTORIES ?= 10000
 SEED ?= 1
 CARGO_FLAGS ?=
@@ -147,7 +147,7 @@ histories: ## random histories of the store against plain maps of integers: HIST
 	@.ci/setup debug; $(WITH_ENV); HISTORIES=$(HISTORIES) SEED=$(SEED) \
 	    cargo test $(CARGO_FLAGS) -p tributary-store --features rocksdb --test histories -- --nocapture --test-threads 1 $(ARGS)
 
-fuzz: ## coverage-guided fuzzing: SECONDS=600 for each of TARGETS="protobuf json decompressors records"
+fuzz: ## coverage-guided fuzzing: SECONDS=600 for each of TARGETS="promql json", by default all
 	@.ci/setup fuzz; $(WITH_ENV); host=$$(rustc -vV | sed -n 's/^host: //p'); \
 	    $(FUZZ) build $(CARGO_FLAGS) --profile fuzz -p tributary-fuzz --target "$$host"; \
 	    testing/fuzz/run --seconds $(or $(SECONDS),600) \

@@ -13,16 +13,25 @@
 //! - [`protobuf`], [`json`]: a trace request, walked.
 //! - [`decompressors`]: a body as it comes in, in every coding.
 //! - [`records`]: the files of a segment log, and the journal's records in them.
+//! - [`promql`]: a query, through the guard, the parser, the formatter and the compiler.
+//! - [`remote_write`]: a request of version 1.0 or 2.0.
+//! - [`rule_files`]: a rule file, whose templates are expanded.
+//! - [`link_frames`]: a request of an edge on the link.
 //! - [`seeds`]: where the corpora begin.
 //!
-//! Not here: sockets and framing (h2 and hyper have fuzz targets of their own), PromQL.
+//! Not here: sockets, and the framing of HTTP and QUIC. Their libraries have fuzz targets of their own.
 
 pub mod decompressors;
 pub mod json;
+pub mod link_frames;
+pub mod promql;
 pub mod protobuf;
 pub mod records;
+pub mod remote_write;
+pub mod rule_files;
 pub mod seeds;
 
 mod block_on;
 mod counts;
+mod small_stack;
 mod walks;

@@ -5,6 +5,7 @@
 
 mod journal;
 mod packed;
+mod requests;
 
 use anyhow::Context;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -29,6 +30,11 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
         ("json", json),
         ("decompressors", packed),
         ("records", records),
+        ("promql", requests::queries()),
+        ("remote_write_1", requests::remote_write(false)?),
+        ("remote_write_2", requests::remote_write(true)?),
+        ("rule_files", requests::rule_files()),
+        ("link_frames", requests::link_frames()),
     ])
 }
 
@@ -65,7 +71,9 @@ fn json(request: &[u8]) -> anyhow::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{decompressors, json, protobuf, records};
+    use crate::{
+        decompressors, json, link_frames, promql, protobuf, records, remote_write, rule_files,
+    };
 
     #[test]
     fn every_seed_passes_its_check() {
@@ -76,6 +84,11 @@ mod tests {
                 "json" => json::check,
                 "decompressors" => decompressors::check,
                 "records" => records::check,
+                "promql" => promql::check,
+                "remote_write_1" => remote_write::check_version_1,
+                "remote_write_2" => remote_write::check_version_2,
+                "rule_files" => rule_files::check,
+                "link_frames" => link_frames::check,
                 other => panic!("{other} has seeds and no target"),
             };
             seeds.iter().for_each(|seed| check(seed));

@@ -1,0 +1,29 @@
+//! Any bytes as the stream of a request from an edge. What a core inflates is what it has reserved memory for.
+
+use tributary_journal::message::{decode_message, encode_message, inflated_bytes};
+use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
+use tributary_proto::ProducerMessage;
+use tributary_proto::link::{LinkRequest, RequestKind};
+use tributary_spanmetrics::{DeltaSet, decode_exemplars};
+
+use crate::block_on::block_on;
+
+pub fn check(mut data: &[u8]) {
+    let Ok(lengths) = block_on(read_lengths(&mut data, MAX_REQUEST_BYTES)) else { return };
+    let Ok((request, bulk)) = block_on(read_content::<LinkRequest>(&mut data, lengths)) else {
+        return;
+    };
+    assert_eq!(bulk.len(), lengths.bulk);
+    if let Some(RequestKind::Watermarks(watermarks)) = &request.kind {
+        drop(watermarks.messages());
+    }
+    let reserved = inflated_bytes(&bulk).max(bulk.len());
+    let Ok(message) = decode_message(&bulk) else { return };
+    assert!(message.payload_bytes() <= reserved);
+    assert_eq!(decode_message(&encode_message(&message)).as_ref(), Ok(&message));
+    match message {
+        ProducerMessage::Batch(batch) => drop(DeltaSet::decode(&batch.payload)),
+        ProducerMessage::Exemplars { payload, .. } => drop(decode_exemplars(&payload)),
+        ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => {}
+    }
+}

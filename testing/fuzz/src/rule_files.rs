@@ -1,0 +1,25 @@
+//! Any text as a rule file, and as a template: it is refused or expanded within the limits, without a panic or a stack overflow.
+
+use tributary_query::Sample;
+use tributary_rules::{Template, parse_file};
+use tributary_spanmetrics::{Labels, Limit};
+
+use crate::small_stack::on_small_stack;
+
+pub fn check(data: &[u8]) {
+    let Ok(text) = str::from_utf8(data) else { return };
+    on_small_stack(|| {
+        let groups = parse_file("rules.yml", text).unwrap_or_default();
+        let alerts = groups.iter().flat_map(|group| &group.rules).flat_map(|rule| &rule.alerting);
+        alerts.flat_map(|alert| &alert.annotations).for_each(|(_, template)| expand(template));
+        // Most changes to a template inside a file break the YAML around it.
+        Template::parse(text).iter().for_each(expand);
+    });
+}
+
+fn expand(template: &Template) {
+    let labels = Labels::from_pairs([("instance", "db.example.org:9100"), ("job", "node")]);
+    if let Ok(text) = template.expand_for(&Sample { labels, time: 0, value: 1234.5 }) {
+        Limit::TEMPLATE_BYTES.check(text.len()).expect("a longer text is an error");
+    }
+}

@@ -1,0 +1,107 @@
+//! Seeds of queries, rule files, remote write requests and frames of the link.
+
+use prost::Message;
+use prost::encoding::{bytes, double, int64, uint32};
+use tributary_journal::encode_message;
+use tributary_proto::link::{Hello, LinkRequest, Propose, RequestKind, Watermarks};
+use tributary_proto::{
+    BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+};
+use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
+
+use crate::remote_write::NOW_MS;
+
+const OWN_ALERTS: &str = include_str!("../../../../deploy/alerts/tributary.yml");
+
+pub(super) fn queries() -> Vec<Vec<u8>> {
+    let own = OWN_ALERTS.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
+    let others = [
+        r#"label_replace(a{b=~"(?i)\\pL+", "c.d"!='e'} @ start() offset -5m, "f", `$1`, "g", "(.*)") # note"#.into(),
+        "topk(3, max_over_time((a / on (b) group_left (c) d)[1h30m:15s])) > bool -0x1p ^ 1e+3 atan2 Inf".into(),
+        format!("{}1{}", "abs(-(".repeat(49), "))".repeat(49)),
+        "a+".repeat(499) + "a",
+        ":1e+".repeat(300),
+    ];
+    own.map(String::from).chain(others).map(String::into_bytes).collect()
+}
+
+pub(super) fn rule_files() -> Vec<Vec<u8>> {
+    let templates = [
+        r#"{{ range $i, $s := query "up" | sortByLabel "job" }}{{ printf "%5.2f %q" $s.Value ($s | label "job") }}{{ else }}none{{ end }}"#,
+        r#"{{ define "t" }}{{ .arg0 | humanizeDuration }}{{ end }}{{ template "t" (args $value 2) }}"#,
+        r#"{{ if match "a+" $labels.job }}{{ reReplaceAll "(.)" "$1$1" $labels.instance | title }}{{ else if gt $value 1.0 }}{{ slice "abc" 1 2 }}{{ end }}"#,
+        r#"{{ with $t := now | toTime }}{{ ($t.Add (toDuration 90)).Format "2006-01-02" }}{{ end }}{{ parseDuration "1h" | humanize1024 }}"#,
+    ];
+    let in_file = templates.map(|template| {
+        format!(
+            "groups:\n- name: g\n  interval: 1m\n  rules:\n  - {{ record: r, expr: &e sum(up) }}\n  - alert: A\n    expr: *e\n    for: 5m\n    \
+             labels: {{ a: b }}\n    annotations:\n      text: |\n        {template}\n"
+        )
+    });
+    templates.map(String::from).into_iter().chain(in_file).map(String::into_bytes).collect()
+}
+
+fn field(tag: u32, content: impl AsRef<[u8]>) -> Vec<u8> {
+    let mut field = Vec::new();
+    bytes::encode(tag, &content.as_ref().to_vec(), &mut field);
+    field
+}
+
+/// A message, and the same as a compressed body.
+pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
+    let mut series = Vec::new();
+    for time_ms in [0, NOW_MS - 86_400_000, NOW_MS] {
+        let mut sample = Vec::new();
+        double::encode(1, &1.5, &mut sample);
+        int64::encode(2, &time_ms, &mut sample);
+        series.extend(field(2, sample));
+    }
+    let texts = ["", "__name__", "up_info", "job", "node"];
+    let message = if is_version_2 {
+        uint32::encode_packed(1, &[1, 2, 3, 4], &mut series);
+        [texts.map(|text| field(4, text)).concat(), field(5, series)].concat()
+    } else {
+        let label = |pair: &[&str]| field(1, [field(1, pair[0]), field(2, pair[1])].concat());
+        series.extend(texts[1..].chunks(2).flat_map(label));
+        field(1, series)
+    };
+    let bodies =
+        [zstd::bulk::compress(&message, 1)?, snap::raw::Encoder::new().compress_vec(&message)?];
+    Ok(bodies.into_iter().map(|body| [b"z", &body[..]].concat()).chain([message]).collect())
+}
+
+pub(super) fn link_frames() -> Vec<Vec<u8>> {
+    let frame = |kind, bulk: &[u8]| {
+        let message = LinkRequest { to: None, kind: Some(kind) }.encode_to_vec();
+        let lengths = [message.len(), bulk.len()].map(|length| (length as u32).to_be_bytes());
+        [lengths.as_flattened(), &message, bulk].concat()
+    };
+    let propose =
+        |groups| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(groups)));
+    let hello = frame(RequestKind::Hello(Hello::default()), &[]);
+    // The larger batch is compressed.
+    vec![propose(1), propose(30), hello, frame(RequestKind::Watermarks(Watermarks::default()), &[])]
+}
+
+fn batch(groups: usize) -> ProducerMessage {
+    let (tenant, layout, mut content) = (Tenant::default(), Layout::default(), DeltaSet::default());
+    for number in 0..groups {
+        let group = Group { service: format!("service-{number}"), ..Group::default() };
+        let mut delta = Delta::empty(&layout);
+        delta.observe(&layout, 1_000_000);
+        let (id, windows) = (group.id(&tenant), [(WindowEnd(10_000), delta)].into());
+        content
+            .tenant(&tenant)
+            .layout(layout.id(), &layout)
+            .groups
+            .insert(id, GroupContent { group, windows });
+    }
+    ProducerMessage::Batch(DeltaBatch {
+        producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
+        shard: ShardId(0),
+        seq: Seq(1),
+        digest: Digest(content.digest()),
+        watermark_ms: 0,
+        payload: content.encode().into(),
+    })
+}
