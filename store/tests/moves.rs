@@ -14,11 +14,9 @@ use tokio::task::yield_now;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ProposeError, Seq, ShardId};
-use tributary_spanmetrics::{Naming, Tenant};
+use tributary_spanmetrics::Tenant;
 use tributary_store::export::ExportError;
-use tributary_store::{
-    DeleteId, DeleteRequest, Options, RetentionCutoffs, SetRetention, StoreHandle, TimeRange,
-};
+use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle};
 
 use crate::support::{RunningStore, producer};
 
@@ -103,16 +101,9 @@ async fn an_export_holds_an_entry_that_changed_nothing() {
         .await
         .expect("it is well");
     store.checkpoint().await.expect("it is well");
-    let deletion = DeleteRequest {
-        id: DeleteId(1),
-        tenant: Tenant::default(),
-        groups: Some(Vec::new()),
-        naming: Naming::default(),
-        series: Vec::new(),
-        range: TimeRange { from_ms: 0, to_ms: DAY_MS },
-    };
     let before = store.views()[0].entries();
-    store.delete(deletion).await.expect("it is well");
+    let again = SetRetention { tenant: "default".into(), cutoffs: kept };
+    store.propose(SHARD, again).await.expect("it is well");
     let exported = store.export("all", &[SHARD]).await.expect("it is well");
     assert_eq!(exported.parts[0].entries, before + 1);
 }

@@ -31,6 +31,7 @@ const NAME: &str = "__alert";
 const MAX_MESSAGE_CHARS: usize = 500;
 /// The iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
+const MAX_BRANCHES: u64 = 100;
 
 pub struct Template {
     text: String,
@@ -72,6 +73,9 @@ impl Template {
     pub fn parse(text: &str) -> Result<Self, String> {
         Limit::TEMPLATE_BYTES.check(text.len()).map_err(|error| error.to_string())?;
         let parse = || {
+            // The parser limits the nesting of actions, but recurses without a limit for each `else if`.
+            let branches = Limit::TEMPLATE_NESTING.set_to(Some(MAX_BRANCHES));
+            branches.check(text.matches("else").count()).map_err(|error| error.to_string())?;
             let template =
                 functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
             // `gotmpl` accepts a missing `end`. The last action is then inside another one.

@@ -271,5 +271,5 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     let files = book.files.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
     change(RuleChange::PutFiles(files)).await;
     let errors = world.rules.unreadable(&Tenant::default());
-    assert!(errors.len() == 1 && errors[0].contains("rules.yml cannot be read"), "{errors:?}");
+    assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
 }

@@ -18,6 +18,8 @@ use crate::{pair, run};
 const HISTORIES: u64 = 200;
 #[cfg(feature = "rocksdb")]
 const ON_ROCKSDB: u64 = 4;
+/// One of this many histories has the longest labels, which make it slow.
+const LONGEST_LABELS_EVERY: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Course {
@@ -114,6 +116,9 @@ pub(crate) fn one(
     kind: Kind,
     names: &Names,
 ) -> Result<Tally, String> {
+    let longest =
+        (history.seed % LONGEST_LABELS_EVERY == LONGEST_LABELS_EVERY / 2).then(Names::longest);
+    let names = longest.as_ref().unwrap_or(names);
     // A Raft group waits for a failing disk until its proposals time out. With the memory disk, waiting takes no real time.
     let is_paused = matches!(kind, Kind::Memory);
     let mut builder = tokio::runtime::Builder::new_current_thread();

@@ -24,6 +24,18 @@ struct Residents {
 
 impl Names {
     pub(crate) fn new() -> Self {
+        Names::with(&[])
+    }
+
+    /// All groups and series have the longest labels that the limits allow.
+    pub(crate) fn longest() -> Self {
+        let text = |label, limit: Limit| format!("{label:x>width$}", width = limit.allowed);
+        let label =
+            |label| (text(label, Limit::LABEL_NAME_LENGTH), text(label, Limit::LABEL_VALUE_LENGTH));
+        Names::with(&Vec::from_iter((2..Limit::LABELS_PER_SERIES.allowed).map(label)))
+    }
+
+    fn with(more_labels: &[(String, String)]) -> Self {
         let tenants: Vec<_> =
             TENANTS.into_iter().map(|name| Tenant::new(name).expect("valid")).collect();
         let explicit = |window_ms, bounds| Layout::explicit(window_ms, bounds).expect("ascends");
@@ -32,7 +44,8 @@ impl Names {
             explicit(60_000, vec![1_000, 1_000_000]),
             explicit(30_000, vec![]),
         ];
-        let residents = |shard| tenants.iter().map(|t| Residents::of(t, shard)).collect();
+        let residents =
+            |shard| tenants.iter().map(|t| Residents::of(t, shard, more_labels)).collect();
         let shards = (0..SHARDS).map(residents).collect();
         Names { tenants, layouts, shards }
     }
@@ -58,12 +71,12 @@ impl Names {
 }
 
 impl Residents {
-    fn of(tenant: &Tenant, shard: usize) -> Self {
+    fn of(tenant: &Tenant, shard: usize, more_labels: &[(String, String)]) -> Self {
         let lives_here = |of: u16| usize::from(of) == shard;
-        let groups = (0..).map(|n| group(tenant, n));
+        let groups = (0..).map(|n| group(tenant, n, more_labels));
         let series = (0..).map(|n| {
             let own = [("__name__".into(), "m".into()), ("n".into(), n.to_string())];
-            let labels = Labels::from_pairs(own.into_iter().chain(long_labels(tenant, n)));
+            let labels = Labels::from_pairs(own.into_iter().chain(more_labels.to_vec()));
             (SeriesId::of(tenant, &labels), labels)
         });
         Residents {
@@ -79,22 +92,12 @@ impl Residents {
     }
 }
 
-/// Every other group and series of one tenant has the longest labels that the limits allow.
-fn long_labels(tenant: &Tenant, number: u32) -> impl Iterator<Item = (String, String)> + use<> {
-    let is_long = tenant.as_str() == "a" && number.is_multiple_of(2);
-    let count = if is_long { Limit::LABELS_PER_SERIES.allowed - 2 } else { 0 };
-    let text = |label, limit: Limit| format!("{label:x>width$}", width = limit.allowed);
-    (0..count).map(move |label| {
-        (text(label, Limit::LABEL_NAME_LENGTH), text(label, Limit::LABEL_VALUE_LENGTH))
-    })
-}
-
-fn group(tenant: &Tenant, number: u32) -> (GroupId, Group) {
+fn group(tenant: &Tenant, number: u32, more_labels: &[(String, String)]) -> (GroupId, Group) {
     let group = Group {
         service: format!("s{number}"),
         span_name: "GET /".into(),
         dimensions: Labels::from_pairs(
-            long_labels(tenant, number).chain([("route".into(), format!("/{number}"))]),
+            more_labels.iter().cloned().chain([("route".into(), format!("/{number}"))]),
         ),
         ..Group::default()
     };

@@ -67,10 +67,10 @@ impl Draw<'_> {
 
     fn dense(&mut self) -> Vec<Drawn> {
         let Draw { rng, values, .. } = self;
-        let word =
-            Word::DeltaBatch { says: values.dense_series(rng), promise_ms: values.promise(rng) };
-        let said = vec![Said { edge: 0, shard: rng.gen_range(0..SHARDS), word }];
-        let say = Step::Say { said, pace: Pace::AtOnce, is_watched: false };
+        let (shard, promise_ms) = (rng.gen_range(0..SHARDS), values.promise(rng));
+        let batch = |says| Said { edge: 0, shard, word: Word::DeltaBatch { says, promise_ms } };
+        let said = values.dense_series(rng).into_iter().map(batch).collect();
+        let say = Step::Say { said, pace: Pace::OneByOne, is_watched: false };
         let steps = [say, Step::Checkpoint, Step::Crash(self.crash())];
         steps.map(|step| Drawn { step, dice: self.rng.r#gen() }).into()
     }

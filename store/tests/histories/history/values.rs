@@ -145,14 +145,17 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// A million samples of one series, within about a quarter of an hour.
-    pub(super) fn dense_series(&self, rng: &mut StdRng) -> Plain {
+    /// A million samples of one series within about a quarter of an hour, in batches that fit into an entry.
+    pub(super) fn dense_series(&self, rng: &mut StdRng) -> Vec<Plain> {
         let (tenant, series) =
             (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
-        let point = |back| {
-            ((tenant, series, self.clock_ms - back), f64::from(rng.gen_range(0..100)).to_bits())
+        let point =
+            |back: i64| ((tenant, series, self.clock_ms - back), ((back % 7) as f64).to_bits());
+        let batch = |first| Plain {
+            points: (first..first + 25_000).map(point).collect(),
+            ..Plain::default()
         };
-        Plain { points: (0..1_000_000).map(point).collect(), ..Plain::default() }
+        (0..1_000_000).step_by(25_000).map(batch).collect()
     }
 
     /// Of minutes, some of them late; few durations, so that some are alike.
