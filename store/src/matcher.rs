@@ -176,7 +176,12 @@ fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
     let regex = Regex::builder()
         .configure(config.nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
         .build_from_hir(&pattern)
-        .map_err(|e| e.to_string())?;
+        .map_err(|error| match error.size_limit() {
+            Some(bytes) => format!(
+                "it takes more than the {bytes} bytes that one compiled expression may have: repeat less, or write [0-9A-Za-z_] for \\w"
+            ),
+            None => error.to_string(),
+        })?;
     Ok((regex, pattern))
 }
 

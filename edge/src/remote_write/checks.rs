@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tributary_access::{Account, Limits, SeriesLimits};
 use tributary_spanmetrics::{
-    LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SeriesId, Tenant,
+    Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SeriesId, Tenant,
 };
 
 /// The number of characters of a metric's name that an error quotes.
@@ -76,14 +76,15 @@ impl<'a> SeriesChecks<'a> {
         });
         if let Err::<(), LimitExceeded>(over) = added {
             self.rejected.add(over.limit.name, points.len() as u64, || {
-                let name = labels
-                    .iter()
-                    .find(|(name, _)| *name == METRIC_NAME)
-                    .map_or("", |(_, value)| value);
-                format!(
-                    "{over}, in the metric {:?}",
-                    String::from_iter(name.chars().take(MAX_NAME_CHARS))
-                )
+                let quoted = |text: &str| String::from_iter(text.chars().take(MAX_NAME_CHARS));
+                let metric = labels.iter().find(|(name, _)| *name == METRIC_NAME);
+                let is_too_long = |(_, value): &&(&str, &str)| {
+                    over.limit.name == Limit::LABEL_VALUE_LENGTH.name && value.len() == over.found
+                };
+                let label = labels.iter().find(is_too_long);
+                let label = label.map(|(name, _)| format!("the label {:?} of ", quoted(name)));
+                let metric = quoted(metric.map_or("", |(_, value)| value));
+                format!("{over}, in {}the metric {metric:?}", label.unwrap_or_default())
             });
         }
     }

@@ -43,14 +43,14 @@ pub(super) async fn run(args: ExplainArgs) -> Result<()> {
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
     let named =
         tenant.parse().with_context(|| format!("{tenant:?} is not the name of a tenant"))?;
-    let mut request = Request::new(ExplainRequest { tenant, parameters });
+    let mut request = Request::new(ExplainRequest { tenant: tenant.clone(), parameters });
     request.metadata_mut().insert("x-scope-orgid", named);
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
     match (admin.output, answer["causes"].as_array().map_or(&[][..], Vec::as_slice)) {
         (Output::Json, _) => print_json(&answer),
         (Output::Table, []) if answer["requests"] == 0.0 => {
-            println!("{service} has no spans in this range.");
+            println!("{service} has no spans in this range, in the tenant {tenant}.");
         }
         (Output::Table, []) => {
             println!("Nothing in the requests of {service} differs from the usual.");

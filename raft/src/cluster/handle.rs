@@ -127,7 +127,7 @@ impl Cluster {
         let replicas = &status.shards[usize::from(shard)].replicas;
         if replicas.iter().any(|replica| replica.entries > index) {
             return Err(ChangeError::Refused(format!(
-                "a replica of shard {shard} is past the entry {index}: the others copy the shard from it"
+                "a replica of shard {shard} has applied the entry {index}, so nothing was skipped. A replica that has stopped copies the shard from it"
             )));
         }
         let (state, roster) = (self.node.state(), self.node.roster());

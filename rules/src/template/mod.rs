@@ -31,7 +31,7 @@ const NAME: &str = "__alert";
 const MAX_MESSAGE_CHARS: usize = 500;
 /// The iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
-const MAX_BRANCHES: u64 = 100;
+const MAX_BRANCHES: usize = 100;
 
 pub struct Template {
     text: String,
@@ -74,8 +74,12 @@ impl Template {
         Limit::TEMPLATE_BYTES.check(text.len()).map_err(|error| error.to_string())?;
         let parse = || {
             // The parser limits the nesting of actions, but recurses without a limit for each `else if`.
-            let branches = Limit::TEMPLATE_NESTING.set_to(Some(MAX_BRANCHES));
-            branches.check(text.matches("else").count()).map_err(|error| error.to_string())?;
+            let branches = text.matches("else").count();
+            if branches > MAX_BRANCHES {
+                return Err(format!(
+                    "the template has the word else {branches} times, and {MAX_BRANCHES} are allowed (see docs/limits.md)"
+                ));
+            }
             let template =
                 functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
             // `gotmpl` accepts a missing `end`. The last action is then inside another one.
@@ -284,7 +288,7 @@ mod tests {
         for (template, limit) in [
             (doubling(r#"printf "%s%s" $a $a"#), "template_bytes"),
             (doubling("args $a $a"), "template_work"),
-            (doubling(r#"reReplaceAll "x" $a $a"#), "template_bytes"),
+            (doubling(r#"reReplaceAll "x" $a $a"#), "template_work"),
             (calls + r#"{{ define "t60" }}{{ end }}{{ template "t0" }}"#, "template_work"),
         ] {
             let outcome = expand(&template);
