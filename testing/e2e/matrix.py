@@ -17,7 +17,7 @@ API = [
     (ALL, "/ /assets/page.js /health /-/healthy /-/ready"),
     (VALID, "format_query parse_query notifications status/buildinfo status/flags status/page status/walreplay"),
     ({"read"}, "query query_range query_exemplars labels label/job/values series metadata rules alerts alertmanagers slos services causes "
-               "status/tsdb status/regions /federate"),
+               "status/tsdb status/regions status/rejections /federate"),
     ({"write"}, "write"),
     ({"delete"}, "admin/tsdb/delete_series"),
     (OBSERVERS, "/metrics targets scrape_pools status/config status/runtimeinfo status/cluster status/edges admin/tsdb/exports"),
@@ -57,7 +57,7 @@ def grpc_routes(core, edge):
         yield node, lib.OTLP_GRPC, "/grpc.health.v1.Health/Check", ALL
     with open(os.path.join(ROOT, "proto", "tributary", "admin", "v1", "admin.proto")) as text:
         for name in re.findall(r"rpc (\w+)\(", text.read()):
-            allowed = None if name in SIGNED else OBSERVERS if re.match("Status|List|Get", name) else OPERATOR
+            allowed = None if name in SIGNED else {"read"} if name == "Explain" else OBSERVERS if re.match("Status|List|Get", name) else OPERATOR
             yield core, ADMIN, f"/tributary.admin.v1.{'Enrolment' if name in SIGNED else 'Admin'}/{name}", allowed
 
 
