@@ -14,7 +14,6 @@ use tokio::task::yield_now;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ProposeError, Seq, ShardId};
-use tributary_spanmetrics::Tenant;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle};
 

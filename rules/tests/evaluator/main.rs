@@ -260,7 +260,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     world.stop_evaluator();
     let book = world.cluster.node.state().rules.clone();
     let change = async |change| {
-        world.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await.unwrap()
+        world.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await.unwrap();
     };
     let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
     change(RuleChange::PutStates { evaluator: None, states }).await;
