@@ -1,4 +1,4 @@
-//! A number of slots that tenants take in turn.
+//! A number of slots that are shared fairly among tenants.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -131,7 +131,7 @@ impl TenantQueue {
 }
 
 impl Slot {
-    /// Lets other tenants have their turn, and takes a slot again ahead of this tenant's other requests.
+    /// Lets waiting tenants go first, and takes a slot again ahead of this tenant's other requests.
     pub async fn pass(self) -> Slot {
         let (send, receive) = oneshot::channel();
         self.slots.lock().queue_of(&self.tenant).waiting.push_front(send);

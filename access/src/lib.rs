@@ -8,7 +8,7 @@
 //!
 //! - The [`Directory`] lists the tenants and the hashes of all keys. Each change raises its version.
 //! - [`Access`] holds the newest directory that a process has, and an [`Account`] with the use of each tenant.
-//! - [`FairSlots`] let tenants take turns at what they share, such as the slots for queries.
+//! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
 //! - A [`KeyPolicy`] says whether a port demands keys. It depends on where the node listens, never on the request.
 
 mod access;

@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
-/// Runs a computation that may take long, while another thread takes over the other tasks of this one. That costs some ten
-/// microseconds. The simulator, and a runtime with one thread, run it in place.
+/// Runs a computation that may take long, while another thread takes over the other tasks of this one.
+/// The simulator, and a runtime with one thread, run it in place.
 pub fn off_runtime<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(not(madsim))]
     {
@@ -17,7 +17,7 @@ pub fn off_runtime<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// The same for work on a number of bytes, which stays in place if they are so few that it takes about a millisecond.
+/// The same for work on a number of bytes, which stays on this thread up to 1 MiB.
 pub fn off_runtime_if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes > 1 << 20 { off_runtime(work) } else { work() }
 }

@@ -213,7 +213,7 @@ impl<'a> Work<'a> {
         })
     }
 
-    /// Waits until it is this large query's turn to compute a portion.
+    /// Waits for the slot in which this large query computes its next portion.
     async fn wait_as_large(&self) {
         let mut slot = self.slot.lock().await;
         *slot = Some(match slot.take() {

@@ -89,7 +89,7 @@ pub struct TenantLimits {
 
 #[derive(Debug)]
 pub struct GroupTable {
-    limit: AtomicUsize,
+    limit: usize,
     /// See [`GroupTable::set_memory`].
     limit_bytes: AtomicUsize,
     other_bytes: AtomicUsize,
@@ -179,7 +179,7 @@ impl GroupTable {
             encoded_bytes: 0,
         };
         GroupTable {
-            limit: AtomicUsize::new(limit),
+            limit,
             limit_bytes: AtomicUsize::new(usize::MAX),
             other_bytes: AtomicUsize::new(0),
             table: RwLock::new(table),
@@ -195,18 +195,13 @@ impl GroupTable {
         Definitions(self.reading())
     }
 
-    /// Changes the limit. It applies to new groups; existing ones stay.
-    pub fn set_limit(&self, limit: usize) {
-        self.limit.store(limit, Relaxed);
-    }
-
     /// Limits the memory of the groups. `other_bytes` is what they take outside the table, in totals and open windows.
     pub fn set_memory(&self, limit_bytes: usize, other_bytes: usize) {
         self.limit_bytes.store(limit_bytes, Relaxed);
         self.other_bytes.store(other_bytes, Relaxed);
     }
 
-    /// Changes the limits of tenants. They too apply only to new groups.
+    /// Changes the limits of tenants. They apply only to new groups.
     pub fn set_tenant_limits(&self, limits: TenantLimits) {
         self.writing().tenant_limits = limits;
     }
@@ -235,7 +230,7 @@ impl GroupTable {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
         let capacity = Capacity {
-            groups: self.limit.load(Relaxed),
+            groups: self.limit,
             bytes: self.limit_bytes.load(Relaxed),
             other_bytes: self.other_bytes.load(Relaxed),
         };

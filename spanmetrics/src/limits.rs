@@ -9,7 +9,7 @@ use thiserror::Error;
 pub const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 
 /// An upper bound on a size or a number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     /// The name in errors, in the file of a tenant, and in the label `reason` of metrics.
     pub name: &'static str,
@@ -66,6 +66,7 @@ limits! {
 
     TEMPLATE_BYTES "template_bytes" = 64 << 10, "bytes in a template or in a text that it computes";
     TEMPLATE_NESTING "template_nesting" = 32, "nested expressions in a template";
+    TEMPLATE_BRANCHES "template_branches" = 100, "occurrences of the word else in a template";
     TEMPLATE_ARGUMENTS "template_arguments" = 64, "arguments or format verbs in a call";
     TEMPLATE_QUERIES "template_queries" = 100, "queries of a template";
     TEMPLATE_WORK "template_work" = 16 << 20, "units of work in a template";

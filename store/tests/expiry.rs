@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
 use tributary_spanmetrics::{
-    Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesContent,
-    SeriesId, Tenant, WindowEnd,
+    Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, Limit, SampleValue,
+    SeriesContent, SeriesId, Tenant, WindowEnd,
 };
 use tributary_store::{
-    DeleteId, DeleteRequest, Options, Projection, RetentionCutoffs, SetRetention, ShardCommand,
-    TimeRange,
+    DeleteId, DeleteRequest, MatchOp, Matcher, Options, Projection, RetentionCutoffs, SetRetention,
+    ShardCommand, TimeRange,
 };
 
 use crate::support::{RunningStore, batch_of};
@@ -148,6 +148,32 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     let view = running.store.views().remove(0);
     let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
     assert_eq!(found.expect("it can be read").len(), 0);
+    running.end().await;
+}
+
+#[tokio::test]
+async fn only_deletes_that_hide_data_count_towards_the_limit() {
+    let running = Running::open(&MemoryDisk::new()).await;
+    running.say(batch(1, JANUARY, &[1])).await;
+    let delete = async |id: usize, metric: &str| {
+        let deletion = DeleteRequest {
+            id: DeleteId(id as u128),
+            tenant: Tenant::default(),
+            groups: None,
+            naming: Default::default(),
+            series: vec![Matcher::new("__name__", MatchOp::Equal, metric).expect("no regex")],
+            range: TimeRange { from_ms: 0, to_ms: MARCH * DAY_MS },
+        };
+        running.store.delete_in(ShardId(0), deletion).await
+    };
+    let allowed = Limit::DELETES.allowed;
+    for id in 0..allowed {
+        assert_eq!(delete(2 * id, "absent").await, Ok(Ack::Applied));
+        assert_eq!(delete(2 * id + 1, "m1").await, Ok(Ack::Applied));
+    }
+    let refused = delete(2 * allowed, "m1").await.expect_err("one too many").to_string();
+    assert!(refused.contains("limit deletes of 1000"), "{refused}");
+    assert_eq!(delete(2 * allowed, "absent").await, Ok(Ack::Applied));
     running.end().await;
 }
 

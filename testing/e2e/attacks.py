@@ -1,7 +1,7 @@
 """Requests that are small or well-formed, and that once destroyed a shard, ended a node or held up other tenants.
 
-Each function takes a node as the attacking tenant's client sees it, and returns the last answer. The theme `limits` checks
-these answers, and the benchmark `noisy-neighbour` sends all of them at once.
+Each function takes a node as the attacking tenant's client sees it, and returns the last answer. The suite `limits` checks
+that the node survives them, and the benchmark `noisy-neighbour` sends all of them at once.
 """
 import contextlib
 import http.client

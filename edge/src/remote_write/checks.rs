@@ -30,6 +30,7 @@ pub struct Rejected(BTreeMap<&'static str, (u64, String)>);
 impl<'a> SeriesChecks<'a> {
     /// `retention` is how long the tenant's data is kept at full resolution.
     pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
+        // Idle series are forgotten by this call, which makes room for those of the request.
         account.count_active_series();
         let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
         SeriesChecks {
@@ -74,18 +75,8 @@ impl<'a> SeriesChecks<'a> {
             let is_new = self.account.admit_series(id, limit);
             is_new.map(|is_new| self.new_series.extend(is_new.then_some(id)))
         });
-        if let Err::<(), LimitExceeded>(over) = added {
-            self.rejected.add(over.limit.name, points.len() as u64, || {
-                let quoted = |text: &str| String::from_iter(text.chars().take(MAX_NAME_CHARS));
-                let metric = labels.iter().find(|(name, _)| *name == METRIC_NAME);
-                let is_too_long = |(_, value): &&(&str, &str)| {
-                    over.limit.name == Limit::LABEL_VALUE_LENGTH.name && value.len() == over.found
-                };
-                let label = labels.iter().find(is_too_long);
-                let label = label.map(|(name, _)| format!("the label {:?} of ", quoted(name)));
-                let metric = quoted(metric.map_or("", |(_, value)| value));
-                format!("{over}, in {}the metric {metric:?}", label.unwrap_or_default())
-            });
+        if let Err(over) = added {
+            self.rejected.add(over.limit.name, points.len() as u64, || describe(over, labels));
         }
     }
 
@@ -96,6 +87,19 @@ impl<'a> SeriesChecks<'a> {
         }
         self.new_series.clear();
         std::mem::take(&mut self.rejected)
+    }
+}
+
+/// Says which metric exceeds a limit, and which of its labels if a value is too long.
+fn describe(over: LimitExceeded, labels: &[(&str, &str)]) -> String {
+    let quoted = |text: &str| String::from_iter(text.chars().take(MAX_NAME_CHARS));
+    let metric = labels.iter().find(|(name, _)| *name == METRIC_NAME);
+    let metric = quoted(metric.map_or("", |(_, value)| value));
+    match labels.iter().find(|(_, value)| value.len() == over.found) {
+        Some((name, _)) if over.limit.name == Limit::LABEL_VALUE_LENGTH.name => {
+            format!("{over}, in the label {:?} of the metric {metric:?}", quoted(name))
+        }
+        _ => format!("{over}, in the metric {metric:?}"),
     }
 }
 

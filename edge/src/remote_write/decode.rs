@@ -2,10 +2,10 @@
 
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use tributary_proto::{DAY_MS, off_runtime_if_large};
+use tributary_proto::off_runtime_if_large;
 use tributary_spanmetrics::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 use tributary_spanmetrics::{
-    Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue,
+    Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue, day_of,
 };
 
 use super::checks::{Rejected, SeriesChecks};
@@ -129,7 +129,7 @@ fn read_message(
 
 /// The number of days that have points, if they are in order. Otherwise it is higher.
 fn days(points: &[Point]) -> usize {
-    let day = |(time_ms, _): &Point| time_ms.div_euclid(DAY_MS);
+    let day = |(time_ms, _): &Point| day_of(*time_ms);
     1 + points.windows(2).filter(|pair| day(&pair[0]) != day(&pair[1])).count()
 }
 
@@ -235,6 +235,8 @@ mod tests {
     use prost::encoding::{bytes, double, int64, uint32};
     use tributary_access::{Access, Limits};
     use tributary_spanmetrics::Tenant;
+
+    use tributary_proto::DAY_MS;
 
     use super::*;
 

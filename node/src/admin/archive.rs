@@ -30,7 +30,7 @@ pub(super) const NO_ARCHIVE: &str =
 /// The downloads that run at the same time. A further one waits for at most [`WAIT_TIMEOUT`].
 const MAX_DOWNLOADS: usize = 16;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// An archive of 40 MB takes this long at half a megabit a second.
+/// The time in which a client has to read the whole archive.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(640);
 
 pub(crate) struct Archive {

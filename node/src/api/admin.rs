@@ -21,7 +21,7 @@ use super::envelope::success;
 use super::error::{ApiError, ApiErrorKind};
 use super::origin::reject_cross_origin;
 use super::params::Parameters;
-use super::state::{Api, Storage};
+use super::state::Api;
 use crate::http::rfc3339;
 
 pub(super) fn routes() -> Router<Api> {
@@ -57,7 +57,7 @@ struct ScrubResponse {
 
 /// Reads all rows at full speed, to find damage.
 async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> {
-    let Storage { store, scrub, .. } = api.storage();
+    let (store, scrub) = (&api.storage().cluster.store, &api.storage().scrub);
     let before = scrub.progress().rounds;
     let Progress { rounds, shard, rows, .. } = scrub.round(SCRUB_TIMEOUT).await;
     let (is_done, shards) = (rounds > before, store.shards());
@@ -84,7 +84,7 @@ struct ExportedShard {
 
 /// Writes all data in memory as rows, and then answers. Continues if the client disconnects.
 async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
-    let written = api.storage().store.checkpoint().await;
+    let written = api.storage().cluster.store.checkpoint().await;
     written.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -92,7 +92,7 @@ async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
 /// Exports all shards that have not failed. The default name is the current time. There is no export if the client
 /// disconnects before the response.
 async fn export(State(api): State<Api>, parameters: Parameters) -> Result<Response, ApiError> {
-    let store = &api.storage().store;
+    let store = &api.storage().cluster.store;
     let now = || rfc3339::format(api.now_ms()).replace(|c: char| !c.is_ascii_alphanumeric(), "");
     let name = parameters.get("name").map_or_else(now, str::to_owned);
     let (views, failures) = store.views_and_failures();
@@ -111,7 +111,7 @@ async fn export(State(api): State<Api>, parameters: Parameters) -> Result<Respon
 
 /// Lists the exports that were not released.
 async fn exports(State(api): State<Api>) -> Result<Response, ApiError> {
-    let exports = api.storage().store.exports().await?;
+    let exports = api.storage().cluster.store.exports().await?;
     let exports: Vec<_> = exports
         .into_iter()
         .map(|(name, manifest)| export_response(&api, name, &manifest))
@@ -124,7 +124,7 @@ async fn release(State(api): State<Api>, parameters: Parameters) -> Result<Statu
     let Some(name) = parameters.get("name") else {
         return Err(ApiError::bad_parameter("name", "the name of an export is expected"));
     };
-    api.storage().store.release(name).await?;
+    api.storage().cluster.store.release(name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -154,12 +154,12 @@ async fn replace(
     export: Option<&str>,
 ) -> Result<StatusCode, ApiError> {
     let (shard, force) = (shard(api, parameters)?, parameters.get("force") == Some("true"));
-    api.storage().store.replace(shard, export, force).await?;
+    api.storage().cluster.store.replace(shard, export, force).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 fn shard(api: &Api, parameters: &Parameters) -> Result<ShardId, ApiError> {
-    let shards = api.storage().store.shards();
+    let shards = api.storage().cluster.store.shards();
     let given = parameters.get("shard").and_then(|text| text.parse().ok());
     given.filter(|shard| *shard < shards).map(ShardId).ok_or_else(|| {
         let problem = format!("a number from 0 to {} is expected", shards - 1);

@@ -1,18 +1,18 @@
 //! The one way by which a request reaches the parser, the index or the store.
 //!
 //! ```text
-//! request ─▶ place ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ answer, sent within a deadline
-//!              │                    ▲                  │
-//!              └ none: 429 or 503   └─ memory turn ◀───┘ if it needs more memory than the shared part has
+//! request ─▶ queue slot ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ answer, sent within a deadline
+//!                │                       ▲                  │
+//!                └ none: 429 or 503      └─ memory lock ◀───┘ if it needs more memory than the shared part has
 //! ```
 //!
-//! Tenants take turns for each of the three. A request keeps its place until its answer is sent, so places also bound the memory of forms
-//! and of answers that clients do not read.
+//! Both kinds of slots and the memory lock are shared fairly among tenants. A request keeps its queue slot until its answer is sent, so
+//! these slots also bound the memory of forms and of answers that clients do not read.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use axum::body::{Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::middleware::Next;
@@ -34,7 +34,7 @@ use crate::memory::CountedQuery;
 pub(super) struct Admission {
     /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while
     /// it waits.
-    places: FairSlots,
+    queue: FairSlots,
     running: FairSlots,
     /// Counts the requests of each tenant for its limit `running_queries`, which includes large ones.
     of_tenants: FairSlots,
@@ -42,14 +42,14 @@ pub(super) struct Admission {
 }
 
 /// What a request holds until its answer is sent.
-pub(super) struct Place {
+pub(super) struct QueueSlot {
     tenant: Tenant,
     memory: CountedQuery<()>,
-    _slot: Slot,
+    _held: Slot,
 }
 
 /// What a handler knows of its admission.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Admitted {
     /// How long the request has waited.
     pub(super) queued: Duration,
@@ -57,7 +57,7 @@ pub(super) struct Admitted {
 }
 
 impl Admitted {
-    /// A large query gives its running slot back, since it goes on in turn with other large ones.
+    /// A large query gives its running slot back, since large queries have slots of their own.
     pub(super) fn release_slot(&self) {
         drop(self.running.lock().expect("nothing panics while it is held").take());
     }
@@ -80,16 +80,16 @@ impl Drop for Running {
 impl Admission {
     pub(super) fn new(options: &Options, access: Arc<Access>) -> Self {
         Admission {
-            places: FairSlots::new(options.max_running + options.max_waiting),
+            queue: FairSlots::new(options.max_running + options.max_waiting),
             running: FairSlots::new(options.max_running),
             of_tenants: FairSlots::new(usize::MAX),
             access,
         }
     }
 
-    pub(super) fn take_place(&self, tenant: &Tenant) -> Result<Place, ApiError> {
-        let Some(slot) = self.places.try_acquire(tenant, self.access.share(tenant)) else {
-            return Err(if self.places.try_acquire(tenant, Share::All).is_some() {
+    pub(super) fn take_queue_slot(&self, tenant: &Tenant) -> Result<QueueSlot, ApiError> {
+        let Some(slot) = self.queue.try_acquire(tenant, self.access.share(tenant)) else {
+            return Err(if self.queue.try_acquire(tenant, Share::All).is_some() {
                 let what = "has too many queries that are running or waiting";
                 let over = self.access.account(tenant).refuse(what, RETRY_AFTER_S);
                 ApiError::new(ApiErrorKind::TenantLimit, over.to_string())
@@ -100,13 +100,18 @@ impl Admission {
                 )
             });
         };
-        Ok(Place { tenant: tenant.clone(), memory: CountedQuery::of_tenant(tenant), _slot: slot })
+        Ok(QueueSlot {
+            tenant: tenant.clone(),
+            memory: CountedQuery::of_tenant(tenant),
+            _held: slot,
+        })
     }
 
-    /// A request that `has_turn` goes ahead of its tenant's others, since other tenants may be waiting for the memory turn.
-    async fn wait_to_run(&self, tenant: &Tenant, began: Instant, has_turn: bool) -> Running {
+    /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be waiting for the lock.
+    async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
+        let tenant = &slot.tenant;
         let acquire = async |slots: &FairSlots, share| {
-            if has_turn {
+            if slot.memory.has_lock() {
                 slots.acquire_first(tenant, share).await
             } else {
                 slots.acquire(tenant, share).await
@@ -125,11 +130,11 @@ impl Admission {
 }
 
 impl Api {
-    /// Runs a request on the workers once it is its turn. If it was refused memory, it runs once more when it may have all of it. The
+    /// Runs a request on the workers once it has a running slot. If it was refused memory, it runs once more when it may have all of it. The
     /// timeout includes all waiting.
     pub(super) async fn run_admitted<F>(
         &self,
-        place: &Place,
+        slot: &QueueSlot,
         limit: Duration,
         mut work: impl FnMut(Admitted) -> F,
     ) -> Result<F::Output, ApiError>
@@ -138,24 +143,22 @@ impl Api {
     {
         let began = Instant::now();
         let attempts = async {
-            let mut has_turn = false;
             loop {
-                let running = self.admission().wait_to_run(&place.tenant, began, has_turn).await;
+                let running = self.admission().wait_to_run(slot, began).await;
                 let (work, started) =
-                    (place.memory.with(work(running.admitted.clone())), Instant::now());
+                    (slot.memory.with(work(running.admitted.clone())), Instant::now());
                 let holding = async move {
                     let _running = running;
                     work.await
                 };
                 let outcome = self.options().workers.run(holding).await;
                 self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
-                if !place.memory.needs_turn() {
+                if !slot.memory.needs_lock() {
                     self.metrics().queries.add(1);
                     return outcome;
                 }
                 drop(outcome);
-                place.memory.wait_for_turn().await;
-                has_turn = true;
+                slot.memory.wait_for_lock().await;
             }
         };
         timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
@@ -174,7 +177,7 @@ pub(super) async fn admit(
     let Some(caller) = request.extensions().get::<Caller>().filter(|_| is_work) else {
         return Ok(next.run(request).await);
     };
-    let place = api.admission().take_place(&caller.tenant)?;
+    let slot = api.admission().take_queue_slot(&caller.tenant)?;
     let (head, body) = request.into_parts();
     let form = read_form(&head, body, api.options().form_timeout).await?;
     let longest = api.engine().options().timeout;
@@ -184,26 +187,29 @@ pub(super) async fn admit(
         request.extensions_mut().insert(admitted);
         next.clone().run(request)
     };
-    let response = api.run_admitted(&place, limit, handle).await?;
-    Ok(send_holding(place, response, longest).await)
+    let response = api.run_admitted(&slot, limit, handle).await?;
+    send_holding(slot, response, longest).await
 }
 
 /// The server takes a whole body at once, and keeps it for as long as the client does not read. So a large one is given to it in copies
 /// of its parts.
-async fn send_holding(place: Place, response: Response, limit: Duration) -> Response {
+async fn send_holding(
+    slot: QueueSlot,
+    response: Response,
+    limit: Duration,
+) -> Result<Response, ApiError> {
     if response.body().size_hint().lower() <= 4 * CHUNK_BYTES as u64 {
-        return response;
+        return Ok(response);
     }
     let (mut head, body) = response.into_parts();
-    let Ok(whole) = to_bytes(body, usize::MAX).await else {
-        return Response::from_parts(head, Body::empty());
-    };
+    let whole = to_bytes(body, usize::MAX).await;
+    let whole = whole.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
     head.headers.insert(header::CONTENT_LENGTH, whole.len().into());
     let chunks = (0..whole.len()).step_by(CHUNK_BYTES).map(move |at| {
-        let _held = &place;
+        let _held = &slot;
         Ok(Bytes::copy_from_slice(&whole[at..whole.len().min(at + CHUNK_BYTES)]))
     });
-    Response::from_parts(head, timed_body(stream::iter(chunks), limit))
+    Ok(Response::from_parts(head, timed_body(stream::iter(chunks), limit)))
 }
 
 #[cfg(test)]
@@ -216,10 +222,14 @@ mod tests {
         Admission::new(&Options { max_running, max_waiting, ..Options::default() }, Arc::default())
     }
 
-    async fn start(admission: &Admission, tenant: &str) -> Result<(Place, Running), ApiErrorKind> {
+    async fn start(
+        admission: &Admission,
+        tenant: &str,
+    ) -> Result<(QueueSlot, Running), ApiErrorKind> {
         let tenant = Tenant::new(tenant).unwrap();
-        let place = admission.take_place(&tenant).map_err(|error| error.kind)?;
-        Ok((place, admission.wait_to_run(&tenant, Instant::now(), false).await))
+        let slot = admission.take_queue_slot(&tenant).map_err(|error| error.kind)?;
+        let running = admission.wait_to_run(&slot, Instant::now()).await;
+        Ok((slot, running))
     }
 
     #[tokio::test]
@@ -234,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tenant_leaves_places_for_the_queries_of_others() {
+    async fn a_tenant_leaves_slots_for_the_queries_of_others() {
         let admission = admission(2, 2);
         let _first = start(&admission, "noisy").await.unwrap();
         let mut second = Box::pin(start(&admission, "noisy"));
@@ -246,19 +256,19 @@ mod tests {
     #[tokio::test]
     async fn large_query_lets_others_run() {
         let admission = admission(1, 64);
-        let (_place, large) = start(&admission, "default").await.unwrap();
+        let (_slot, large) = start(&admission, "default").await.unwrap();
         assert!(poll!(Box::pin(start(&admission, "default"))).is_pending());
         large.admitted.release_slot();
         assert!(start(&admission, "default").await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unread_answer_keeps_its_place_until_the_deadline() {
+    async fn an_unread_answer_keeps_its_queue_slot_until_the_deadline() {
         let (admission, tenant) = (admission(1, 0), Tenant::default());
-        let (place, limit) = (admission.take_place(&tenant).unwrap(), Duration::from_secs(5));
-        let _unread = send_holding(place, Response::new(vec![0; 1 << 20].into()), limit).await;
-        assert!(admission.take_place(&tenant).is_err());
+        let (slot, limit) = (admission.take_queue_slot(&tenant).unwrap(), Duration::from_secs(5));
+        let _unread = send_holding(slot, Response::new(vec![0; 1 << 20].into()), limit).await;
+        assert!(admission.take_queue_slot(&tenant).is_err());
         tokio::time::sleep(2 * limit).await;
-        assert!(admission.take_place(&tenant).is_ok());
+        assert!(admission.take_queue_slot(&tenant).is_ok());
     }
 }

@@ -38,8 +38,7 @@ struct World {
 fn storage(rig: &Rig) -> Storage {
     let disk = Arc::new(MemoryDisk::new());
     let (store, every) = (rig.store.clone(), Duration::ZERO);
-    let (scrubber, scrub) =
-        Scrubber::new(store.clone(), disk, every, Arc::new(ManualClock::default()));
+    let (scrubber, scrub) = Scrubber::new(store, disk, every, Arc::new(ManualClock::default()));
     let (stop, stopped) = Shutdown::channel();
     tokio::spawn(async move {
         scrubber.run(stopped).await;
@@ -47,7 +46,6 @@ fn storage(rig: &Rig) -> Storage {
     });
     let source = (*rig.source).clone();
     Storage {
-        store,
         scrub,
         disk: None,
         naming: Naming::default(),
@@ -645,9 +643,9 @@ async fn a_request_above_a_limit_is_told_its_name_and_both_numbers() {
 }
 
 #[tokio::test]
-async fn nothing_is_parsed_or_deleted_without_a_place() {
+async fn nothing_is_parsed_or_deleted_without_a_queue_slot() {
     let world = World::start().await;
-    let take = || world.api.admission().take_place(&Tenant::default()).ok();
+    let take = || world.api.admission().take_queue_slot(&Tenant::default()).ok();
     let _all = Vec::from_iter(std::iter::from_fn(take));
     for path in ["format_query", "parse_query", "query", "series", "admin/tsdb/delete_series"] {
         assert_eq!(

@@ -39,19 +39,16 @@ impl Api {
         tenant: Tenant,
         parameters: Vec<(String, String)>,
     ) -> Result<Explanation, String> {
-        let place = self.admission().take_place(&tenant).map_err(|error| error.message)?;
+        let slot = self.admission().take_queue_slot(&tenant).map_err(|error| error.message)?;
         let work = |_| {
             let caller = Caller { tenant: tenant.clone(), is_operator: false };
             let (api, parameters) =
                 (TenantApi::new(self.clone(), caller), Parameters(parameters.clone()));
             async move { explain(&api, &parameters).await }
         };
-        Ok(self
-            .run_admitted(&place, self.engine().options().timeout, work)
-            .await
-            .flatten()
-            .map_err(|error| error.message)?
-            .0)
+        let explained = self.run_admitted(&slot, self.engine().options().timeout, work).await;
+        let (explanation, _warnings) = explained.flatten().map_err(|error| error.message)?;
+        Ok(explanation)
     }
 }
 

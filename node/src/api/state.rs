@@ -11,7 +11,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_spanmetrics::Naming;
-use tributary_store::{ScrubHandle, StoreHandle};
+use tributary_store::ScrubHandle;
 
 use super::admission::Admission;
 use super::metrics::ApiMetrics;
@@ -25,7 +25,6 @@ pub struct Api(Arc<Shared>);
 
 /// The store and related handles, for the parts of the API that are not PromQL queries.
 pub struct Storage {
-    pub store: StoreHandle,
     pub scrub: ScrubHandle,
     /// The disk with the store's tables. `None` for a store in memory.
     pub disk: Option<RealDisk>,

@@ -7,7 +7,7 @@ use super::yaml::section;
 section! {
     /// Limits of queries.
     pub struct Query {
-        /// Memory of all queries together. While more is in use, large queries fail. One query may have half of it. Rules
+        /// Memory of all queries together. Large queries wait for each other to stay within it. One may have half of it. Rules
         /// always get up to half of it, however much other queries use.
         pub memory: Size = Size::gib(1),
     }

@@ -121,7 +121,6 @@ impl Core {
         let config = &self.process.options.config;
         let source = self.all_series();
         let storage = api::Storage {
-            store: self.cluster.store.clone(),
             scrub: self.scrub.clone(),
             disk: Some((*self.process.folder.disk).clone()),
             naming: config.names.naming(),

@@ -12,7 +12,7 @@ use tonic::Status;
 use tributary_access::{Access, Denied, KeyPolicy, Permission};
 use tributary_proto::{Clock, Counter};
 
-use super::serve::SharedActivity;
+use super::activity::SharedActivity;
 
 /// Returns what a path demands of a request, or `None` if it is open.
 pub type Demands = fn(&str) -> Option<Permission>;

@@ -1,6 +1,7 @@
 //! The HTTP server that all ports but the OTLP ones use: it accepts connections, limits them, and shuts down in bounded
 //! time. The routes are in the module of each port. Also reads and writes RFC 3339 times.
 
+mod activity;
 mod escape_request;
 mod guard;
 mod read_body;

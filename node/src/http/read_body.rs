@@ -21,6 +21,7 @@ pub(crate) async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyErr
         if bytes > limit.allowed {
             limit.check(bytes.max(stated))?;
         }
+        // A body that arrives in one piece is not copied.
         if bytes == stated && all.is_empty() {
             return Ok(chunk);
         }

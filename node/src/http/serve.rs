@@ -6,8 +6,7 @@
 //!
 //! When all connections are taken, one is closed to make room: see [`one_to_close`]. So neither strangers nor a tenant can block a port.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -22,12 +21,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet, yield_now};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
-use tributary_spanmetrics::Tenant;
 
+use super::activity::{SharedActivity, one_to_close};
 use super::escape_request::EscapeRequest;
 use super::write_timeout::WriteTimeout;
 
@@ -36,8 +35,6 @@ use super::write_timeout::WriteTimeout;
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
 /// The requests that run at the same time on one HTTP/2 connection.
 const MAX_HTTP2_STREAMS: u32 = 16;
-/// A connection without a valid key counts as this many of a tenant when one has to be closed.
-const STRANGER_WEIGHT: usize = 4;
 /// A request that follows an answer this soon lets other connections run first. Otherwise a client could send hundreds at once, and keep
 /// a thread until all are answered.
 const PIPELINED_WITHIN: Duration = Duration::from_micros(100);
@@ -80,54 +77,6 @@ impl Default for Options {
 struct Client {
     router: Router,
     activity: SharedActivity,
-}
-
-struct Activity {
-    /// The tenant of the last request that the guard has let in. `None` for a stranger.
-    tenant: Option<Tenant>,
-    /// Whether a request is being handled.
-    is_busy: bool,
-    since: Instant,
-}
-
-/// Each request has that of its connection among its extensions.
-#[derive(Clone)]
-pub(super) struct SharedActivity(Arc<Mutex<Activity>>);
-
-impl SharedActivity {
-    fn new() -> Self {
-        SharedActivity(Arc::new(Mutex::new(Activity {
-            tenant: None,
-            is_busy: false,
-            since: Instant::now(),
-        })))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Activity> {
-        self.0.lock().expect("nothing panics while it is held")
-    }
-
-    fn set_busy(&self, is_busy: bool) {
-        let mut activity = self.lock();
-        (activity.is_busy, activity.since) = (is_busy, Instant::now());
-    }
-
-    pub(super) fn set_tenant(&self, tenant: &Tenant) {
-        self.lock().tenant = Some(tenant.clone());
-    }
-}
-
-/// Picks the tenant with the most connections, or the strangers, and of these the one that has been idle longest.
-fn one_to_close(open: &[(AbortHandle, SharedActivity)]) -> Option<usize> {
-    let all = Vec::from_iter(open.iter().map(|(_, activity)| activity.lock()));
-    let mut weights = BTreeMap::<_, usize>::new();
-    for activity in &all {
-        let weight = if activity.tenant.is_some() { 1 } else { STRANGER_WEIGHT };
-        *weights.entry(&activity.tenant).or_default() += weight;
-    }
-    let (most, _) = weights.into_iter().max_by_key(|(_, weight)| *weight)?;
-    let of_most = all.iter().enumerate().filter(|(_, activity)| activity.tenant == *most);
-    of_most.min_by_key(|(_, activity)| (activity.is_busy, activity.since)).map(|(index, _)| index)
 }
 
 /// Serves until shutdown, and then for at most the grace period.
@@ -244,7 +193,7 @@ async fn converse(
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let activity = activity.clone();
-        let is_pipelined = activity.lock().since.elapsed() < PIPELINED_WITHIN;
+        let is_pipelined = activity.elapsed() < PIPELINED_WITHIN;
         activity.set_busy(true);
         request.extensions_mut().insert(activity.clone());
         let response = router.call(request);
@@ -284,6 +233,8 @@ mod tests {
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::{Notify, watch};
+    use tokio::time::Instant;
+    use tributary_spanmetrics::Tenant;
 
     use super::*;
 

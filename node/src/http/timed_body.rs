@@ -1,7 +1,7 @@
 //! A response body that its client has to read in time.
 //!
 //! A server polls a body only while its client reads. So a body cannot time out by itself, and would hold its memory, its file and its
-//! place among the requests for as long as the client likes. Here a task holds all that, and gives up.
+//! queue slot for as long as the client likes. Here a task holds all that, and gives up.
 
 use std::io;
 use std::pin::pin;

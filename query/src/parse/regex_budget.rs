@@ -1,7 +1,7 @@
 //! Limits the regular expressions of a request before they are compiled.
 //!
 //! The size of a compiled expression is limited by its builder, but not the time until then. That goes into character classes: `\pL` has
-//! hundreds of ranges, and with `(?i)` the cases of each code point in a class are looked up, which takes 10 ms for `\p{Any}`.
+//! hundreds of ranges, and with `(?i)` the cases of each code point in a class are looked up, and `\p{Any}` has over a million.
 
 use std::convert::Infallible;
 

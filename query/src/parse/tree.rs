@@ -56,6 +56,7 @@ mod tests {
             assert!(error(&format!("a{}", " or b".repeat(5_000))).contains("operators"));
             assert!(error(&format!("{}a", "-".repeat(60_000))).contains("operators"));
             assert!(error(&(":1e+".repeat(8_000) + "a")).contains("operators"));
+            assert!(error(&("sum(".repeat(10_000) + &")".repeat(10_000))).contains("nesting"));
             assert!(!accepts(&"sum(".repeat(10_000)) && !accepts(&"a[".repeat(10_000)));
             let regexes = "a=~\"x{9}\",".repeat(1_000);
             assert!(error(&format!("{{{regexes}}}")).contains("regular expressions"));

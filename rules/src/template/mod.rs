@@ -31,7 +31,6 @@ const NAME: &str = "__alert";
 const MAX_MESSAGE_CHARS: usize = 500;
 /// The iterations of all loops in one expansion.
 const MAX_ITERATIONS: u64 = 100_000;
-const MAX_BRANCHES: usize = 100;
 
 pub struct Template {
     text: String,
@@ -75,11 +74,7 @@ impl Template {
         let parse = || {
             // The parser limits the nesting of actions, but recurses without a limit for each `else if`.
             let branches = text.matches("else").count();
-            if branches > MAX_BRANCHES {
-                return Err(format!(
-                    "the template has the word else {branches} times, and {MAX_BRANCHES} are allowed (see docs/limits.md)"
-                ));
-            }
+            Limit::TEMPLATE_BRANCHES.check(branches).map_err(|error| error.to_string())?;
             let template =
                 functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
             // `gotmpl` accepts a missing `end`. The last action is then inside another one.
@@ -309,9 +304,9 @@ mod tests {
             format!("{}{}", "{{if 1}}".repeat(4_000), "{{end}}".repeat(4_000)),
             r#"{{ define "t" }}{{ template "t" }}{{ end }}{{ template "t" }}"#.into(),
         ] {
-            if Template::parse(&template).is_ok() {
-                expand(&template);
-            }
+            let is_refused = Template::parse(&template).is_err()
+                || matches!(expand(&template), Expansion::Failed(_));
+            assert!(is_refused, "{template:.40}");
         }
     }
 }

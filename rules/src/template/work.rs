@@ -1,7 +1,7 @@
 //! Counts the work of a template, and ends it at the limit.
 //!
 //! The rewritten template passes each value that it computes to [`VALUE`], and calls [`STEP`] in each body. A unit of work is about a
-//! byte that is written, or a nanosecond. The functions of `gotmpl` get no context, so the count belongs to the thread.
+//! byte that is written. The functions of `gotmpl` get no context, so the count belongs to the thread.
 
 use std::cell::Cell;
 

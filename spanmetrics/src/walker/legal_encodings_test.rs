@@ -329,9 +329,9 @@ proptest! {
         let warm = WARM.with_borrow_mut(|warm| {
             if seed % 7 == 0 {
                 // Occasionally the group table is full.
-                warm.groups.set_limit(0);
+                warm.groups.set_memory(0, 0);
                 warm.fold(&bytes, Encoding::Protobuf, &tenant).expect("legal");
-                warm.groups.set_limit(1 << 20);
+                warm.groups.set_memory(usize::MAX, 0);
             }
             if seed % 50 == 0 {
                 warm.groups.retire(|slot| slot.0 % 2 == 0);

@@ -9,6 +9,7 @@ use prost::Message;
 use super::oracle_test::{Folded, NOW, SECOND, TestWalker};
 use super::{Config, Encoding, MAX_CELLS, Tenant, WalkError};
 use crate::group::{SpanKind, StatusCode};
+use crate::group_table::TenantLimits;
 use crate::window::WindowEnd;
 
 pub(super) fn attribute(key: &str, value: Value) -> KeyValue {
@@ -189,9 +190,10 @@ fn totals_stay_exact_beyond_the_limit_of_groups() {
 #[test]
 fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
     let bytes = request(vec![span("a", NOW, NOW), span("b", NOW, NOW)]).encode_to_vec();
-    let mut test_walker = TestWalker::with_limit(&Config::default(), 1);
+    let mut test_walker = TestWalker::new(&Config::default());
     let mut overflowed = |limit| {
-        test_walker.groups.set_limit(limit);
+        let by_tenant = [(Tenant::default(), limit)].into();
+        test_walker.groups.set_tenant_limits(TenantLimits { by_tenant, is_shared: false });
         test_walker
             .fold(&bytes, Encoding::Protobuf, &Tenant::default())
             .expect("decodes")

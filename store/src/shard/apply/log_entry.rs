@@ -4,6 +4,7 @@
 //! entry: the data that it hides is told from later data by the number of the entry.
 
 use bytes::Bytes;
+use tributary_journal::message::inflated_bytes;
 use tributary_proto::{Ack, ProposeError};
 use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
 
@@ -68,6 +69,14 @@ impl LogEntry {
         };
         Ok(LogEntry { leader, content })
     }
+
+    /// The length of its commands once the batches of edges are decompressed.
+    pub(crate) fn inflated_bytes(&self) -> usize {
+        let EntryContent::Commands(commands) = &self.content else { return 0 };
+        let mut r = Reader::new(commands);
+        let records = std::iter::from_fn(|| r.bytes().ok());
+        records.map(|record| inflated_bytes(record).max(record.len())).sum()
+    }
 }
 
 /// Whether a command has to be alone in its entry.
@@ -98,9 +107,30 @@ pub(crate) fn decode_commands(encoded: &Bytes) -> Result<Vec<TimestampedCommand>
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::{BootId, EdgeId, ProducerId, ProducerMessage, Seq};
+    use tributary_proto::{
+        BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    };
 
     use super::*;
+
+    #[test]
+    fn a_compressed_entry_counts_with_its_inflated_length() {
+        let batch = DeltaBatch {
+            producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) },
+            shard: ShardId(0),
+            seq: Seq(1),
+            digest: Digest(0),
+            watermark_ms: 0,
+            payload: vec![0; 1 << 20].into(),
+        };
+        let command = ShardCommand::from(ProducerMessage::Batch(batch)).into();
+        let mut w = Writer::new();
+        (0..3).for_each(|_| push_command(&command, &mut w));
+        let content = EntryContent::Commands(w.into_bytes().into());
+        let entry = LogEntry { leader: Leader { term: 1, node: 1 }, content };
+        assert!(entry.encode().len() < 1000);
+        assert_eq!(entry.inflated_bytes(), 3 << 20);
+    }
 
     #[test]
     fn entries_round_trip() {

@@ -39,8 +39,8 @@ use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
-/// Merging a byte of the head takes about this many times less time than applying a byte of an entry.
-const HEAD_MERGE_SPEEDUP: usize = 16;
+/// This many bytes of the head count as one byte of an entry in the estimate of how long the entry takes to apply.
+const HEAD_BYTES_PER_ENTRY_BYTE: usize = 16;
 /// Time without new commands after which the writer also does optional compaction.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
@@ -265,7 +265,8 @@ impl ShardService {
         let id = EntryId { index: index.0, hash: xxh3_64(record) };
         let is_skipped = self.consensus.is_skipped(self.options.shard, id);
         // A batch may have to be merged with all of the head.
-        let bytes = record.len() + self.state.view.head.bytes() / HEAD_MERGE_SPEEDUP;
+        let bytes =
+            entry.inflated_bytes() + self.state.view.head.bytes() / HEAD_BYTES_PER_ENTRY_BYTE;
         let apply = AssertUnwindSafe(|| self.state.apply_entry(&self.options, &entry, is_skipped));
         let applied = off_runtime_if_large(bytes, || catch_unwind(apply))
             .map_err(|panic| ShardError::of_panic(Some(id), &*panic))?
