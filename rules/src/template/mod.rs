@@ -299,7 +299,6 @@ mod tests {
         for template in [
             format!("{{{{ {}1{} }}}}", "(".repeat(30_000), ")".repeat(30_000)),
             format!("{{{{ $labels{} }}}}", ".a".repeat(30_000)),
-            format!("{{{{ 1{} }}}}", "|not".repeat(15_000)),
             format!("{{{{if 0}}}}{}{{{{end}}}}", "{{else if 0}}".repeat(5_000)),
             format!("{}{}", "{{if 1}}".repeat(4_000), "{{end}}".repeat(4_000)),
             r#"{{ define "t" }}{{ template "t" }}{{ end }}{{ template "t" }}"#.into(),
@@ -308,5 +307,8 @@ mod tests {
                 || matches!(expand(&template), Expansion::Failed(_));
             assert!(is_refused, "{template:.40}");
         }
+        // A pipeline is a flat list, so its length needs no limit of its own.
+        let pipeline = format!("{{{{ 1{} }}}}", "|not".repeat(15_000));
+        assert!(!matches!(expand(&pipeline), Expansion::Failed(_)));
     }
 }
