@@ -80,13 +80,13 @@ e2e: build ## the real binary, end to end: ARGS="answers demo" picks themes, ARG
 	@.ci/setup e2e; $(WITH_ENV); testing/e2e/run $(ARGS)
 
 web: ## build web/dist, which is committed, from web/src; needs Node.js
-	@.ci/setup web; cd web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
+	@.ci/setup web; cd node/web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
 
 web-test: $(BINARY) ## types and formatting of the page, that web/dist is current, and its tests in Chromium
 	@.ci/setup web-test; $(WITH_ENV); export TRIBUTARY_BIN=$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}; \
-	    copy=$$(mktemp -d); trap 'rm -r "$$copy"' EXIT; tar -C web --exclude node_modules -c . | tar -C "$$copy" -x; cd "$$copy"; \
+	    copy=$$(mktemp -d); trap 'rm -r "$$copy"' EXIT; tar -C node/web --exclude node_modules -c . | tar -C "$$copy" -x; cd "$$copy"; \
 	    npm ci --ignore-scripts --no-audit --no-fund; npm run check; npm run build; \
-	    diff -rq dist "$(CURDIR)/web/dist" || { echo "web/dist is not current: run 'make web', and commit it"; exit 1; }; npm test
+	    diff -rq dist "$(CURDIR)/node/web/dist" || { echo "web/dist is not current: run 'make web', and commit it"; exit 1; }; npm test
 
 page: $(BINARY) ## the page with HotROD and Jaeger, planted incidents and load, one script of testing/page: ARGS="causes"
 	@.ci/setup web-test; $(WITH_ENV); [ -e web/node_modules ] || $(MAKE) web; testing/page/$(or $(ARGS),causes)

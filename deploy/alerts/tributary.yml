@@ -1,4 +1,4 @@
-# The alerts of a cluster about itself. They are built into the program; docs/operations.md says what to do about each.
+# The alerts of a cluster about itself. They are built into the program; docs/guides/operations.md says what to do about each.
 #
 # A node that stops writes no stale markers, so its last samples would count for five minutes. Gauges are therefore read
 # with last_over_time(...[1m]). A node that is away delivers no metrics, so the alerts about it use those of the cores.
@@ -15,7 +15,7 @@ groups:
         annotations:
           summary: "The cluster evaluates its rules and sends its alerts."
           description: "This alert always fires. If it stops arriving, other alerts do not arrive either."
-          runbook: docs/operations.md#tributarywatchdog
+          runbook: docs/guides/operations.md#tributarywatchdog
 
   - name: tributary-edges
     interval: 15s
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "The edge {{ $labels.edge }} is more than two minutes behind."
           description: "The edge is stopped, is cut off, or is sending a backlog. Queries lack its latest counts."
-          runbook: docs/operations.md#tributaryedgebehind
+          runbook: docs/guides/operations.md#tributaryedgebehind
 
       - alert: TributaryRegionBehind
         expr: min by (region) (last_over_time(tributary_cluster_edge_lag_seconds{region!=""}[1m])) > 120
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "All edges of the region {{ $labels.region }} are behind."
           description: "Queries and rules lack the latest counts of the whole region."
-          runbook: docs/operations.md#tributaryregionbehind
+          runbook: docs/guides/operations.md#tributaryregionbehind
 
       - alert: TributaryRequestsRefused
         expr: |
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses spans, with the reason {{ $labels.reason }}."
           description: "The node cannot take all requests. Spans are lost once their exporters stop retrying."
-          runbook: docs/operations.md#tributaryrequestsrefused
+          runbook: docs/guides/operations.md#tributaryrequestsrefused
 
       - alert: TributaryRequestsInvalid
         expr: |
@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: "Clients keep sending requests that are refused with the reason {{ $labels.reason }}."
           description: "Exporters do not retry these requests, so their spans are lost."
-          runbook: docs/operations.md#tributaryrequestsinvalid
+          runbook: docs/guides/operations.md#tributaryrequestsinvalid
 
       - alert: TributarySpansDropped
         expr: sum by (instance, reason) (increase(tributary_edge_spans_dropped_total[2m])) > 0
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops spans, with the reason {{ $labels.reason }}."
           description: "The spans end too long ago or too far ahead. The clock of a client or of the node is probably wrong."
-          runbook: docs/operations.md#tributaryspansdropped
+          runbook: docs/guides/operations.md#tributaryspansdropped
 
       - alert: TributaryGroupsOverflowing
         expr: sum by (instance, reason) (increase(tributary_edge_spans_overflowed_total[2m])) > 0
@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
           description: "There are too many groups. New ones lose their span names and dimensions."
-          runbook: docs/operations.md#tributarygroupsoverflowing
+          runbook: docs/guides/operations.md#tributarygroupsoverflowing
 
       - alert: TributaryBatchesLost
         expr: |
@@ -97,7 +97,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not deliver some of its batches."
           description: "A shard has rejected them for good, or they were damaged. Their counts may be lost."
-          runbook: docs/operations.md#tributarybatcheslost
+          runbook: docs/guides/operations.md#tributarybatcheslost
 
       - alert: TributaryTenantAtLimit
         expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m])) > 0
@@ -107,7 +107,7 @@ groups:
         annotations:
           summary: "The tenant {{ $labels.tenant }} is above a limit or its share."
           description: "Requests of the tenant have been refused for five minutes."
-          runbook: docs/operations.md#tributarytenantatlimit
+          runbook: docs/guides/operations.md#tributarytenantatlimit
 
       # OTLP metrics and logs are left out: many SDKs send them by default. The web UI and the log name them.
       - alert: TributarySamplesRejected
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "Samples of the tenant {{ $labels.tenant }} are rejected: {{ $labels.reason }}."
           description: "Remote write requests have had samples that cannot be stored for five minutes. Senders do not repeat them."
-          runbook: docs/operations.md#tributarysamplesrejected
+          runbook: docs/guides/operations.md#tributarysamplesrejected
 
   - name: tributary-nodes
     interval: 15s
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "The core {{ $labels.core }} answers no other core."
           description: "Its shards have one replica less. If a second core fails, some of them may stop."
-          runbook: docs/operations.md#tributarycoredown
+          runbook: docs/guides/operations.md#tributarycoredown
 
       # The core with the wrong clock sees all others as wrong, but these agree with each other.
       - alert: TributaryCoreClockWrong
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.core }} differs from those of all other cores."
           description: "The difference is more than 30 seconds. Queries that this core answers use the wrong time."
-          runbook: docs/operations.md#tributarycoreclockwrong
+          runbook: docs/guides/operations.md#tributarycoreclockwrong
 
       - alert: TributaryNodeRestarting
         expr: max by (instance) (resets(tributary_probe_rounds_total[15m])) > 3
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps restarting."
           description: "The node has restarted more than three times in 15 minutes."
-          runbook: docs/operations.md#tributarynoderestarting
+          runbook: docs/guides/operations.md#tributarynoderestarting
 
       - alert: TributaryPortDown
         expr: max by (job, instance) (last_over_time(up{job=~"tributary(-.+)?"}[1m])) == 0
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "The port {{ $labels.instance }} does not answer."
           description: "The node runs, but its probes of this port fail. Clients probably fail too."
-          runbook: docs/operations.md#tributaryportdown
+          runbook: docs/guides/operations.md#tributaryportdown
 
       - alert: TributaryQueriesFailing
         expr: |
@@ -173,7 +173,7 @@ groups:
         annotations:
           summary: "More than 5 % of the requests to the query API fail."
           description: "They time out, find the cluster unavailable, or meet an internal error."
-          runbook: docs/operations.md#tributaryqueriesfailing
+          runbook: docs/guides/operations.md#tributaryqueriesfailing
 
   - name: tributary-shards
     interval: 15s
@@ -187,7 +187,7 @@ groups:
         annotations:
           summary: "Some shards have no leader."
           description: "These shards take no counts, which wait at the edges."
-          runbook: docs/operations.md#tributaryshardswithoutleader
+          runbook: docs/guides/operations.md#tributaryshardswithoutleader
 
       # In an upgrade, one core after the other is catching up.
       - alert: TributaryShardsUnderReplicated
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "Some shards lack a current replica."
           description: "A core is away, is catching up, or has damaged replicas. Another failure may stop these shards."
-          runbook: docs/operations.md#tributaryshardsunderreplicated
+          runbook: docs/guides/operations.md#tributaryshardsunderreplicated
 
       - alert: TributaryShardFailed
         expr: max by (instance) (last_over_time(tributary_store_failed_shards[1m])) > 0
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has shards that are damaged or cannot be read."
           description: "The core has not been able to reopen them, or to copy them from another core."
-          runbook: docs/operations.md#tributaryshardfailed
+          runbook: docs/guides/operations.md#tributaryshardfailed
 
       - alert: TributaryLeadersUnstable
         expr: |
@@ -222,7 +222,7 @@ groups:
         annotations:
           summary: "The leaders of the shards keep changing."
           description: "Each election pauses the writes of a shard. The network, a disk or a core is probably too slow."
-          runbook: docs/operations.md#tributaryleadersunstable
+          runbook: docs/guides/operations.md#tributaryleadersunstable
 
   - name: tributary-disks
     interval: 15s
@@ -238,7 +238,7 @@ groups:
         annotations:
           summary: "Less than 10 % of the disk of {{ $labels.instance }} is free."
           description: "Enlarge the disk with the data folder before it is full."
-          runbook: docs/operations.md#tributarydiskspacelow
+          runbook: docs/guides/operations.md#tributarydiskspacelow
 
       # This is twice the reserve at which shards refuse counts, and with them the samples that this alert needs.
       - alert: TributaryDiskNearlyFull
@@ -253,7 +253,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
           description: "The node will soon be unable to take counts."
-          runbook: docs/operations.md#tributarydisknearlyfull
+          runbook: docs/guides/operations.md#tributarydisknearlyfull
 
       - alert: TributaryDiskSlow
         expr: |
@@ -267,7 +267,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow."
           description: "Writing and syncing takes more than half a second on average, and clients wait for it."
-          runbook: docs/operations.md#tributarydiskslow
+          runbook: docs/guides/operations.md#tributarydiskslow
 
       - alert: TributaryDiskWritesFailing
         expr: |
@@ -281,7 +281,7 @@ groups:
         annotations:
           summary: "Writes to the disk of {{ $labels.instance }} have failed."
           description: "The journal or a shard could not write in the last five minutes. The disk is full or faulty."
-          runbook: docs/operations.md#tributarydiskwritesfailing
+          runbook: docs/guides/operations.md#tributarydiskwritesfailing
 
       - alert: TributaryDataDamaged
         expr: |
@@ -294,7 +294,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damaged records on its disk."
           description: "Records of the journal or of the shards' log could not be read. Counts may be lost."
-          runbook: docs/operations.md#tributarydatadamaged
+          runbook: docs/guides/operations.md#tributarydatadamaged
 
   - name: tributary-links
     interval: 15s
@@ -312,7 +312,7 @@ groups:
         annotations:
           summary: "Some cores that run cannot reach each other."
           description: "The query tributary_core_up == 0 shows which cores do not hear which."
-          runbook: docs/operations.md#tributarycorelinkbroken
+          runbook: docs/guides/operations.md#tributarycorelinkbroken
 
       # The highest value of the last day stands for the lifetime, which is a setting. Nodes renew after half of it.
       - alert: TributaryCertificateNotRenewed
@@ -327,7 +327,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not renewed its certificate."
           description: "Less than a quarter of its lifetime is left. Once it has expired, the node cannot reach the cores."
-          runbook: docs/operations.md#tributarycertificatenotrenewed
+          runbook: docs/guides/operations.md#tributarycertificatenotrenewed
 
       - alert: TributaryProtocolErrors
         expr: sum(increase(tributary_link_protocol_errors_total[15m])) > 0
@@ -336,7 +336,7 @@ groups:
         annotations:
           summary: "Nodes get answers that the protocol does not allow."
           description: "Their releases do not fit together, or there is a bug."
-          runbook: docs/operations.md#tributaryprotocolerrors
+          runbook: docs/guides/operations.md#tributaryprotocolerrors
 
       # The offset gives a change a minute to reach all nodes.
       - alert: TributaryDirectoryBehind
@@ -349,7 +349,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses outdated tenants and keys."
           description: "The node refuses new keys, and still accepts revoked ones."
-          runbook: docs/operations.md#tributarydirectorybehind
+          runbook: docs/guides/operations.md#tributarydirectorybehind
 
   - name: tributary-rollouts
     interval: 15s
@@ -362,7 +362,7 @@ groups:
         annotations:
           summary: "A release has failed on {{ $labels.node }}."
           description: "The release is not tried again, so the rollout has stopped."
-          runbook: docs/operations.md#tributaryreleasefailed
+          runbook: docs/guides/operations.md#tributaryreleasefailed
 
       - alert: TributaryRolloutStuck
         expr: min by (node) (last_over_time(tributary_rollout_has_turn[1m])) == 1
@@ -372,7 +372,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has had its turn to upgrade for ten minutes."
           description: "The node has reported neither success nor failure, and other nodes wait for it."
-          runbook: docs/operations.md#tributaryrolloutstuck
+          runbook: docs/guides/operations.md#tributaryrolloutstuck
 
       - alert: TributaryVersionsDiffer
         expr: |
@@ -384,7 +384,7 @@ groups:
         annotations:
           summary: "Nodes have run different versions for two hours."
           description: "An upgrade was begun and not completed."
-          runbook: docs/operations.md#tributaryversionsdiffer
+          runbook: docs/guides/operations.md#tributaryversionsdiffer
 
   - name: tributary-rules
     interval: 15s
@@ -397,7 +397,7 @@ groups:
         annotations:
           summary: "Rules of the group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
           description: "These rules in {{ $labels.file }} record nothing, and their alerts do not change."
-          runbook: docs/operations.md#tributaryrulesfailing
+          runbook: docs/guides/operations.md#tributaryrulesfailing
 
       - alert: TributaryRulesUnreadable
         expr: max by (tenant) (last_over_time(tributary_rules_unreadable[1m])) > 0
@@ -406,7 +406,7 @@ groups:
         annotations:
           summary: "A rule file or a saved state of the tenant {{ $labels.tenant }} cannot be read."
           description: "The rules of such a file are not evaluated, and the alerts of such a state begin anew."
-          runbook: docs/operations.md#tributaryrulesunreadable
+          runbook: docs/guides/operations.md#tributaryrulesunreadable
 
       # Evaluations wait for about a minute while an edge is late.
       - alert: TributaryRuleGroupBehind
@@ -417,7 +417,7 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} of the tenant {{ $labels.tenant }} is more than three minutes behind."
           description: "The alerts and recorded series of this group in {{ $labels.file }} come late."
-          runbook: docs/operations.md#tributaryrulegroupbehind
+          runbook: docs/guides/operations.md#tributaryrulegroupbehind
 
       - alert: TributaryRuleEvaluationsMissed
         expr: sum(increase(tributary_rule_group_iterations_missed_total[5m])) > 0
@@ -427,7 +427,7 @@ groups:
         annotations:
           summary: "Evaluations of rules keep being skipped."
           description: "Recorded series have gaps, and short faults may cause no alert."
-          runbook: docs/operations.md#tributaryruleevaluationsmissed
+          runbook: docs/guides/operations.md#tributaryruleevaluationsmissed
 
   - name: tributary-notifications
     interval: 15s
@@ -440,7 +440,7 @@ groups:
         annotations:
           summary: "Alerts cannot be sent to {{ $labels.alertmanager }}."
           description: "Requests to this Alertmanager have been failing for five minutes."
-          runbook: docs/operations.md#tributarynotificationsfailing
+          runbook: docs/guides/operations.md#tributarynotificationsfailing
 
       - alert: TributaryNotificationsDropped
         expr: sum by (alertmanager) (increase(tributary_notifications_dropped_total[10m])) > 0
@@ -449,4 +449,4 @@ groups:
         annotations:
           summary: "Alerts for {{ $labels.alertmanager }} were dropped."
           description: "This Alertmanager has not received some alerts of the last ten minutes."
-          runbook: docs/operations.md#tributarynotificationsdropped
+          runbook: docs/guides/operations.md#tributarynotificationsdropped

@@ -1,4 +1,4 @@
-# The configuration of all nodes in compose.yaml. docs/configuration.md describes the fields.
+# The configuration of all nodes in compose.yaml. docs/reference/configuration.md describes the fields.
 listen:
   address: 0.0.0.0
   without_tls: true

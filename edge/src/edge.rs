@@ -8,8 +8,8 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_journal::disk::Files;
 use tributary_journal::log::streams::StreamsService;
 use tributary_journal::log::{self, Index, SegmentLog};
+use tributary_model::GroupTable;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
-use tributary_spanmetrics::GroupTable;
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::edge_id;

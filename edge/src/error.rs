@@ -4,7 +4,7 @@ use thiserror::Error;
 use tributary_journal::disk::DiskError;
 use tributary_journal::log::streams::StreamError;
 use tributary_journal::log::{Index, LogError};
-use tributary_spanmetrics::codec::DecodeError;
+use tributary_model::codec::DecodeError;
 
 /// Why an edge could not be opened, or could not flush its windows.
 #[derive(Debug, Error)]

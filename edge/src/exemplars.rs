@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use tributary_proto::ShardId;
-use tributary_spanmetrics::{
+use tributary_model::{
     Exemplar, ExemplarsByGroup, GroupId, GroupTable, RequestDeltas, encode_exemplars,
 };
+use tributary_proto::ShardId;
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
@@ -86,7 +86,7 @@ impl OpenExemplars {
 
 #[cfg(test)]
 mod tests {
-    use tributary_spanmetrics::{
+    use tributary_model::{
         GroupIndex, GroupNumber, Layout, SpanIds, Tenant, WindowEnd, decode_exemplars,
     };
 

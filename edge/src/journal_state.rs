@@ -16,12 +16,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use tracing::warn;
 use tributary_journal::log::Index;
-use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
-use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
-use tributary_spanmetrics::{
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{
     DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, RequestSamples,
     Totals, WindowDeltas, WindowEnd,
 };
+use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::record::{

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
+use tributary_model::{BATCH_TARGET_BYTES, ConfigVersion, Group, Tenant};
 use tributary_proto::{BootId, EdgeId};
-use tributary_spanmetrics::{BATCH_TARGET_BYTES, ConfigVersion, Group, Tenant};
 
 use super::*;
 use crate::answer::TraceAnswer;
@@ -287,7 +287,7 @@ fn an_acknowledged_flush_with_some_of_its_requests_trimmed_changes_nothing() {
 #[test]
 fn many_samples_are_cut_into_parts() {
     let (mut state, long) = (TestEdge::new().state, "x".repeat(10_000));
-    let mut samples = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+    let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
     for number in 0..1000 {
         samples.add(&mut vec![("a", &number.to_string()), ("b", &long)], &[(1, 1.0.into())]);
     }
@@ -301,7 +301,7 @@ fn many_samples_are_cut_into_parts() {
 fn many_points_of_one_series_are_cut_into_parts() {
     let mut state = TestEdge::new().state;
     for request in 0..40 {
-        let mut samples = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         let times = request * 10_000..(request + 1) * 10_000;
         samples.add(&mut vec![("a", "b")], &Vec::from_iter(times.map(|time| (time, 1.0.into()))));
         state.merge_samples(Index(request as u64), producer(1), samples.finish());

@@ -25,8 +25,8 @@ use tributary_journal::log::Index;
 use tributary_journal::log::streams::{
     self, MIN_SEGMENTS, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
 };
+use tributary_model::DeltaSet;
 use tributary_proto::{ProducerMessage, ShardId, off_runtime_if_large};
-use tributary_spanmetrics::DeltaSet;
 
 use crate::journal_state::batch;
 use crate::metrics::EdgeMetrics;

@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tributary_journal::log::Index;
-use tributary_proto::{ProducerId, Seq, ShardId};
-use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
-use tributary_spanmetrics::{
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{
     ConfigVersion, Group, GroupNumber, Layout, RequestDeltas, RequestSamples, Tenant,
 };
+use tributary_proto::{ProducerId, Seq, ShardId};
 
 use crate::answer::TraceAnswer;
 use crate::dedup::{Fingerprint, Uptime};
@@ -382,8 +382,8 @@ fn decode_last_seqs(r: &mut Reader<'_>) -> Result<LastSeqs, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tributary_model::{GroupIndex, Labels, LayoutId, SpanKind, StatusCode, WindowEnd};
     use tributary_proto::{BootId, EdgeId};
-    use tributary_spanmetrics::{GroupIndex, Labels, LayoutId, SpanKind, StatusCode, WindowEnd};
 
     fn records() -> [Record; 10] {
         let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
@@ -419,7 +419,7 @@ mod tests {
         let window = deltas.add_window(WindowEnd(10_000));
         deltas.add_cell(GroupIndex(0), GroupNumber(300), window, 2, 12);
         let request = Record::decode(&header.record(&deltas)).expect("its own");
-        let mut content = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        let mut content = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         content.add(&mut vec![("a", "b")], &[(1, 2.0.into())]);
         let content = content.finish();
         [

@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tributary_model::codec::Reader;
+use tributary_model::{Definition, Group, GroupIndex, GroupTable, Layout, LayoutId, RequestDeltas};
 use tributary_proto::ProducerId;
-use tributary_spanmetrics::codec::Reader;
-use tributary_spanmetrics::{
-    Definition, Group, GroupIndex, GroupTable, Layout, LayoutId, RequestDeltas,
-};
 
 use crate::record::{DefinitionsRecord, GroupDefinition, Record};
 
@@ -117,9 +115,9 @@ fn group_definition(of: &Definition<'_>) -> GroupDefinition {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::codec::Writer;
+    use tributary_model::{Labels, Tenant, WindowEnd};
     use tributary_proto::{BootId, EdgeId};
-    use tributary_spanmetrics::codec::Writer;
-    use tributary_spanmetrics::{Labels, Tenant, WindowEnd};
 
     use super::*;
 

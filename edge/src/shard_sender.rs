@@ -17,11 +17,11 @@ use tracing::{error, warn};
 use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
+use tributary_model::DeltaSet;
 use tributary_proto::{
     Ack, Clock, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
     Shards, Shutdown,
 };
-use tributary_spanmetrics::DeltaSet;
 
 use crate::metrics::EdgeMetrics;
 use crate::outbox::Outbox;
@@ -217,7 +217,7 @@ impl ShardSender {
                 // data that it had acknowledged.
                 Ok(Ack::OutOfSequence(from)) => {
                     log_next = Instant::now() + LOG_EVERY;
-                    error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: restore it from an export or a replica, or let it resume without the lost data (docs/backup.md)");
+                    error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: restore it from an export or a replica, or let it resume without the lost data (docs/guides/backup.md)");
                     None
                 }
                 Err(reason @ ProposeError::Unavailable { .. }) => {

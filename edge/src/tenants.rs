@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use tributary_access::{
     Access, Account, Directory, Histogram, Limits, MetricRules, OverLimit, QueueShare, Volume,
 };
-use tributary_spanmetrics::{Config, GroupTable, Layout, Tenant, TenantLimits};
+use tributary_model::{Config, GroupTable, Layout, Tenant, TenantLimits};
 
 use crate::dedup::{Dedup, RunningTime};
 use crate::metrics::EdgeMetrics;

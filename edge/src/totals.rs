@@ -18,12 +18,12 @@
 use std::collections::BTreeMap;
 
 use tokio::sync::{mpsc, oneshot};
-use tributary_proto::ProducerId;
-use tributary_spanmetrics::codec::Reader;
-use tributary_spanmetrics::{
+use tributary_model::codec::Reader;
+use tributary_model::{
     Definition, Delta, Group, GroupId, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId,
     Tenant,
 };
+use tributary_proto::ProducerId;
 
 use crate::journal_state::JournalState;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_journal::log::Index;
+use tributary_model::codec::Writer;
+use tributary_model::{Interned, RequestDeltas, SPAN_WEIGHT, WindowEnd};
 use tributary_proto::{BootId, EdgeId};
-use tributary_spanmetrics::codec::Writer;
-use tributary_spanmetrics::{Interned, RequestDeltas, SPAN_WEIGHT, WindowEnd};
 
 use super::*;
 use crate::record::{FlushScope, Record};

@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 
 use tributary_journal::log::Index;
-use tributary_spanmetrics::{
-    GroupTable, Layout, RequestDeltas, RequestSamples, WindowDeltas, WindowEnd,
-};
+use tributary_model::{GroupTable, Layout, RequestDeltas, RequestSamples, WindowDeltas, WindowEnd};
 
 use crate::record::FlushScope;
 
@@ -113,7 +111,7 @@ fn takes(scope: FlushScope, watermark_ms: i64, end: WindowEnd) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_spanmetrics::{GroupIndex, GroupNumber, Tenant};
+    use tributary_model::{GroupIndex, GroupNumber, Tenant};
 
     fn request(ends: &[i64]) -> RequestDeltas {
         let mut request = RequestDeltas::new(Layout::default().id());
@@ -178,7 +176,7 @@ mod tests {
     #[test]
     fn samples_go_with_the_next_flush() {
         let mut open = OpenWindows::default();
-        let mut with_sample = tributary_spanmetrics::RequestSamplesBuilder::new(&Tenant::default());
+        let mut with_sample = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
         open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));

@@ -25,8 +25,8 @@ use tributary_access::Permission;
 use tributary_edge::{EdgeHandle, Membership, RemoteShards};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
+use tributary_model::Labels;
 use tributary_proto::admin::CoreAddress;
-use tributary_spanmetrics::Labels;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::Config;

@@ -76,7 +76,7 @@ struct NodeArgs {
     /// Number to add to every port
     #[arg(long, value_name = "N", default_value_t = 0)]
     port_offset: u16,
-    /// Configuration file. docs/configuration.md describes its fields
+    /// Configuration file. docs/reference/configuration.md describes its fields
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Derives the memory limits that the configuration file leaves out from the memory of the machine or container

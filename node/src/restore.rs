@@ -68,12 +68,12 @@ async fn fill(export: &Path, data: &Path) -> Result<Restored> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use tributary_model::{DeltaSet, Labels, SeriesId, Tenant};
     use tributary_proto::{
         Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
         Shutdown,
     };
     use tributary_raft::ReplicatedStore;
-    use tributary_spanmetrics::{DeltaSet, Labels, SeriesId, Tenant};
     use tributary_store::Options;
 
     use super::*;

@@ -22,9 +22,9 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_access::Directory;
+use tributary_model::Tenant;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
 use tributary_raft::{Cluster, MetaCommand, RaftGroups, Settings};
-use tributary_spanmetrics::Tenant;
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
 
 #[derive(Clone, Debug)]

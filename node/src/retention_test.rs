@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use tokio::sync::watch;
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, WindowEnd};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, Shutdown,
@@ -10,7 +11,6 @@ use tributary_proto::{
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
-use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, WindowEnd};
 use tributary_store::{MatchOp, Matcher};
 
 use super::*;

@@ -11,13 +11,13 @@ use axum::routing::get;
 use tower_http::compression::CompressionLayer;
 use xxhash_rust::xxh3::xxh3_64;
 
-const HTML: &str = include_str!("../../web/index.html");
+const HTML: &str = include_str!("../web/index.html");
 /// The name, the type and the content of each file.
 const ASSETS: [(&str, &str, &str); 4] = [
-    ("page.js", "text/javascript", include_str!("../../web/dist/page.js")),
-    ("page.css", "text/css", include_str!("../../web/dist/page.css")),
-    ("editor.js", "text/javascript", include_str!("../../web/dist/editor.js")),
-    ("licenses.txt", "text/plain", include_str!("../../web/dist/licenses.txt")),
+    ("page.js", "text/javascript", include_str!("../web/dist/page.js")),
+    ("page.css", "text/css", include_str!("../web/dist/page.css")),
+    ("editor.js", "text/javascript", include_str!("../web/dist/editor.js")),
+    ("licenses.txt", "text/plain", include_str!("../web/dist/licenses.txt")),
 ];
 /// The paths of the views. All are on one level, so that relative links work behind a proxy that adds a prefix.
 const VIEWS: [&str; 6] = ["/", "/service", "/alerts", "/query", "/graph", "/cluster"];

@@ -10,8 +10,8 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
 use tributary_edge::TraceAnswer;
+use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
-use tributary_spanmetrics::Tenant;
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
 use crate::oracle::{FUTURE_S, LATENESS_S, Limits, SentSpan};

@@ -1,4 +1,4 @@
-"""What an operator does to a running cluster, with the commands of docs/cluster.md."""
+"""What an operator does to a running cluster, with the commands of docs/guides/cluster.md."""
 import signal
 import time
 

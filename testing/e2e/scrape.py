@@ -207,7 +207,7 @@ class Prometheus:
 
 @contextlib.contextmanager
 def prometheus(directory, target):
-    """One that scrapes `localhost:target` every second, as docs/metrics.md says."""
+    """One that scrapes `localhost:target` every second, as docs/reference/metrics.md says."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]

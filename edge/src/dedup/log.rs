@@ -19,7 +19,7 @@ use thiserror::Error;
 use tracing::warn;
 use tributary_journal::disk::Files;
 use tributary_journal::log::{self, Index, LogError, SegmentLog};
-use tributary_spanmetrics::codec::{DecodeError, Reader, Writer};
+use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::{AnsweredRequest, Dedup, Fingerprint, Uptime};
 use crate::answer::TraceAnswer;

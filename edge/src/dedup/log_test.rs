@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_spanmetrics::codec::hex;
+use tributary_model::codec::hex;
 
 use super::*;
 use crate::dedup::{Dedup, Options, Registration};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use tributary_access::{KeyPolicy, Permission, Scope};
+use tributary_model::{Encoding, Tenant};
 use tributary_proto::off_runtime_if_large;
-use tributary_spanmetrics::{Encoding, Tenant};
 
 use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
 use super::count;

@@ -6,7 +6,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use prost::Message;
 use serde_json::json;
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use super::signal::Signal;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use serde_json::json;
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use super::reject_reason::RejectReason;
 

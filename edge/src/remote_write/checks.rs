@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use tributary_access::{Account, Limits, SeriesLimits};
-use tributary_spanmetrics::{
+use tributary_model::{
     Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SeriesId, Tenant,
 };
 

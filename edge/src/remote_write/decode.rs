@@ -2,11 +2,11 @@
 
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use tributary_proto::off_runtime_if_large;
-use tributary_spanmetrics::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
-use tributary_spanmetrics::{
+use tributary_model::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
+use tributary_model::{
     Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue, day_of,
 };
+use tributary_proto::off_runtime_if_large;
 
 use super::checks::{Rejected, SeriesChecks};
 
@@ -234,7 +234,7 @@ mod tests {
     use http::HeaderValue;
     use prost::encoding::{bytes, double, int64, uint32};
     use tributary_access::{Access, Limits};
-    use tributary_spanmetrics::Tenant;
+    use tributary_model::Tenant;
 
     use tributary_proto::DAY_MS;
 

@@ -14,8 +14,8 @@ use tokio::time::{Instant, Sleep};
 use tributary_journal::log::{Index, LogError, SegmentLog};
 #[cfg(feature = "plants")]
 use tributary_journal::plants::{self, Plant};
+use tributary_model::GroupTable;
 use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
-use tributary_spanmetrics::GroupTable;
 
 mod flushing;
 mod journal;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_model::{DeltaSet, GroupContent};
 use tributary_oracle::{Delta, Series, Tally, WindowEnd, kind_name, status_name};
-use tributary_spanmetrics::{DeltaSet, GroupContent};
 
 use crate::sent::{Sent, SentSpan};
 

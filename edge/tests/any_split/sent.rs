@@ -3,7 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use tributary_edge::Sample;
-use tributary_spanmetrics::{Labels, Tenant};
+use tributary_model::{Labels, Tenant};
 
 /// When the world begins: in the middle of a window.
 pub(crate) const BASE_NS: u64 = 1_780_000_003_210_987_654;

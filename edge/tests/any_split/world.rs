@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, SampleDelivery, TraceRequest};
+use tributary_model::{Config, DeltaSet, Encoding, Labels, Tenant};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Clock, Digest, EdgeId, ProducerId, Shards, Shutdown};
-use tributary_spanmetrics::{Config, DeltaSet, Encoding, Labels, Tenant};
 use tributary_store::{StoreHandle, View};
 
 use crate::expected::REGION;

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use tributary_model::DeltaSet;
 use tributary_proto::{
     Ack, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
 };
-use tributary_spanmetrics::DeltaSet;
 
 pub(crate) const SHARDS: u16 = 4;
 

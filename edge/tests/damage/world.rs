@@ -21,9 +21,9 @@ use tributary_edge::{
 };
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Encoding, Labels, Tenant};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
-use tributary_spanmetrics::{Encoding, Labels, Tenant};
 
 use crate::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::journal::{DIR, Folder};

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tributary_edge::{IngestError, Options, TraceRequest};
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
-use tributary_spanmetrics::{SPAN_WEIGHT, Tenant};
+use tributary_model::{SPAN_WEIGHT, Tenant};
 
 use crate::world::{BASE_NS, World, numbered_request};
 

@@ -1,8 +1,8 @@
 //! Groups with many labels: their definitions are split, so that records and syncs stay within their limits.
 
 use tributary_edge::{Options, TraceRequest};
+use tributary_model::Config;
 use tributary_proto::Clock;
-use tributary_spanmetrics::Config;
 
 use crate::world::{World, request};
 

@@ -20,12 +20,12 @@ use tributary_edge::{
 };
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Encoding, SPAN_WEIGHT, Tenant};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
     Ack, BootId, Clock, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
-use tributary_spanmetrics::{Encoding, SPAN_WEIGHT, Tenant};
 use tributary_store::StoreHandle;
 
 pub(crate) const IDENTITY: BootIdentity =

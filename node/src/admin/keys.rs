@@ -2,10 +2,10 @@
 
 use tonic::Status;
 use tributary_access::{DirectoryChange, Fingerprint, Key, Role, Scope, new_secret};
+use tributary_model::Tenant;
 use tributary_proto::Clock;
 use tributary_proto::admin::{CreateKeyRequest, DirectoryChanged, KeyInfo};
 use tributary_raft::{Cluster, MetaCommand};
-use tributary_spanmetrics::Tenant;
 
 use super::changes::{change, change_directory};
 use crate::clock::SystemClock;

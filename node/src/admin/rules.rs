@@ -1,11 +1,11 @@
 //! What `tributary ctl rule` and `tributary ctl slo` ask.
 
 use tonic::Status;
+use tributary_model::Tenant;
 use tributary_proto::admin::{
     BackfillRequest, BackfillStatus, ListRulesAnswer, RuleGap, RuleGroupStatus,
 };
 use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules, RulesError};
-use tributary_spanmetrics::Tenant;
 
 use super::changes::refusal;
 

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use tonic::Status;
 use tributary_access::{DirectoryChange, Key, Role};
+use tributary_model::{Naming, Tenant};
 use tributary_proto::admin::{ApplyTenantRequest, DirectoryChanged, TenantStatus, TenantUse};
 use tributary_proto::{Clock, DAY_MS};
 use tributary_raft::{Cluster, MetaCommand};
 use tributary_rules::Rules;
-use tributary_spanmetrics::{Naming, Tenant};
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use super::changes::{change, change_directory};

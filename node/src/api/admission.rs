@@ -20,8 +20,8 @@ use axum::response::Response;
 use futures::stream;
 use tokio::time::{Instant, timeout};
 use tributary_access::{Access, Account, Caller, FairSlots, Permission, Scope, Share, Slot};
+use tributary_model::Tenant;
 use tributary_query::Error as QueryError;
-use tributary_spanmetrics::Tenant;
 
 use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
 use super::options::Options;

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tributary_access::Caller;
 use tributary_edge::{Sample, SampleDelivery};
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{DeltaSet, Labels, Naming, Tenant};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
@@ -19,7 +20,6 @@ use tributary_proto::{
 };
 use tributary_query::Engine;
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
-use tributary_spanmetrics::{DeltaSet, Labels, Naming, Tenant};
 use tributary_store::Scrubber;
 
 use super::{Api, Options, Storage, router};
@@ -533,7 +533,7 @@ async fn errors_name_the_parameter_as_in_prometheus() {
 #[tokio::test]
 async fn large_forms_and_wrong_methods_are_errors() {
     let world = World::start().await;
-    let long = "x".repeat(tributary_spanmetrics::Limit::FORM_BYTES.allowed + 1);
+    let long = "x".repeat(tributary_model::Limit::FORM_BYTES.allowed + 1);
     let (status, answer) = world.post("/api/v1/query", &long).await;
     assert_eq!((status, &answer["errorType"]), (413, &json!("bad_data")));
     let (status, answer) = world.post("/api/v1/targets", "").await;

@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::Serialize;
+use tributary_model::{Field, Labels, METRIC_NAME, Naming};
 use tributary_proto::query::{Cardinality, FieldValues};
-use tributary_spanmetrics::{Field, Labels, METRIC_NAME, Naming};
 
 pub(super) struct SeriesCounts<'a> {
     naming: &'a Naming,

@@ -3,9 +3,9 @@
 use axum::response::Response;
 use tributary_access::Caller;
 use tributary_explain::{Explanation, Period, Reader};
+use tributary_model::{METRIC_NAME, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::{Error as QueryError, parse_selector};
-use tributary_spanmetrics::{METRIC_NAME, Tenant};
 use tributary_store::{MatchOp, Matcher};
 
 use super::envelope::success;

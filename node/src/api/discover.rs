@@ -11,10 +11,10 @@ use std::sync::Mutex;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use tributary_model::Labels;
 use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
 use tributary_query::source::{LabelVisitor, Selection};
-use tributary_spanmetrics::Labels;
 use tributary_store::Matcher;
 
 use super::envelope::{success, truncate};

@@ -5,9 +5,9 @@ use std::fmt::Write;
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use tributary_model::Labels;
 use tributary_query::Sample;
 use tributary_query::json::Float;
-use tributary_spanmetrics::Labels;
 
 use super::discover::selectors;
 use super::error::{ApiError, ApiErrorKind};

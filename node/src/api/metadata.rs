@@ -7,8 +7,8 @@ use std::sync::Mutex;
 
 use axum::response::Response;
 use serde::Serialize;
+use tributary_model::{Labels, METRIC_NAME, Metadata};
 use tributary_query::source::Selection;
-use tributary_spanmetrics::{Labels, METRIC_NAME, Metadata};
 use tributary_store::{MatchOp, Matcher};
 
 use super::envelope::success;

@@ -7,8 +7,8 @@ use axum::extract::{FromRequest, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use tokio::time::timeout;
+use tributary_model::Limit;
 use tributary_query::source::TimeMs;
-use tributary_spanmetrics::Limit;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;

@@ -6,10 +6,10 @@ use axum::Extension;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
+use tributary_model::Naming;
 use tributary_query::{
     Engine, Error as QueryError, OnLarge, Params, QueryAnswer, Steps, Value, json,
 };
-use tributary_spanmetrics::Naming;
 
 use super::admission::Admitted;
 use super::envelope::{success, truncate};

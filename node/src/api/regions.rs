@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
 use serde_json::json;
+use tributary_model::{METRIC_NAME, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
-use tributary_spanmetrics::{METRIC_NAME, Tenant};
 use tributary_store::{MatchOp, Matcher};
 
 use super::envelope::success;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde_json::{Value, json};
+use tributary_model::Labels;
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
-use tributary_spanmetrics::Labels;
 use tributary_store::Matcher;
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -16,7 +16,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tributary_access::{Caller, Permission, Scope};
-use tributary_spanmetrics::Tenant;
+use tributary_model::Tenant;
 
 use super::router::demands;
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tributary_access::Access;
 use tributary_journal::disk::real::RealDisk;
+use tributary_model::Naming;
 use tributary_proto::Clock;
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
-use tributary_spanmetrics::Naming;
 use tributary_store::ScrubHandle;
 
 use super::admission::Admission;

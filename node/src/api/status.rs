@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
-use tributary_spanmetrics::Naming;
+use tributary_model::Naming;
 
 use super::envelope::success;
 use super::error::ApiError;

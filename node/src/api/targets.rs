@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
+use tributary_model::Labels;
 use tributary_query::json::Metric;
-use tributary_spanmetrics::Labels;
 
 use super::envelope::success;
 use super::error::ApiError;

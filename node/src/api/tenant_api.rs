@@ -5,7 +5,7 @@ use std::ops::Deref;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tributary_access::Caller;
-use tributary_spanmetrics::Tenant;
+use tributary_model::Tenant;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;

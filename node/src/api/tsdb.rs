@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::Response;
 use serde::Serialize;
+use tributary_model::Tenant;
 use tributary_query::source::SourceError;
-use tributary_spanmetrics::Tenant;
 
 use super::cardinality::{SeriesCounts, Stat};
 use super::envelope::success;

@@ -255,7 +255,7 @@ fn error_for_a_missing_file_has_its_name() {
 }
 
 /// The reference.
-const DOCS: &str = include_str!("../../../docs/configuration.md");
+const DOCS: &str = include_str!("../../../docs/reference/configuration.md");
 
 #[test]
 fn a_log_of_any_size_that_is_accepted_can_be_opened() {
@@ -278,6 +278,6 @@ fn the_reference_holds_the_defaults_as_they_are_printed() {
     assert_eq!(
         yaml,
         Config::default().to_yaml(),
-        "docs/configuration.md: put in what --print-config prints"
+        "docs/reference/configuration.md: put in what --print-config prints"
     );
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_model::Layout;
 use tributary_query::source::MAX_HOLD_MS;
-use tributary_spanmetrics::Layout;
 
 use super::checks::Checks;
 use super::yaml::section;

@@ -8,7 +8,7 @@
 //! - Each component has a section in a file of its own, with its defaults and its checks.
 //! - Unknown fields and invalid values are errors, with the line and the path. All invalid values are reported
 //!   together.
-//! - Fields that the file leaves out have their defaults. `docs/configuration.md` lists them, and a test compares it
+//! - Fields that the file leaves out have their defaults. `docs/reference/configuration.md` lists them, and a test compares it
 //!   with [`Config::default`].
 //!
 //! The file must not contain secrets. They are passed in separate files, environment variables or on standard input.

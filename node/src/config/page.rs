@@ -7,7 +7,7 @@ section! {
     /// The web page.
     pub struct Page {
         /// Where a click on an exemplar leads, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Further places:
-        /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/page.md has the addresses of other viewers.
+        /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the addresses of other viewers.
         pub trace_url: String = String::new(),
     }
 }

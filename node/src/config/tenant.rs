@@ -1,11 +1,11 @@
-//! The file of a tenant, as `tributary ctl tenant` reads and prints it. `docs/tenants.md` describes its fields.
+//! The file of a tenant, as `tributary ctl tenant` reads and prints it. `docs/guides/tenants.md` describes its fields.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
-use tributary_spanmetrics::{Rename, SpanFilter, SpanRules, Tenant};
+use tributary_model::{Rename, SpanFilter, SpanRules, Tenant};
 
 use super::checks::{Checks, InvalidValue};
 use super::edge::check_dimensions;
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_documented_example_survives_the_way_through_the_cluster() {
-        let page = include_str!("../../../docs/tenants.md");
+        let page = include_str!("../../../docs/guides/tenants.md");
         let example = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
         let file = parse(example.expect("the page has an example")).unwrap();
         assert!(!file.metrics.rename.is_empty() && !file.metrics.leave_out.is_empty());

@@ -8,10 +8,10 @@ use tributary_edge::MemoryLimits;
 use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
+use tributary_model::codec::Writer;
+use tributary_model::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanRules};
 use tributary_query::{MemoryCheck, POINT_BYTES};
 use tributary_raft::CoreOptions;
-use tributary_spanmetrics::codec::Writer;
-use tributary_spanmetrics::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanRules};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Config, Edge, Names, Query, Receivers, Retention, Store};
@@ -229,7 +229,7 @@ mod tests {
 
     use super::*;
     use crate::config::{Config, TenantRetention};
-    use tributary_spanmetrics::Tenant;
+    use tributary_model::Tenant;
 
     fn parsed(text: &str) -> Config {
         Config::parse(Path::new("test.yaml"), text).expect(text)

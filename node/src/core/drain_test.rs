@@ -1,7 +1,7 @@
 //! Tests of edges that an earlier run had and this one does not.
 
 use tributary_edge::receivers::Listeners;
-use tributary_spanmetrics::Labels;
+use tributary_model::Labels;
 
 use super::running::Core;
 

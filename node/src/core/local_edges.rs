@@ -13,9 +13,9 @@ use tracing::{info, warn};
 use tributary_edge::receivers::Listeners;
 use tributary_edge::{Edge, EdgeHandle};
 use tributary_journal::disk::Files;
+use tributary_model::Labels;
 use tributary_proto::{Shards, Shutdown};
 use tributary_raft::MetaCommand;
-use tributary_spanmetrics::Labels;
 
 use super::running::Core;
 use crate::demo;

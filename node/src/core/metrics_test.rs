@@ -1,13 +1,13 @@
-//! `docs/metrics.md` lists exactly the metrics that a running node has, with their labels.
+//! `docs/reference/metrics.md` lists exactly the metrics that a running node has, with their labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_spanmetrics::{Labels, Tenant};
+use tributary_model::{Labels, Tenant};
 
 use super::running::Core;
 use super::servers::ServerListeners;
 
-const PAGE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// Labels whose values depend on the configuration or the build, so that the page does not list them.
 const FREE_LABELS: [&str; 3] = ["edge", "tenant", "version"];
@@ -63,10 +63,13 @@ async fn documented_metrics_are_those_of_a_running_node() {
     let gone: Vec<_> = on_page.keys().filter(|name| !exported.contains_key(*name)).collect();
     assert!(
         missing.is_empty() && gone.is_empty(),
-        "docs/metrics.md lacks {missing:?} and lists {gone:?}, which do not exist"
+        "docs/reference/metrics.md lacks {missing:?} and lists {gone:?}, which do not exist"
     );
     for (name, labels) in &exported {
-        assert_eq!(labels, &on_page[name], "left: the labels of {name}, right: docs/metrics.md");
+        assert_eq!(
+            labels, &on_page[name],
+            "left: the labels of {name}, right: docs/reference/metrics.md"
+        );
     }
     core.stop().await.expect("stops");
 }

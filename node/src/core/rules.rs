@@ -6,8 +6,8 @@ use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, ensure};
 use tokio::signal::unix::{SignalKind, signal};
+use tributary_model::Labels;
 use tributary_rules::{EvaluatorService, External, Options, RuleMetrics, Rules};
-use tributary_spanmetrics::Labels;
 
 use super::running::Core;
 use crate::memory::CountedQuery;

@@ -224,7 +224,7 @@ async fn open_cluster(
     groups.ready().await;
     if groups.node.is_alone() && !groups.has_state() {
         bail!(
-            "{}: the cluster's state in it is damaged: see the log, and docs/backup.md",
+            "{}: the cluster's state in it is damaged: see the log, and docs/guides/backup.md",
             folder.cannot_open()
         );
     }

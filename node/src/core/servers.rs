@@ -6,9 +6,9 @@ use anyhow::Result;
 use axum::Router;
 use tokio::net::TcpListener;
 use tributary_edge::EdgeHandle;
+use tributary_model::Tenant;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
-use tributary_spanmetrics::Tenant;
 
 use super::running::Core;
 use crate::admin::archive::Archive;

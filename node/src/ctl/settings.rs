@@ -10,7 +10,7 @@ use crate::config::Duration;
 
 #[derive(Subcommand)]
 pub enum SettingsCommand {
-    /// Lists the settings. docs/configuration.md describes them
+    /// Lists the settings. docs/reference/configuration.md describes them
     Show(AdminArgs),
     /// Changes a setting on all cores
     Set {

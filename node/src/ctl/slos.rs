@@ -14,7 +14,7 @@ const DEFAULTS: &str = "availability: 99.9\nlatency: 99\nwithin: 1s\nnotify: fal
 
 #[derive(Subcommand)]
 pub enum SloCommand {
-    /// Replaces the objectives of a tenant's services. docs/rules.md describes the file
+    /// Replaces the objectives of a tenant's services. docs/guides/rules.md describes the file
     Apply {
         file: PathBuf,
         #[command(flatten)]

@@ -25,7 +25,7 @@ pub enum TenantCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Creates or changes tenants. docs/tenants.md describes their files
+    /// Creates or changes tenants. docs/guides/tenants.md describes their files
     Apply {
         /// One file for each tenant, or - for standard input
         #[arg(value_name = "FILE", required = true)]

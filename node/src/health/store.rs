@@ -30,6 +30,6 @@ mod tests {
         let ComponentHealth::Degraded { reason } = store(&[failure]) else {
             panic!("not degraded")
         };
-        assert!(reason.contains("shard 3") && reason.contains("docs/backup.md"), "{reason}");
+        assert!(reason.contains("shard 3") && reason.contains("docs/guides/backup.md"), "{reason}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tributary_spanmetrics::Tenant;
+use tributary_model::Tenant;
 
 /// A connection without a valid key counts as this many of a tenant when one has to be closed.
 const STRANGER_WEIGHT: usize = 4;

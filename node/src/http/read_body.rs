@@ -2,7 +2,7 @@
 
 use axum::body::{Body, Bytes, HttpBody};
 use futures::TryStreamExt;
-use tributary_spanmetrics::{Limit, LimitExceeded};
+use tributary_model::{Limit, LimitExceeded};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {

@@ -234,7 +234,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::{Notify, watch};
     use tokio::time::Instant;
-    use tributary_spanmetrics::Tenant;
+    use tributary_model::Tenant;
 
     use super::*;
 

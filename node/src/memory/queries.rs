@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 
 use tributary_access::{FairSlots, Share, Slot};
 use tributary_journal::disk::real::BlockingRead;
-use tributary_spanmetrics::Tenant;
+use tributary_model::Tenant;
 
 use super::{OF_QUERIES, THREAD_COUNT, queries_bytes};
 

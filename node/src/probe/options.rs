@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tributary_spanmetrics::Tenant;
+use tributary_model::Tenant;
 
 #[derive(Clone, Debug)]
 pub struct Options {

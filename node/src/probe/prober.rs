@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 use tributary_edge::{EdgeHandle, Sample, SampleDelivery};
+use tributary_model::{Labels, METRIC_NAME, Metadata};
 use tributary_proto::{Clock, DAY_MS, Metric, MetricValue, Shutdown};
-use tributary_spanmetrics::{Labels, METRIC_NAME, Metadata};
 
 use super::metrics::ProbeMetrics;
 use super::options::Options;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tributary_access::Fingerprint;
-use tributary_spanmetrics::Labels;
+use tributary_model::Labels;
 
 use super::request::ProbeRequest;
 

@@ -10,12 +10,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Config, Layout, Tenant};
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_raft::{Cluster, ReplicatedStore};
 use tributary_rules::Rules;
-use tributary_spanmetrics::{Config, Layout, Tenant};
 use tributary_store::StoreHandle;
 
 use super::{Handle, Options, Prober, Target};

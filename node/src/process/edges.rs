@@ -5,9 +5,9 @@ use std::sync::Arc;
 use rand::Rng;
 use tributary_edge::receivers::{self, Listeners, Receivers};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
+use tributary_model::Labels;
 use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{BootId, EdgeId, Shards};
-use tributary_spanmetrics::Labels;
 
 use super::ports::listen_anywhere;
 use super::protection::Protection;

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
 use tributary_link::tcp::TlsPolicy;
+use tributary_model::Tenant;
 use tributary_proto::Clock;
 use tributary_proto::admin::EdgeStatus;
-use tributary_spanmetrics::Tenant;
 
 use super::data_folder::DataFolder;
 use super::disk_space::DiskSpace;

@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use tracing::{info, warn};
+use tributary_model::Labels;
 use tributary_proto::{Counter, Metric};
 use tributary_rules::{External, Notification, Notifier, Role, query_link};
-use tributary_spanmetrics::Labels;
 
 use super::client::{Client, Refused};
 use crate::config::Alertmanager;

@@ -9,8 +9,8 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use tokio::signal::unix::Signal;
 use tracing::{error, info};
+use tributary_model::Tenant;
 use tributary_rules::{FileChange, Rules};
-use tributary_spanmetrics::Tenant;
 
 /// The name of a file is its path as it was given.
 pub(crate) fn read_file(path: &Path) -> Result<FileChange> {

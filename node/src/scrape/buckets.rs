@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_edge::GroupTotals;
-use tributary_spanmetrics::{Layout, LayoutId, Naming};
+use tributary_model::{Layout, LayoutId, Naming};
 
 /// The bounds for groups with the same layouts. They are reused from group to group, since formatting them takes longer
 /// than adding the counts.
@@ -64,7 +64,7 @@ impl CumulativeBuckets {
 
 #[cfg(test)]
 mod tests {
-    use tributary_spanmetrics::{Delta, Group, GroupId};
+    use tributary_model::{Delta, Group, GroupId};
 
     use super::*;
 

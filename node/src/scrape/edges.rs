@@ -1,7 +1,7 @@
 //! The edges whose span metrics are on the page.
 
 use tributary_edge::{EdgeHandle, TotalsHandle};
-use tributary_spanmetrics::Labels;
+use tributary_model::Labels;
 
 #[derive(Clone, Default)]
 pub struct Edges(Vec<ScrapedEdge>);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use tributary_edge::GroupTotals;
+use tributary_model::{Labels, Layout, LayoutId, Naming, SPAN_WEIGHT};
 use tributary_query::json::Float;
-use tributary_spanmetrics::{Labels, Layout, LayoutId, Naming, SPAN_WEIGHT};
 
 use super::buckets::CumulativeBuckets;
 use super::format::Format;
@@ -123,7 +123,7 @@ fn unit(ns: u64) -> &'static str {
 #[cfg(test)]
 mod tests {
     use tributary_edge::TotalsPage;
-    use tributary_spanmetrics::{Delta, Group, SpanKind, StatusCode, Tenant};
+    use tributary_model::{Delta, Group, SpanKind, StatusCode, Tenant};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::vec;
 
 use bytes::Bytes;
 use tributary_edge::{GroupTotals, TotalsPage};
-use tributary_spanmetrics::{Layout, LayoutId, Naming};
+use tributary_model::{Layout, LayoutId, Naming};
 
 use super::family::{Family, Lines};
 use super::format::Format;

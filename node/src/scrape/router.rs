@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::stream;
 use tokio::time::Instant;
 use tributary_access::{Caller, FairSlots, Share, Slot};
-use tributary_spanmetrics::Naming;
+use tributary_model::Naming;
 
 use super::accept;
 use super::edges::Edges;

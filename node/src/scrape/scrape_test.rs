@@ -16,10 +16,10 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions, TraceRequest};
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Config, Encoding, Labels, Tenant};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
 use tributary_raft::ReplicatedStore;
-use tributary_spanmetrics::{Config, Encoding, Labels, Tenant};
 
 use super::{Edges, Options, Scrape, router};
 use crate::{SystemClock, http};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 use tributary_edge::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
-use tributary_spanmetrics::{GroupId, Tenant};
+use tributary_model::{GroupId, Tenant};
 
 use super::edges::Edges;
 

@@ -9,7 +9,7 @@ pub enum MembershipError {
     Disk(#[from] DiskError),
     #[error(
         "the file NODE in the data folder is damaged or missing. If the cluster has other cores, start this one with an \
-         empty folder and a token for its name, and it copies its data from them. Otherwise see docs/backup.md"
+         empty folder and a token for its name, and it copies its data from them. Otherwise see docs/guides/backup.md"
     )]
     Damaged,
     #[error(

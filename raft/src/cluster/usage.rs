@@ -12,10 +12,10 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::DirectoryChange;
+use tributary_model::Tenant;
 use tributary_proto::admin::TenantUse;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
 use tributary_proto::{Metric, MetricValue};
-use tributary_spanmetrics::Tenant;
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::membership_error::MembershipError;

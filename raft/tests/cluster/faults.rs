@@ -8,9 +8,9 @@ use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::encode_message;
 use tributary_link::Link;
+use tributary_model::Tenant;
 use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, RequestKind};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
-use tributary_spanmetrics::Tenant;
 use tributary_store::PANICKING_TENANT;
 
 use crate::support::{

@@ -15,6 +15,7 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::{Authority, NodeKey, PeerName};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Identity, LinkServer, LinkService, PeerIdentity, ProtocolErrors};
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::admin::StatusAnswer;
 use tributary_proto::link::{AnswerKind, Levels, RequestKind};
 use tributary_proto::testing::ManualClock;
@@ -25,7 +26,6 @@ use tributary_raft::{
     Cluster, CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MembershipError,
     MetaCommand, RaftGroups, ReplicatedStore, Settings, ShardReader,
 };
-use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_store::{Options, StoreHandle, View};
 
 pub(crate) const SHARDS: u16 = 4;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use madsim::rand::{Rng, thread_rng};
 use tributary_edge::{IngestError, TraceAnswer, TraceRequest};
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use crate::cluster::Life;
 use crate::plant::Plant;

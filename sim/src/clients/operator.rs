@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use madsim::rand::seq::{IteratorRandom, SliceRandom};
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::{DirectoryChange, Fingerprint, Key, Role, Scope};
+use tributary_model::Tenant;
 use tributary_raft::MetaCommand;
-use tributary_spanmetrics::Tenant;
 
 use crate::cluster::CoreNode;
 

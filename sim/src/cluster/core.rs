@@ -9,6 +9,7 @@ use madsim::rand::thread_rng;
 use madsim::runtime::Handle;
 use tributary_journal::DataDir;
 use tributary_link::{Identity, LinkServer};
+use tributary_model::Tenant;
 use tributary_proto::{OtherNodes, ShardId, Shutdown};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
@@ -16,7 +17,6 @@ use tributary_raft::{
     ReplicatedStore, Settings, ShardReader, ShardReads,
 };
 use tributary_rules::{EvaluatorService, Rules};
-use tributary_spanmetrics::Tenant;
 use tributary_store::{Options, StoreHandle};
 
 use super::identities::{Authority, core_address};

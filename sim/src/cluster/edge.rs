@@ -11,9 +11,9 @@ use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
 use tributary_journal::DataDir;
 use tributary_link::{Identity, Link};
+use tributary_model::{Config, Labels};
 use tributary_proto::link::Levels;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
-use tributary_spanmetrics::{Config, Labels};
 
 use super::identities::edge_ip;
 use super::outage::{Machine, StopSlot};

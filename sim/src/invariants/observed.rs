@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tributary_link::ProtocolErrors;
+use tributary_model::DeltaSet;
 use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
-use tributary_spanmetrics::DeltaSet;
 use tributary_store::StoreHandle;
 
 use super::{Delivered, Violation, closed_stays_closed, never_forked, protocol_is_kept};

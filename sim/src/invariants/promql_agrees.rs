@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tributary_model::Tenant;
 use tributary_oracle::Series;
 use tributary_proto::testing::ManualClock;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_query::{Engine, Params, Value};
-use tributary_spanmetrics::Tenant;
 
 use super::{Violation, violated};
 use crate::cluster::CoreLife;

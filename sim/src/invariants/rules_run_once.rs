@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tributary_model::Tenant;
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_rules::{Notification, Notifier, Role};
-use tributary_spanmetrics::Tenant;
 
 use super::{Violation, violated};
 use crate::clock::now_ms;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use tributary_model::{Group, GroupId, Labels, SpanKind, StatusCode, Tenant};
 use tributary_oracle::{Series, kind_name, status_name};
-use tributary_spanmetrics::{Group, GroupId, Labels, SpanKind, StatusCode, Tenant};
 
 #[derive(Clone, Debug)]
 pub(crate) struct SentSpan {

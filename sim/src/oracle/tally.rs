@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use tributary_model::{DeltaSet, GroupContent};
 use tributary_oracle::{Delta, Series, WindowEnd};
-use tributary_spanmetrics::{DeltaSet, GroupContent};
 
 pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 

@@ -11,7 +11,7 @@ variable "archive" {
 }
 
 variable "config" {
-  description = "The configuration of the edges as YAML text (docs/configuration.md). It must contain no secret."
+  description = "The configuration of the edges as YAML text (docs/reference/configuration.md). It must contain no secret."
   type        = string
   default     = ""
   nullable    = false

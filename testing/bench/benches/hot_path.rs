@@ -12,8 +12,8 @@ use std::time::{Duration, Instant, SystemTime};
 use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::spans::{Batch, Encoder, Shape, requests};
-use tributary_spanmetrics::codec::Writer;
-use tributary_spanmetrics::{
+use tributary_model::codec::Writer;
+use tributary_model::{
     Config, Delta, DeltaSet, Encoding, GroupTable, Tenant, Walker, WindowDeltas, WindowEnd,
 };
 use twox_hash::XxHash3_128;

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::rng::Rng;
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::{ProducerMessage, ShardId};
-use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 
 mod support;
 

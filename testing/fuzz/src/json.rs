@@ -6,7 +6,7 @@
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use crate::walks;
 

@@ -2,9 +2,9 @@
 
 use tributary_journal::message::{decode_message, encode_message, inflated_bytes};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
+use tributary_model::{DeltaSet, decode_exemplars};
 use tributary_proto::ProducerMessage;
 use tributary_proto::link::{LinkRequest, RequestKind};
-use tributary_spanmetrics::{DeltaSet, decode_exemplars};
 
 use crate::block_on::block_on;
 

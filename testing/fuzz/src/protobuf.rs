@@ -5,7 +5,7 @@
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use crate::walks;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use prost::Message;
 use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
-use tributary_spanmetrics::codec::{Reader, Writer};
-use tributary_spanmetrics::{RequestSamples, Tenant};
+use tributary_model::codec::{Reader, Writer};
+use tributary_model::{RequestSamples, Tenant};
 
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 

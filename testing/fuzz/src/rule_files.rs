@@ -1,8 +1,8 @@
 //! Any text as a rule file, and as a template: it is refused or expanded within the limits, without a panic or a stack overflow.
 
+use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
 use tributary_rules::{Template, parse_file};
-use tributary_spanmetrics::{Labels, Limit};
 
 use crate::small_stack::on_small_stack;
 

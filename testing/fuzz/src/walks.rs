@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
-use tributary_spanmetrics::{
+use tributary_model::{
     Config, DeltaSet, Encoding, GroupTable, Labels, Tenant, WalkError, Walked, Walker, WindowDeltas,
 };
 

@@ -11,7 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use prost::Message;
 use tonic::{Code, Status};
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use crate::receivers::body::{Body, Coding, DecodedBody, Unpacker};
 use crate::receivers::http::{self as otlp_http, encoding_of};

@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
 use tributary_journal::plants::{self, Plant};
-use tributary_spanmetrics::{Encoding, Tenant};
+use tributary_model::{Encoding, Tenant};
 
 use crate::receivers::body::{Body, Coding, DecodedBody};
 use crate::receivers::read_timeout::BodyReadTimeout;

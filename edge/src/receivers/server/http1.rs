@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
-use tributary_spanmetrics::Encoding;
+use tributary_model::Encoding;
 
 use super::head::trim_head;
 use super::port::Port;

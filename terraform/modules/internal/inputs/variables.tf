@@ -35,7 +35,7 @@ variable "config" {
 
   validation {
     condition     = var.config == "" || can(keys(yamldecode(var.config)))
-    error_message = "The config must be empty, or the text of a YAML mapping as in docs/configuration.md, for example file(\"edge.yaml\")."
+    error_message = "The config must be empty, or the text of a YAML mapping as in docs/reference/configuration.md, for example file(\"edge.yaml\")."
   }
 }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde::Serialize;
 use tributary_bench::cpu;
 use tributary_bench::series::{Feed, Shape, Summary, Survey, Window};
-use tributary_spanmetrics::{DeltaSet, GroupContent, WindowEnd};
+use tributary_model::{DeltaSet, GroupContent, WindowEnd};
 use tributary_store::StoreHandle;
 
 use super::groups::{Groups, weighed};

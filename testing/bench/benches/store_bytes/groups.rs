@@ -3,7 +3,7 @@
 use anyhow::Context;
 use tributary_bench::series::{Shape, WINDOW_MS};
 use tributary_bench::spans;
-use tributary_spanmetrics::{
+use tributary_model::{
     Delta, Group, GroupId, Labels, Layout, SPAN_WEIGHT, SpanKind, StatusCode, Tenant,
 };
 

@@ -6,8 +6,8 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use tributary_bench::series::{History, Shape};
 use tributary_bench::{cpu, folder};
+use tributary_model::{GroupId, SPAN_WEIGHT, WindowEnd};
 use tributary_oracle::Delta;
-use tributary_spanmetrics::{GroupId, SPAN_WEIGHT, WindowEnd};
 use tributary_store::{CounterSum, GroupHistory, LayoutHistory, Projection, StoreHandle, View};
 
 use super::groups::{Groups, weighed};

@@ -11,11 +11,11 @@ use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::{self, RealDisk};
+use tributary_model::DeltaSet;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
-use tributary_spanmetrics::DeltaSet;
 use tributary_store::{Options, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 

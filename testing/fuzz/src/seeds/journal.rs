@@ -13,11 +13,11 @@ use tributary_edge::{
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::log::{self, Index, SegmentLog};
+use tributary_model::{Encoding, Labels, Tenant};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
     Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
-use tributary_spanmetrics::{Encoding, Labels, Tenant};
 
 use super::NOW_NS;
 

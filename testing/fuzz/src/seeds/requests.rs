@@ -3,11 +3,11 @@
 use prost::Message;
 use prost::encoding::{bytes, double, int64, uint32};
 use tributary_journal::encode_message;
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::link::{Hello, LinkRequest, Propose, RequestKind, Watermarks};
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_spanmetrics::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 
 use crate::remote_write::NOW_MS;
 

@@ -1,0 +1,175 @@
+//! The counts of each service, step by step, in a period and in the earlier one with which it is compared.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures::future::try_join;
+use tributary_model::{Labels, METRIC_NAME};
+use tributary_proto::DAY_MS;
+use tributary_query::source::SourceError;
+
+use crate::reader::{FAILED, Period, Reader, by};
+
+pub(crate) const HOUR_MS: i64 = 3_600_000;
+/// How far back the earlier period is, by preference.
+const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
+/// The lengths of steps, in seconds. Longer ones are whole days.
+const ROUND_STEPS_S: [i64; 12] = [10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 10_800, 21_600];
+const MAX_STEPS: i64 = 90;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History {
+    pub(crate) requests: Vec<f64>,
+    pub(crate) failures: Vec<f64>,
+    /// In ascending order of their bounds.
+    pub(crate) slow: Vec<Slow>,
+}
+
+/// The requests that took longer than a bucket's bound.
+#[derive(Clone, Debug)]
+pub(crate) struct Slow {
+    pub(crate) le: String,
+    pub(crate) bound_ms: f64,
+    pub(crate) counts: Vec<f64>,
+}
+
+/// A period that is cut into steps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeline {
+    pub(crate) period: Period,
+    pub(crate) step_ms: i64,
+    /// The number of steps that have all their data.
+    pub(crate) complete: usize,
+}
+
+pub(crate) struct Comparison {
+    pub(crate) timeline: Timeline,
+    /// `None` if there is no older data.
+    pub(crate) offset_ms: Option<i64>,
+    pub(crate) now: BTreeMap<String, History>,
+    pub(crate) earlier: BTreeMap<String, History>,
+}
+
+impl Timeline {
+    /// Steps are round and aligned, so that the shards can answer from their summaries.
+    pub(crate) fn covering(period: Period, complete_to_ms: i64) -> Self {
+        let least_ms = period.length_ms() / MAX_STEPS;
+        let round =
+            ROUND_STEPS_S.iter().map(|seconds| seconds * 1000).find(|step_ms| *step_ms >= least_ms);
+        let step_ms = round.unwrap_or((least_ms / DAY_MS + 1) * DAY_MS);
+        let steps_up_to = |time_ms: i64| (time_ms + step_ms - 1).div_euclid(step_ms);
+        let (end_ms, steps) =
+            (steps_up_to(period.end_ms) * step_ms, steps_up_to(period.length_ms()).max(1));
+        let start_ms = end_ms - steps * step_ms;
+        let complete = (complete_to_ms.clamp(start_ms, end_ms) - start_ms) / step_ms;
+        Timeline { period: Period { start_ms, end_ms }, step_ms, complete: complete as usize }
+    }
+
+    pub(crate) fn steps(&self) -> usize {
+        (self.period.length_ms() / self.step_ms) as usize
+    }
+
+    /// When a step begins.
+    pub(crate) fn time_ms(&self, step: usize) -> i64 {
+        self.period.start_ms + step as i64 * self.step_ms
+    }
+
+    pub(crate) fn seconds(&self, steps: &Range<usize>) -> f64 {
+        (steps.len() as i64 * self.step_ms) as f64 / 1000.0
+    }
+}
+
+impl History {
+    /// From the first step with requests to the last one.
+    pub(crate) fn active(&self) -> Range<usize> {
+        let has_some = |requests: &f64| *requests > 0.0;
+        let end = self.requests.iter().rposition(has_some).map_or(0, |last| last + 1);
+        self.requests.iter().position(has_some).unwrap_or(0)..end
+    }
+
+    /// Interpolates within a bucket, as `histogram_quantile` does.
+    pub(crate) fn quantile_ms(&self, quantile: f64) -> Option<f64> {
+        let requests: f64 = self.requests.iter().sum();
+        let (wanted, mut lower_ms, mut above_lower) = (requests * (1.0 - quantile), 0.0, requests);
+        for Slow { bound_ms, counts, .. } in self.slow.iter().filter(|_| requests > 0.0) {
+            let above: f64 = counts.iter().sum();
+            if above <= wanted {
+                return Some(
+                    lower_ms
+                        + (bound_ms - lower_ms) * (above_lower - wanted) / (above_lower - above),
+                );
+            }
+            (lower_ms, above_lower) = (*bound_ms, above);
+        }
+        (requests > 0.0).then_some(lower_ms)
+    }
+}
+
+impl Comparison {
+    /// Without an offset, the earlier period is the first one that has data for at least half as many steps.
+    pub(crate) async fn read(
+        reader: &Reader<'_>,
+        period: Period,
+        offset_ms: Option<i64>,
+    ) -> Result<Self, SourceError> {
+        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let now = histories(reader, timeline, 0).await?;
+        let steps_with_data = |all: &BTreeMap<String, History>| {
+            (0..timeline.steps())
+                .filter(|step| all.values().any(|of| of.requests[*step] > 0.0))
+                .count()
+        };
+        let usual = OFFSETS_MS
+            .into_iter()
+            .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
+        for candidate_ms in offset_ms.map_or(usual.collect(), |given_ms| vec![given_ms]) {
+            let earlier = histories(reader, timeline, candidate_ms).await?;
+            if offset_ms.is_some() || 2 * steps_with_data(&earlier) > steps_with_data(&now) {
+                return Ok(Comparison { timeline, offset_ms: Some(candidate_ms), now, earlier });
+            }
+        }
+        Ok(Comparison { timeline, offset_ms: None, now, earlier: BTreeMap::new() })
+    }
+}
+
+/// Only services with requests have a history.
+async fn histories(
+    reader: &Reader<'_>,
+    timeline: Timeline,
+    offset_ms: i64,
+) -> Result<BTreeMap<String, History>, SourceError> {
+    let (naming, metric) = (reader.naming, reader.buckets_metric());
+    let (period, step_ms) = (timeline.period.earlier_by(offset_ms), timeline.step_ms);
+    let (mut buckets, failures) = try_join(
+        reader.count(&[(METRIC_NAME, &metric)], by(&[&naming.service, "le"]), period, step_ms),
+        reader.count(
+            &[reader.calls(), (&naming.status, FAILED)],
+            by(&[&naming.service]),
+            period,
+            step_ms,
+        ),
+    )
+    .await?;
+    let bound_ms = |labels: &Labels| reader.milliseconds(labels.get("le").unwrap_or_default());
+    buckets.sort_by(|(a, _), (b, _)| bound_ms(b).total_cmp(&bound_ms(a)));
+    let mut all = BTreeMap::<String, History>::new();
+    for (labels, counts) in buckets {
+        let (history, bound_ms) =
+            (all.entry(reader.service_of(&labels)).or_default(), bound_ms(&labels));
+        if bound_ms.is_infinite() {
+            (history.failures, history.requests) = (vec![0.0; counts.len()], counts);
+        } else {
+            let counts =
+                history.requests.iter().zip(counts).map(|(all, fast)| all - fast).collect();
+            history.slow.insert(
+                0,
+                Slow { le: labels.get("le").unwrap_or_default().into(), bound_ms, counts },
+            );
+        }
+    }
+    all.retain(|_, history| !history.active().is_empty());
+    for (labels, counts) in failures {
+        all.entry(reader.service_of(&labels)).and_modify(|history| history.failures = counts);
+    }
+    Ok(all)
+}

@@ -1,0 +1,205 @@
+//! Searches the set of up to three labels whose requests hold a change. No IO.
+//!
+//! A **row** has the requests of one combination of labels, and counts some of them: the slow ones, or those that fail with one outcome.
+//! Each set of labels gets Kulldorff's scan statistic for the rows that it selects, less a penalty for each label. The search scores
+//! all single labels, and then extends the best sets by one label at a time.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use tributary_model::Labels;
+
+use crate::statistics::{Share, surprise};
+
+const MAX_LABELS: usize = 3;
+/// What each label of a set has to add to its score.
+const PENALTY: f64 = 3.0;
+/// How many sets are extended by a further label.
+const BEAM: usize = 12;
+/// An increase by up to this factor is never reported.
+const DRIFT: f64 = 1.4;
+/// The lowest score that is reported, and what each label adds to it.
+const LEAST_SCORE: f64 = 4.0;
+const SCORE_PER_LABEL: f64 = 2.0;
+/// The number of requests with the usual share that are added to the earlier ones of a row.
+const PRIOR_REQUESTS: f64 = 2000.0;
+
+pub(crate) type Label<'a> = (&'a str, &'a str);
+
+pub(crate) struct Row<'a> {
+    pub(crate) labels: &'a Labels,
+    /// The labels that only the counted requests have, such as the status code of an HTTP response.
+    pub(crate) outcome: &'a Labels,
+    pub(crate) now: Share,
+    pub(crate) earlier: Share,
+    pub(crate) expected: f64,
+}
+
+/// The labels of a cause, which are none if the change is everywhere.
+pub(crate) struct Found<'a> {
+    pub(crate) labels: Vec<Label<'a>>,
+    /// Further labels that all requests of the cause have, and others do not.
+    pub(crate) implied: Vec<Label<'a>>,
+    /// The part of the whole change that the cause holds.
+    pub(crate) share: f64,
+}
+
+#[derive(Clone)]
+struct Set<'a> {
+    labels: Vec<Label<'a>>,
+    rows: Vec<u32>,
+    score: f64,
+}
+
+impl<'a> Row<'a> {
+    pub(crate) fn has(&self, label: Label<'_>) -> bool {
+        self.all_labels().any(|own| own == label)
+    }
+
+    fn all_labels(&self) -> impl Iterator<Item = Label<'a>> + use<'a> {
+        self.labels.iter().chain(self.outcome.iter())
+    }
+}
+
+/// Finds where a larger share of the requests is counted than before. `operation` names the label of operations.
+pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<Found<'a>> {
+    set_expected(rows, operation);
+    let best = search(rows, operation, |_, _| true);
+    // The expected count comes from an earlier one, which varies by chance too, and more so if there were fewer requests.
+    let [now, earlier] = [sum(rows, |row| row.now.of), sum(rows, |row| row.earlier.of)];
+    let (of, (count, expected)) = ((earlier / now).min(1.0), totals(rows, &best.rows));
+    // Smoothing expects too little of a small part that has always been bad.
+    let members = || best.rows.iter().map(|index| &rows[*index as usize]);
+    let own = Share {
+        count: members().map(|row| row.earlier.count).sum(),
+        of: members().map(|row| row.earlier.of).sum(),
+    };
+    let expected = expected.max(own.value() * members().map(|row| row.now.of).sum::<f64>());
+    let score = Share { count, of: 1.0 }.exceeds(Share { count: DRIFT * expected * of, of }, 1.0);
+    (score >= LEAST_SCORE + SCORE_PER_LABEL * best.labels.len() as f64).then(|| found(rows, best))
+}
+
+/// Finds where the count is above the expected one, while it is as expected in all other rows. A new version that takes over the requests
+/// of the old one is no such place.
+pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
+    let [all_count, all_expected] = [sum(rows, |row| row.now.count), sum(rows, |row| row.expected)];
+    let rest_is_usual = |count: f64, expected: f64| {
+        let [now, usual] =
+            [all_count - count, all_expected - expected].map(|count| Share { count, of: 1.0 });
+        now.exceeds(usual, DRIFT).max(usual.exceeds(now, DRIFT)) < LEAST_SCORE
+    };
+    found(rows, search(rows, operation, rest_is_usual))
+}
+
+/// A row's earlier share is smoothed toward that of its operation, and that one toward the service's: new versions have no earlier requests.
+fn set_expected(rows: &mut [Row<'_>], operation: &str) {
+    let mut sums = HashMap::<_, Share>::new();
+    for row in &*rows {
+        for key in [(row.outcome, None), (row.outcome, Some(row.labels.get(operation)))] {
+            let sum = sums.entry(key).or_default();
+            (sum.count, sum.of) = (sum.count + row.earlier.count, sum.of + row.earlier.of);
+        }
+    }
+    let smooth =
+        |own: Share, usual: f64| (own.count + PRIOR_REQUESTS * usual) / (own.of + PRIOR_REQUESTS);
+    for row in rows {
+        let service = sums[&(row.outcome, None)];
+        let of_operation = sums[&(row.outcome, Some(row.labels.get(operation)))];
+        let usual =
+            smooth(row.earlier, smooth(of_operation, (service.count + 1.0) / (service.of + 1.0)));
+        row.expected = row.now.of * usual;
+    }
+}
+
+/// `may_be_cause` gets the count of a set and the expected one.
+fn search<'a>(
+    rows: &[Row<'a>],
+    operation: &str,
+    may_be_cause: impl Fn(f64, f64) -> bool,
+) -> Set<'a> {
+    let score = |members: &[u32], labels: usize| {
+        let (count, expected) = totals(rows, members);
+        // Half a request keeps the score finite for labels that are new.
+        let expected = if expected > 0.0 { expected } else { 0.5 };
+        (count > expected && may_be_cause(count, expected))
+            .then(|| surprise(count, expected) - PENALTY * labels as f64)
+    };
+    let current = current(rows);
+    // All rows together have the penalty of one label. So a label wins if the other rows are as expected.
+    let mut best =
+        Set { labels: Vec::new(), score: score(&current, 1).unwrap_or(0.0), rows: current };
+    let mut beam = vec![best.clone()];
+    for size in 1..=MAX_LABELS {
+        // Labels that select the same rows are one cause, which is named by the operation if that is among them.
+        let mut sets = BTreeMap::new();
+        for set in &beam {
+            let mut parts = HashMap::<_, Vec<u32>>::new();
+            for index in &set.rows {
+                rows[*index as usize]
+                    .all_labels()
+                    .for_each(|label| parts.entry(label).or_default().push(*index));
+            }
+            let mut parts =
+                Vec::from_iter(parts.into_iter().filter(|(_, part)| part.len() < set.rows.len()));
+            parts.sort_unstable_by_key(|(label, _)| (label.0 != operation, *label));
+            for (label, part) in parts {
+                if let Some(score) = score(&part, size) {
+                    sets.entry(part)
+                        .or_insert_with(|| ([&set.labels[..], &[label]].concat(), score));
+                }
+            }
+        }
+        beam =
+            sets.into_iter().map(|(rows, (labels, score))| Set { labels, rows, score }).collect();
+        beam.sort_by(|a, b| b.score.total_cmp(&a.score));
+        beam.truncate(BEAM);
+        best = beam.first().filter(|first| first.score > best.score).cloned().unwrap_or(best);
+    }
+    best
+}
+
+fn found<'a>(rows: &[Row<'a>], set: Set<'a>) -> Found<'a> {
+    let common = |members: &[u32]| {
+        let mut members = members.iter().map(|index| &rows[*index as usize]);
+        let mut labels = BTreeSet::from_iter(members.next().into_iter().flat_map(Row::all_labels));
+        members.for_each(|row| labels.retain(|label| row.has(*label)));
+        labels
+    };
+    let current = current(rows);
+    let distinctive = &common(&set.rows) - &common(&current);
+    // A new version has no earlier requests to compare with. Other labels may select the same ones.
+    let has_all = |row: &Row<'_>, labels: &[Label<'_>]| labels.iter().all(|label| row.has(*label));
+    let is_old =
+        |labels: &[Label<'_>]| rows.iter().any(|row| row.earlier.of > 0.0 && has_all(row, labels));
+    let old = Vec::from_iter(distinctive.iter().copied().filter(|label| is_old(&[*label])));
+    let selected = current.iter().filter(|index| has_all(&rows[**index as usize], &old)).count();
+    let labels = if !is_old(&set.labels) && is_old(&old) && selected == set.rows.len() {
+        old
+    } else {
+        set.labels
+    };
+    let implied = distinctive.into_iter().filter(|label| !labels.contains(label)).collect();
+    let [own, all] = [&set.rows, &current]
+        .map(|members| totals(rows, members))
+        .map(|(count, expected)| count - expected);
+    let share = if own > 0.0 { own / own.max(all) } else { 1.0 };
+    Found { labels, implied, share }
+}
+
+fn current(rows: &[Row<'_>]) -> Vec<u32> {
+    (0..)
+        .zip(rows)
+        .filter(|(_, row)| row.now.of + row.expected > 0.0)
+        .map(|(index, _)| index)
+        .collect()
+}
+
+/// The count of some rows, and the expected one.
+fn totals(rows: &[Row<'_>], members: &[u32]) -> (f64, f64) {
+    let members = members.iter().map(|index| &rows[*index as usize]);
+    members
+        .fold((0.0, 0.0), |(count, expected), row| (count + row.now.count, expected + row.expected))
+}
+
+fn sum(rows: &[Row<'_>], of: impl Fn(&Row<'_>) -> f64) -> f64 {
+    rows.iter().map(of).sum()
+}

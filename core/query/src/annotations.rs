@@ -1,0 +1,75 @@
+//! Warnings and infos that are collected while a query is evaluated, without duplicates.
+//!
+//! Prometheus appends the position in the query to each annotation. The syntax tree of our parser
+//! has no positions, so they are left out.
+
+use std::collections::BTreeSet;
+
+use tributary_model::Labels;
+
+#[derive(Debug, Default)]
+pub(crate) struct Annotations {
+    warnings: BTreeSet<String>,
+    infos: BTreeSet<String>,
+}
+
+impl Annotations {
+    /// Moves the warnings and infos of the source here, unchanged.
+    pub(crate) fn add_source(&mut self, warnings: &mut Vec<String>, infos: &mut Vec<String>) {
+        self.warnings.extend(warnings.drain(..));
+        self.infos.extend(infos.drain(..));
+    }
+
+    pub(crate) fn invalid_quantile(&mut self, quantile: f64) {
+        self.warn(format!("quantile value should be between 0 and 1, got {quantile}"));
+    }
+
+    pub(crate) fn bad_bucket_label(&mut self, value: &str) {
+        self.warn(format!("bucket label \"le\" is missing or has a malformed value of {value:?}"));
+    }
+
+    pub(crate) fn forced_monotonicity(&mut self) {
+        self.inform(
+            "input to histogram_quantile needed to be fixed for monotonicity (see \
+             https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)"
+                .into(),
+        );
+    }
+
+    pub(crate) fn possible_non_counter(&mut self, metric: &str) {
+        self.inform(format!(
+            "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: \
+             {metric:?}"
+        ));
+    }
+
+    pub(crate) fn hidden_series(&mut self, labels: &Labels) {
+        self.warnings.insert(format!(
+            "{labels} was also written as stored samples, which are left out: give them other labels"
+        ));
+    }
+
+    pub(crate) fn ineffective_sort(&mut self) {
+        let text =
+            "sort is ineffective for range queries since results are always ordered by labels";
+        self.warn(text.into());
+    }
+
+    pub(crate) fn merge(&mut self, other: Annotations) {
+        self.warnings.extend(other.warnings);
+        self.infos.extend(other.infos);
+    }
+
+    /// Returns warnings and infos, each sorted.
+    pub(crate) fn into_parts(self) -> (Vec<String>, Vec<String>) {
+        (self.warnings.into_iter().collect(), self.infos.into_iter().collect())
+    }
+
+    fn warn(&mut self, text: String) {
+        self.warnings.insert(format!("PromQL warning: {text}"));
+    }
+
+    fn inform(&mut self, text: String) {
+        self.infos.insert(format!("PromQL info: {text}"));
+    }
+}

@@ -1,0 +1,409 @@
+//! The engine: plans a query, fetches its series and evaluates it, within limits.
+//!
+//! All waiting happens here. Selections are fetched several at a time, evaluation yields to other
+//! tasks after each portion, and the timeout covers both.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, try_join_all};
+use promql_parser::parser::value::ValueType;
+use tokio::sync::Mutex;
+use tributary_access::{Share, Slot};
+use tributary_model::{Labels, Tenant};
+use tributary_store::Matcher;
+
+use crate::annotations::Annotations;
+use crate::answer::{QueryAnswer, RangeSeries, Sample, Value};
+use crate::error::Error;
+use crate::eval::{
+    Computed, Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale,
+    order, prepare,
+};
+use crate::options::Options;
+use crate::parse::parse;
+use crate::plan::{KeptFirst, Plan, Selector, compile};
+use crate::source::{
+    AggregatedSeries, Grouping, MAX_HOLD_MS, Selection, Series, SeriesSet, SeriesSource,
+    SourceError, TimeMs,
+};
+use crate::steps::Steps;
+
+/// Options that a client may set for one query.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Params {
+    /// Uses each series up to its latest sample, even where data is still incomplete.
+    pub latency_offset_zero: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Engine {
+    options: Options,
+}
+
+impl Engine {
+    pub fn new(options: Options) -> Self {
+        Engine { options }
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// Evaluates an instant query.
+    pub async fn instant(
+        &self,
+        source: &dyn SeriesSource,
+        tenant: &Tenant,
+        query: &str,
+        time: TimeMs,
+        params: &Params,
+    ) -> Result<QueryAnswer, Error> {
+        let steps = Steps::instant(time);
+        steps.check(self.options.max_points)?;
+        let expr = parse(query)?;
+        let plan = compile(&expr, steps)?;
+        let sorted_by = plan.sorted_by.clone();
+        let work = Work::new(&self.options, source, tenant, params);
+        let (outcome, notes) = work.evaluate(plan, steps).await?;
+        let value = match outcome {
+            Outcome::Text(text) => Value::String(time, text),
+            Outcome::Matrix(matrix) => Value::Matrix(matrix),
+            Outcome::Scalar(values) => {
+                Value::Scalar(time, values.first().copied().unwrap_or(f64::NAN))
+            }
+            Outcome::Vector(frame) => Value::Vector(vector(frame, time, sorted_by.as_ref())),
+        };
+        Ok(work.answer(value, notes))
+    }
+
+    /// Evaluates a range query.
+    pub async fn range(
+        &self,
+        source: &dyn SeriesSource,
+        tenant: &Tenant,
+        query: &str,
+        steps: Steps,
+        params: &Params,
+    ) -> Result<QueryAnswer, Error> {
+        steps.check(self.options.max_points)?;
+        let expr = parse(query)?;
+        match expr.value_type() {
+            ValueType::Matrix => return Err(Error::RangeQueryType("range vector")),
+            ValueType::String => return Err(Error::RangeQueryType("string")),
+            ValueType::Scalar | ValueType::Vector => {}
+        }
+        let plan = compile(&expr, steps)?;
+        let sorts = plan.sorts;
+        let work = Work::new(&self.options, source, tenant, params);
+        let (outcome, mut notes) = work.evaluate(plan, steps).await?;
+        if sorts {
+            notes.ineffective_sort();
+        }
+        let matrix = match outcome {
+            Outcome::Scalar(values) => {
+                let points = steps.iter().zip(values).collect();
+                vec![RangeSeries { labels: Default::default(), points }]
+            }
+            Outcome::Vector(frame) => matrix(&frame, steps),
+            Outcome::Matrix(_) | Outcome::Text(_) => {
+                return Err(Error::Internal(
+                    "a range query returned neither a scalar nor an instant vector".into(),
+                ));
+            }
+        };
+        Ok(work.answer(Value::Matrix(matrix), notes))
+    }
+
+    /// Returns the latest sample of each selected series at a time, with the sample's own time.
+    pub async fn latest(
+        &self,
+        source: &dyn SeriesSource,
+        tenant: &Tenant,
+        matchers: Vec<Matcher>,
+        time: TimeMs,
+    ) -> Result<Vec<Sample>, Error> {
+        let lookback = millis(self.options.lookback);
+        let start = time - lookback - MAX_HOLD_MS;
+        let selection = Selection { tenant: tenant.clone(), matchers, start, end: time };
+        let found = source.select(&selection).await?.series;
+        let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
+        meter.take_read(found.iter().map(|series| series.times.len()).sum())?;
+        let latest = |series: Samples| {
+            let end = Samples::as_of(series.complete_to, time);
+            let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
+            let (time, value) = (series.times[index], series.values[index]);
+            let is_current = time > end - lookback && !is_stale(value);
+            is_current.then_some(Sample { labels: series.labels, time, value })
+        };
+        let series = prepare(found, false, &mut Annotations::default())?;
+        Ok(series.into_iter().filter_map(latest).collect())
+    }
+}
+
+/// The evaluation of one query with its subqueries.
+struct Work<'a> {
+    options: &'a Options,
+    source: &'a dyn SeriesSource,
+    tenant: &'a Tenant,
+    params: &'a Params,
+    meter: Meter,
+    /// Set once the query is large.
+    slot: Mutex<Option<Slot>>,
+}
+
+/// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
+const SAMPLES_OF_STEP: usize = 3;
+/// A query is large if it computes more values (series × steps) than this, which takes some milliseconds.
+const LARGE_CELLS: usize = 1 << 21;
+
+impl<'a> Work<'a> {
+    fn new(
+        options: &'a Options,
+        source: &'a dyn SeriesSource,
+        tenant: &'a Tenant,
+        params: &'a Params,
+    ) -> Self {
+        let meter = Meter::new(options.max_samples, options.memory.clone());
+        Work { options, source, tenant, params, meter, slot: Mutex::default() }
+    }
+
+    fn answer(&self, value: Value, notes: Annotations) -> QueryAnswer {
+        let (warnings, infos) = notes.into_parts();
+        QueryAnswer { value, warnings, infos, samples: self.meter.counts() }
+    }
+
+    async fn evaluate(&self, plan: Plan, steps: Steps) -> Result<(Outcome, Annotations), Error> {
+        // The timeout takes effect when the evaluation yields.
+        let work = tokio::time::timeout(self.options.timeout, self.run(plan, steps));
+        work.await.unwrap_or(Err(Error::Timeout))
+    }
+
+    /// Evaluates a query or a subquery.
+    fn run(
+        &self,
+        mut plan: Plan,
+        steps: Steps,
+    ) -> BoxFuture<'_, Result<(Outcome, Annotations), Error>> {
+        Box::pin(async move {
+            // The values of one series are computed without a pause, and a subquery may have very many steps.
+            let mut cells = steps.count();
+            if cells > LARGE_CELLS {
+                self.wait_as_large().await;
+            }
+            let subqueries = self.subqueries(&mut plan, steps).await?;
+            let (mut data, mut notes) = self.fetch(&plan, steps).await?;
+            for (index, series, found) in subqueries {
+                self.meter.take(series.iter().map(|series| series.times.len()).sum())?;
+                data[index] = Selected::Samples(prepare(series, true, &mut notes)?.into());
+                notes.merge(found);
+            }
+            let lookback = millis(self.options.lookback);
+            let mut evaluation = Evaluation::new(plan, data, steps, lookback, self.meter.clone());
+            while let Progress::More(computed) = evaluation.advance()? {
+                cells += computed;
+                if cells > LARGE_CELLS {
+                    self.wait_as_large().await;
+                }
+                tokio::task::yield_now().await;
+            }
+            let (outcome, found) = evaluation.finish()?;
+            notes.merge(found);
+            Ok((outcome, notes))
+        })
+    }
+
+    /// Waits for the slot in which this large query computes its next portion.
+    async fn wait_as_large(&self) {
+        let mut slot = self.slot.lock().await;
+        *slot = Some(match slot.take() {
+            Some(held) => held.pass().await,
+            None => {
+                self.options.on_large.call();
+                self.options.large_queries.acquire(self.tenant, Share::All).await
+            }
+        });
+    }
+
+    /// Evaluates the subqueries of a plan. Returns the series of each, with the index of its selector.
+    async fn subqueries(
+        &self,
+        plan: &mut Plan,
+        steps: Steps,
+    ) -> Result<Vec<(usize, Vec<Series>, Annotations)>, Error> {
+        let mut all = Vec::new();
+        for (index, selector) in plan.selectors.iter_mut().enumerate() {
+            let Some(subquery) = selector.subquery.as_mut() else { continue };
+            let step = subquery.step.unwrap_or(millis(self.options.subquery_step));
+            let inner = std::mem::take(&mut *subquery.plan);
+            let substeps = selector.substeps(steps, step);
+            self.meter.take(substeps.count().saturating_mul(SAMPLES_OF_STEP))?;
+            let (outcome, notes) = self.run(inner, substeps).await?;
+            let series = match outcome {
+                Outcome::Vector(frame) => series(&frame, substeps),
+                Outcome::Scalar(values) => {
+                    let times = substeps.iter().collect();
+                    vec![Series { labels: Default::default(), times, values, complete_to: None }]
+                }
+                Outcome::Matrix(_) | Outcome::Text(_) => {
+                    return Err(Error::Internal("a subquery has no values".into()));
+                }
+            };
+            all.push((index, series, notes));
+        }
+        Ok(all)
+    }
+
+    async fn fetch(
+        &self,
+        plan: &Plan,
+        steps: Steps,
+    ) -> Result<(Vec<Selected>, Annotations), Error> {
+        let fetcher = Fetcher {
+            source: self.source,
+            tenant: self.tenant,
+            steps,
+            lookback: millis(self.options.lookback),
+            only_complete: !self.params.latency_offset_zero,
+        };
+        let mut notes = Annotations::default();
+        let mut data: Vec<Option<Selected>> = Vec::with_capacity(plan.selectors.len());
+        for selectors in plan.selectors.chunks(self.options.parallel_selections.max(1)) {
+            // At a fixed time, the samples are read once for all steps.
+            let aggregated = selectors.iter().map(|selector| fetcher.aggregate(selector));
+            for series in try_join_all(aggregated).await? {
+                let computed = series.map(|mut series| {
+                    notes.add_source(&mut series.warnings, &mut series.infos);
+                    Computed::new(series, steps.count(), &self.meter).map(Selected::Computed)
+                });
+                data.push(computed.transpose()?);
+            }
+        }
+        // The others need samples. Some may share theirs.
+        let needs_samples = |index: &usize| data[*index].is_none();
+        let same =
+            |a: usize, b: usize| a == b || plan.selectors[a].needs_same_samples(&plan.selectors[b]);
+        let waiting: Vec<usize> = (0..data.len()).filter(needs_samples).collect();
+        let is_first =
+            |index: &usize| !waiting.iter().any(|other| other < index && same(*other, *index));
+        let first: Vec<usize> = waiting.iter().copied().filter(is_first).collect();
+        for selected in first.chunks(self.options.parallel_selections.max(1)) {
+            let series = selected.iter().map(|index| fetcher.series(&plan.selectors[*index]));
+            for (index, mut set) in selected.iter().zip(try_join_all(series).await?) {
+                notes.add_source(&mut set.warnings, &mut set.infos);
+                self.meter.take_read(set.series.iter().map(|series| series.times.len()).sum())?;
+                let samples: Arc<[_]> =
+                    prepare(set.series, self.params.latency_offset_zero, &mut notes)?.into();
+                for other in waiting.iter().filter(|other| same(**other, *index)) {
+                    data[*other] = Some(Selected::Samples(samples.clone()));
+                }
+            }
+        }
+        Ok((data.into_iter().flatten().collect(), notes))
+    }
+}
+
+/// Reads the data of a query's selectors.
+struct Fetcher<'a> {
+    source: &'a dyn SeriesSource,
+    tenant: &'a Tenant,
+    steps: Steps,
+    lookback: TimeMs,
+    /// Whether evaluation times are moved back to complete data.
+    only_complete: bool,
+}
+
+impl Fetcher<'_> {
+    /// `None` if the source cannot compute the selector's function and its aggregation.
+    async fn aggregate(
+        &self,
+        selector: &Selector,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let Fetcher { source, tenant, steps, lookback, only_complete } = *self;
+        match selector.aggregate_request(tenant, steps, lookback, only_complete) {
+            Some(request) if selector.at.is_none() => source.aggregate(&request).await,
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    async fn series(&self, selector: &Selector) -> Result<SeriesSet, SourceError> {
+        if selector.subquery.is_some() {
+            return Ok(SeriesSet::default());
+        }
+        let hold = if self.only_complete { MAX_HOLD_MS } else { 0 };
+        let selection = selector.selection(self.tenant, self.steps, self.lookback, hold);
+        self.source.select(&selection).await
+    }
+}
+
+fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>) -> Vec<Sample> {
+    let Frame { labels, columns } = frame;
+    let cells = labels.into_iter().enumerate();
+    let mut samples: Vec<Sample> = cells
+        .filter_map(|(row, labels)| {
+            columns.cell(row, 0).map(|value| Sample { labels, time, value })
+        })
+        .collect();
+    samples.sort_by(|a, b| a.labels.cmp(&b.labels));
+    if let Some((kept_first, grouping)) = sorted_by {
+        let rule = KeyOf::from(grouping);
+        samples.sort_by(|a, b| {
+            let by_group = rule.key(&a.labels).cmp(&rule.key(&b.labels));
+            by_group.then_with(|| order(*kept_first, a.value, b.value))
+        });
+    }
+    samples
+}
+
+/// The values of a subquery as samples.
+fn series(frame: &Frame, steps: Steps) -> Vec<Series> {
+    let all_times: Arc<[TimeMs]> = steps.iter().collect();
+    let row = |(row, labels): (usize, &Labels)| {
+        let (values, present) = frame.columns.row(row);
+        let (mut times, mut values) = (all_times.clone(), values.to_vec());
+        if !present.iter().all(|present| *present) {
+            let mut is_present = present.iter();
+            values.retain(|_| *is_present.next().expect("as many as values"));
+            times = times.iter().zip(present).filter(|(_, p)| **p).map(|(time, _)| *time).collect();
+        }
+        Series { labels: labels.clone(), times, values, complete_to: None }
+    };
+    let all = frame.labels.iter().enumerate().map(row);
+    all.filter(|series| !series.values.is_empty()).collect()
+}
+
+fn matrix(frame: &Frame, steps: Steps) -> Vec<RangeSeries> {
+    let mut series = Vec::with_capacity(frame.rows());
+    for (row, labels) in frame.labels.iter().enumerate() {
+        let (values, present) = frame.columns.row(row);
+        let cells = steps.iter().zip(values).zip(present);
+        let points: Vec<_> = cells
+            .filter(|&(_, &present)| present)
+            .map(|((time, &value), _)| (time, value))
+            .collect();
+        if !points.is_empty() {
+            series.push(RangeSeries { labels: labels.clone(), points });
+        }
+    }
+    series.sort_by(|a, b| a.labels.cmp(&b.labels));
+    series
+}
+
+fn millis(duration: Duration) -> TimeMs {
+    TimeMs::try_from(duration.as_millis()).unwrap_or(TimeMs::MAX / 1_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_can_move_between_threads() {
+        fn is_send<F: Future<Output: Send> + Send>(_: impl FnOnce(&'static dyn SeriesSource) -> F) {
+        }
+        is_send(|source| async move {
+            let (engine, tenant) = (Engine::default(), Tenant::default());
+            engine.instant(source, &tenant, "up", 0, &Params::default()).await
+        });
+    }
+}

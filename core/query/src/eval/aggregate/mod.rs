@@ -1,0 +1,108 @@
+//! Aggregations combine the rows of each group into one.
+
+mod average;
+mod count;
+mod deviation;
+mod extremum;
+mod sum;
+
+use std::collections::HashMap;
+
+use tributary_model::Labels;
+
+use self::average::Average;
+use self::count::Count;
+use self::deviation::Deviation;
+use self::extremum::Extremum;
+use self::sum::Sum;
+use super::frame::{Columns, Frame};
+use super::key::KeyOf;
+use super::meter::Meter;
+use super::operator::{Operand, Operator};
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::source::{AggregateOp, Aggregation, Grouping};
+
+/// The aggregated values of all groups, one row for each. Input rows are added in the order of
+/// their labels, so that rounding is reproducible.
+trait Accumulator: Send {
+    fn add(&mut self, group: usize, values: &[f64], present: &[bool]);
+
+    fn finish(self: Box<Self>) -> Columns;
+}
+
+pub(crate) struct Aggregate {
+    input: Frame,
+    /// The group of each input row.
+    group_of: Vec<usize>,
+    /// The labels of each group.
+    labels: Vec<Labels>,
+    accumulator: Box<dyn Accumulator>,
+}
+
+impl Aggregate {
+    pub(crate) fn new(
+        input: Frame,
+        Aggregation { op, grouping }: &Aggregation,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        Self::with(input, grouping, |groups, width| {
+            Ok(match op {
+                AggregateOp::Sum => Box::new(Sum::new(groups, width, meter)?),
+                AggregateOp::Avg => Box::new(Average::new(groups, width, meter)?),
+                AggregateOp::Min => Box::new(Extremum::least(groups, width, meter)?),
+                AggregateOp::Max => Box::new(Extremum::greatest(groups, width, meter)?),
+                AggregateOp::Count => Box::new(Count::new(groups, width, meter)?),
+            })
+        })
+    }
+
+    /// `stdvar`, or its root, `stddev`.
+    pub(crate) fn deviation(
+        input: Frame,
+        grouping: &Grouping,
+        is_root: bool,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        Self::with(input, grouping, |groups, width| {
+            Ok(Box::new(Deviation::new(groups, width, is_root, meter)?))
+        })
+    }
+
+    fn with(
+        input: Frame,
+        grouping: &Grouping,
+        accumulator: impl FnOnce(usize, usize) -> Result<Box<dyn Accumulator>, Error>,
+    ) -> Result<Self, Error> {
+        let rule = KeyOf::from(grouping);
+        let mut known = HashMap::new();
+        let mut labels = Vec::new();
+        let mut group_of = Vec::with_capacity(input.rows());
+        for row in &input.labels {
+            let key = rule.key(row);
+            let group = *known.entry(key).or_insert_with_key(|key| {
+                labels.push(Labels::from_pairs(key.iter().copied()));
+                labels.len() - 1
+            });
+            group_of.push(group);
+        }
+        let accumulator = accumulator(labels.len(), input.columns.width())?;
+        Ok(Aggregate { input, group_of, labels, accumulator })
+    }
+}
+
+impl Operator for Aggregate {
+    fn units(&self) -> usize {
+        self.input.rows()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let (values, present) = self.input.columns.row(unit);
+        self.accumulator.add(self.group_of[unit], values, present);
+        Ok(values.len())
+    }
+
+    fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
+        Ok(Operand::Vector(Frame { labels: self.labels, columns: self.accumulator.finish() }))
+    }
+}

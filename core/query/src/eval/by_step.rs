@@ -1,0 +1,128 @@
+//! Aggregations that need all values of a group at one evaluation time: `quantile` and `count_values`.
+
+use std::collections::HashMap;
+
+use tributary_model::Labels;
+
+use super::frame::{Columns, Frame};
+use super::key::KeyOf;
+use super::meter::Meter;
+use super::operator::{Operand, Operator};
+use super::statistics::quantile;
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::source::Grouping;
+
+pub(crate) enum ByStepKind {
+    /// With the quantile at each evaluation time.
+    Quantile(Vec<f64>),
+    /// With the label that gets the values.
+    CountValues(String),
+}
+
+pub(crate) struct ByStep {
+    input: Frame,
+    kind: ByStepKind,
+    /// The labels of each group with its rows.
+    groups: Vec<(Labels, Vec<usize>)>,
+    labels: Vec<Labels>,
+    /// For `count_values`: the row of each result.
+    counted: HashMap<Labels, usize>,
+    out: Columns,
+    meter: Meter,
+}
+
+impl ByStep {
+    pub(crate) fn new(
+        input: Frame,
+        kind: ByStepKind,
+        grouping: &Grouping,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        let (rule, mut known) = (KeyOf::from(grouping), HashMap::new());
+        let mut groups: Vec<(Labels, Vec<usize>)> = Vec::new();
+        for (row, labels) in input.labels.iter().enumerate() {
+            let group = *known.entry(rule.key(labels)).or_insert_with_key(|key| {
+                groups.push((Labels::from_pairs(key.iter().copied()), Vec::new()));
+                groups.len() - 1
+            });
+            groups[group].1.push(row);
+        }
+        drop(known);
+        let out = Columns::absent(0, input.columns.width(), meter)?;
+        Ok(ByStep {
+            input,
+            kind,
+            groups,
+            labels: Vec::new(),
+            counted: HashMap::new(),
+            out,
+            meter: meter.clone(),
+        })
+    }
+}
+
+impl Operator for ByStep {
+    fn units(&self) -> usize {
+        self.groups.len()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let ByStep { input, kind, groups, labels: found_labels, counted, out, meter } = self;
+        let ((labels, rows), columns) = (&groups[unit], &input.columns);
+        let width = columns.width();
+        let values = |step| rows.iter().filter_map(move |row| columns.cell(*row, step));
+        match kind {
+            ByStepKind::Quantile(quantiles) => {
+                let mut row = Columns::absent(1, width, meter)?;
+                for (step, q) in quantiles.iter().enumerate() {
+                    let mut all: Vec<f64> = values(step).collect();
+                    let (results, present) = row.row_mut(0);
+                    present[step] = !all.is_empty();
+                    results[step] = quantile(*q, &mut all);
+                }
+                found_labels.push(labels.clone());
+                out.append(row);
+            }
+            ByStepKind::CountValues(label) => {
+                for step in 0..width {
+                    for value in values(step) {
+                        let mut labels = labels.clone();
+                        labels.set(label.as_str(), written(value));
+                        // Groups that differ only in this label are one now.
+                        let row = match counted.get(&labels) {
+                            Some(row) => *row,
+                            None => {
+                                out.append(Columns::absent(1, width, meter)?);
+                                found_labels.push(labels.clone());
+                                counted.insert(labels, found_labels.len() - 1);
+                                found_labels.len() - 1
+                            }
+                        };
+                        let (counts, present) = out.row_mut(row);
+                        counts[step] += 1.0;
+                        present[step] = true;
+                    }
+                }
+            }
+        }
+        Ok(rows.len() * width)
+    }
+
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
+        if let ByStepKind::Quantile(quantiles) = &self.kind {
+            let invalid = quantiles.iter().filter(|q| !(0.0..=1.0).contains(*q));
+            invalid.for_each(|q| notes.invalid_quantile(*q));
+        }
+        Ok(Operand::Vector(Frame { labels: self.labels, columns: self.out }.merge_equal_rows()?))
+    }
+}
+
+/// A value as Prometheus writes it into a label.
+fn written(value: f64) -> String {
+    match value {
+        f64::INFINITY => "+Inf".into(),
+        f64::NEG_INFINITY => "-Inf".into(),
+        value => value.to_string(),
+    }
+}

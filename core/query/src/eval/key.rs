@@ -1,0 +1,71 @@
+//! The labels by which series are grouped or matched.
+
+use tributary_model::{Labels, METRIC_NAME};
+
+use crate::plan::Matching;
+use crate::source::Grouping;
+
+/// Names and values, sorted by name.
+pub(crate) type Key<'a> = Vec<(&'a str, &'a str)>;
+
+/// The rule that selects the labels of a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum KeyOf<'n> {
+    /// Only these labels; names are sorted.
+    Only(&'n [String]),
+    /// All labels except these and the metric name; names are sorted.
+    AllBut(&'n [String]),
+}
+
+impl KeyOf<'_> {
+    pub(crate) fn key<'a>(&self, labels: &'a Labels) -> Key<'a> {
+        labels.iter().filter(|(name, _)| self.keeps(name)).collect()
+    }
+}
+
+impl KeyOf<'_> {
+    /// Whether keys have this label.
+    pub(crate) fn keeps(&self, label: &str) -> bool {
+        match self {
+            KeyOf::Only(names) => listed(names, label),
+            KeyOf::AllBut(names) => label != METRIC_NAME && !listed(names, label),
+        }
+    }
+}
+
+impl<'n> From<&'n Grouping> for KeyOf<'n> {
+    fn from(grouping: &'n Grouping) -> Self {
+        match grouping {
+            Grouping::By(names) => KeyOf::Only(names),
+            Grouping::Without(names) => KeyOf::AllBut(names),
+        }
+    }
+}
+
+impl<'n> From<&'n Matching> for KeyOf<'n> {
+    fn from(matching: &'n Matching) -> Self {
+        match matching {
+            Matching::On(names) => KeyOf::Only(names),
+            Matching::Ignoring(names) => KeyOf::AllBut(names),
+        }
+    }
+}
+
+fn listed(names: &[String], name: &str) -> bool {
+    names.binary_search_by(|n| n.as_str().cmp(name)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_hold_the_labels_that_the_rule_names() {
+        let labels = Labels::from_pairs([("__name__", "up"), ("a", "1"), ("b", "2")]);
+        let names = |list: &[&str]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let (of_a, of_name) = (names(&["a", "z"]), names(&["__name__"]));
+        assert_eq!(KeyOf::Only(&of_a).key(&labels), [("a", "1")]);
+        assert_eq!(KeyOf::Only(&of_name).key(&labels), [("__name__", "up")]);
+        assert_eq!(KeyOf::AllBut(&of_a).key(&labels), [("b", "2")]);
+    }
+}

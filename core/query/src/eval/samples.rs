@@ -1,0 +1,155 @@
+//! The series of a selector, prepared for the operators.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tributary_model::{Labels, SampleValue};
+
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::source::{MAX_HOLD_MS, Series, TimeMs};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Samples {
+    pub(crate) labels: Labels,
+    pub(crate) times: Arc<[TimeMs]>,
+    pub(crate) values: Vec<f64>,
+    pub(crate) complete_to: Option<TimeMs>,
+}
+
+/// Checks the series that a source returned, and sorts them by labels, so that results do not depend on the
+/// source's order. Of a span metric and stored samples with the same labels, the span metric remains.
+pub(crate) fn prepare(
+    series: Vec<Series>,
+    ignore_completeness: bool,
+    notes: &mut Annotations,
+) -> Result<Vec<Samples>, Error> {
+    let mut prepared = Vec::with_capacity(series.len());
+    for Series { labels, times, values, complete_to } in series {
+        if values.len() != times.len() {
+            return Err(Error::Internal(format!(
+                "series {labels} has {} times and {} values",
+                times.len(),
+                values.len()
+            )));
+        }
+        prepared.push(Samples { labels, times, values, complete_to });
+    }
+    let is_stored = |series: &Samples| series.complete_to.is_none();
+    prepared.sort_by(|a, b| a.labels.cmp(&b.labels).then_with(|| is_stored(a).cmp(&is_stored(b))));
+    prepared.dedup_by(|next, first| {
+        let is_hidden = next.labels == first.labels && is_stored(next) && !is_stored(first);
+        if is_hidden {
+            notes.hidden_series(&next.labels);
+        }
+        is_hidden
+    });
+    if ignore_completeness {
+        prepared.iter_mut().for_each(|series| series.complete_to = None);
+    }
+    match prepared.windows(2).find(|pair| pair[0].labels == pair[1].labels) {
+        Some(pair) => {
+            Err(Error::Internal(format!("the source returned series {} twice", pair[0].labels)))
+        }
+        None => Ok(prepared),
+    }
+}
+
+impl Samples {
+    /// The time at which to evaluate the series for `time`. If the series is not complete up to `time`, this
+    /// is the time up to which it is, but at most [`MAX_HOLD_MS`] earlier.
+    pub(crate) fn as_of(complete_to: Option<TimeMs>, time: TimeMs) -> TimeMs {
+        match complete_to {
+            Some(complete) if time > complete => complete.max(time - MAX_HOLD_MS),
+            _ => time,
+        }
+    }
+
+    pub(crate) fn has_stale_markers(&self) -> bool {
+        self.values.iter().any(|&value| is_stale(value))
+    }
+
+    pub(crate) fn without_stale_markers(&self) -> Samples {
+        let kept = self.times.iter().zip(&self.values).filter(|&(_, &value)| !is_stale(value));
+        let (times, values): (Vec<_>, Vec<_>) = kept.map(|(&t, &v)| (t, v)).unzip();
+        Samples { labels: self.labels.clone(), times: times.into(), values, ..*self }
+    }
+}
+
+pub(crate) fn is_stale(value: f64) -> bool {
+    SampleValue::from(value) == SampleValue::STALE
+}
+
+/// The indexes of the series, ordered so that those with the same timestamps are adjacent. What depends only
+/// on timestamps is then computed once for all of them.
+pub(crate) fn by_shared_times(series: &[Samples]) -> Vec<usize> {
+    let mut seen = HashMap::new();
+    let classes: Vec<usize> = series
+        .iter()
+        .map(|s| {
+            let next = seen.len();
+            *seen.entry((s.times.as_ptr(), s.complete_to)).or_insert(next)
+        })
+        .collect();
+    let mut indexes: Vec<usize> = (0..series.len()).collect();
+    indexes.sort_by_key(|&index| classes[index]);
+    indexes
+}
+
+/// Whether two series have the same timestamps and the same complete time.
+pub(crate) fn shares_times(a: &Samples, b: &Samples) -> bool {
+    Arc::ptr_eq(&a.times, &b.times) && a.complete_to == b.complete_to
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn series(job: &str, times: Arc<[TimeMs]>, values: Vec<f64>) -> Series {
+        let labels = Labels::from_pairs([("job", job)]);
+        Series { labels, times, values, complete_to: Some(7) }
+    }
+
+    #[test]
+    fn an_incomplete_series_only_complete_for_a_minute_at_most() {
+        assert_eq!(Samples::as_of(None, 100_000), 100_000);
+        assert_eq!(Samples::as_of(Some(90_000), 80_000), 80_000);
+        assert_eq!(Samples::as_of(Some(90_000), 100_000), 90_000);
+        assert_eq!(Samples::as_of(Some(10_000), 100_000), 40_000);
+    }
+
+    #[test]
+    fn series_are_sorted_and_duplicates_are_rejected() {
+        let times: Arc<[TimeMs]> = vec![1].into();
+        let one = |job| series(job, times.clone(), vec![1.0]);
+        let mut notes = Annotations::default();
+        let prepared = prepare(vec![one("b"), one("a")], true, &mut notes).expect("distinct");
+        assert_eq!(prepared[0].labels.get("job"), Some("a"));
+        assert_eq!(prepared[0].complete_to, None);
+        assert!(matches!(
+            prepare(vec![one("a"), one("a")], false, &mut notes),
+            Err(Error::Internal(_))
+        ));
+        assert!(prepare(vec![series("a", times, vec![])], false, &mut notes).is_err());
+    }
+
+    #[test]
+    fn span_metric_hides_stored_samples_with_its_labels() {
+        let times: Arc<[TimeMs]> = vec![1].into();
+        let span_metric = series("a", times.clone(), vec![1.0]);
+        let stored = Series { complete_to: None, ..series("a", times, vec![2.0]) };
+        let mut notes = Annotations::default();
+        let prepared = prepare(vec![stored, span_metric], true, &mut notes).expect("allowed");
+        assert_eq!((prepared.len(), &prepared[0].values), (1, &vec![1.0]));
+        assert_eq!(notes.into_parts().0.len(), 1);
+    }
+
+    #[test]
+    fn series_with_the_same_times_are_adjacent() {
+        let (x, y): (Arc<[TimeMs]>, Arc<[TimeMs]>) = (vec![1].into(), vec![1].into());
+        let all = [("a", &x), ("b", &y), ("c", &x), ("d", &y)];
+        let all = all.map(|(job, times)| series(job, times.clone(), vec![0.0]));
+        let prepared = prepare(all.into(), false, &mut Annotations::default()).expect("distinct");
+        assert_eq!(by_shared_times(&prepared), [0, 2, 1, 3]);
+    }
+}

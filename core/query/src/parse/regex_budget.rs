@@ -1,0 +1,119 @@
+//! Limits the regular expressions of a request before they are compiled.
+//!
+//! The size of a compiled expression is limited by its builder, but not the time until then. That goes into character classes: `\pL` has
+//! hundreds of ranges, and with `(?i)` the cases of each code point in a class are looked up, and `\p{Any}` has over a million.
+
+use std::convert::Infallible;
+
+use regex_syntax::ast::parse::Parser;
+use regex_syntax::ast::{Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, Visitor, visit};
+use tributary_model::Limit;
+use tributary_store::{MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
+
+use crate::error::Error;
+
+/// A class of many code points counts as this many if case is ignored.
+const CASE_FOLDING_FACTOR: usize = 32;
+/// A range of at most this many code points, such as `a-z`, costs no more than its text.
+const NARROW_RANGE: u32 = 256;
+/// The size of the two states that a capture group adds.
+const GROUP_BYTES: usize = 64;
+
+/// What the regular expressions of one request have used so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RegexBudget {
+    regexes: usize,
+    pub classes: usize,
+    /// The memory of the compiled expressions.
+    pub bytes: usize,
+}
+
+impl RegexBudget {
+    /// Counts the pattern of a matcher, and compiles it with our own size limit, which is a tenth of the PromQL parser's.
+    pub(crate) fn add(&mut self, label: &str, pattern: &str) -> Result<(), Error> {
+        self.add_classes(pattern)?;
+        self.bytes += Matcher::new(label, MatchOp::Regex, pattern)?.regex_bytes();
+        Ok(Limit::REGEX_BYTES.check(self.bytes)?)
+    }
+
+    /// Counts a pattern whose capture groups are used. A search notes the position of each group in each state. The caller compiles it
+    /// again, and reports its errors.
+    pub fn add_capturing(&mut self, pattern: &str) -> Result<(), Error> {
+        let groups = self.add_classes(pattern)?;
+        let compiled = Matcher::new("", MatchOp::Regex, pattern);
+        let bytes = compiled.map_or(REGEX_SIZE_LIMIT_BYTES, |compiled| compiled.regex_bytes());
+        self.bytes += (bytes + groups * GROUP_BYTES) * (1 + groups);
+        Ok(Limit::REGEX_BYTES.check(self.bytes)?)
+    }
+
+    /// Returns the number of capture groups. A pattern with a syntax error has no classes, and its compilation fails at once.
+    fn add_classes(&mut self, pattern: &str) -> Result<usize, Error> {
+        self.regexes += 1;
+        Limit::REGEXES.check(self.regexes)?;
+        // As it is compiled: a pattern such as `a)(b` is valid only within the parentheses.
+        let Ok(ast) = Parser::new().parse(&format!("(?:{pattern})")) else { return Ok(0) };
+        let Ok((classes, groups)) = visit(&ast, ClassCounter::default());
+        self.classes += classes;
+        Limit::REGEX_CLASSES.check(self.classes)?;
+        Ok(groups)
+    }
+}
+
+#[derive(Default)]
+struct ClassCounter {
+    classes: usize,
+    /// Those of `classes` whose cases are looked up if case is ignored.
+    foldable: usize,
+    /// Whether any part of the pattern ignores case.
+    ignores_case: bool,
+    groups: usize,
+}
+
+impl ClassCounter {
+    fn add_foldable(&mut self) {
+        self.classes += 1;
+        self.foldable += 1;
+    }
+
+    fn note(&mut self, flags: &Flags) {
+        self.ignores_case |= flags.flag_state(Flag::CaseInsensitive) == Some(true);
+    }
+}
+
+impl Visitor for ClassCounter {
+    type Output = (usize, usize);
+    type Err = Infallible;
+
+    fn finish(self) -> Result<(usize, usize), Infallible> {
+        let folded = if self.ignores_case { self.foldable } else { 0 };
+        Ok((self.classes + folded * (CASE_FOLDING_FACTOR - 1), self.groups))
+    }
+
+    fn visit_pre(&mut self, ast: &Ast) -> Result<(), Infallible> {
+        match ast {
+            Ast::Flags(set) => self.note(&set.flags),
+            Ast::Group(group) if group.is_capturing() => self.groups += 1,
+            Ast::Group(group) => group.flags().into_iter().for_each(|flags| self.note(flags)),
+            Ast::ClassUnicode(_) => self.add_foldable(),
+            Ast::ClassPerl(_) => self.classes += 1,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+        match item {
+            ClassSetItem::Empty(_) | ClassSetItem::Literal(_) | ClassSetItem::Union(_) => {}
+            ClassSetItem::Range(range)
+                if range.end.c as u32 - range.start.c as u32 <= NARROW_RANGE => {}
+            ClassSetItem::Ascii(class) if !class.negated => {}
+            _ => self.add_foldable(),
+        }
+        Ok(())
+    }
+
+    fn visit_class_set_binary_op_pre(&mut self, _: &ClassSetBinaryOp) -> Result<(), Infallible> {
+        self.add_foldable();
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! The operations of a program.
+
+use tributary_model::Labels;
+
+use super::relabel::Relabel;
+use super::{SelectorId, ValueFunction};
+use crate::source::{Aggregation, Grouping};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Op {
+    /// Pushes a constant.
+    Number(f64),
+    /// Pushes the evaluation times, in seconds.
+    Time,
+    /// Pushes the selector's series, with its function and its aggregation applied.
+    Select(SelectorId),
+    Negate,
+    /// Turns a scalar into a vector with one series without labels.
+    VectorOf,
+    Binary {
+        op: BinaryOp,
+        /// For comparisons: return 0 or 1 instead of filtering.
+        to_bool: bool,
+        matching: Matching,
+        /// `None` for one-to-one matching.
+        group: Option<GroupSide>,
+    },
+    Set {
+        op: SetOp,
+        matching: Matching,
+    },
+    Aggregate(Aggregation),
+    /// Pops a vector and a scalar, and keeps that many series of each group: those with the highest or lowest values at
+    /// each evaluation time.
+    Top {
+        kept_first: KeptFirst,
+        grouping: Grouping,
+    },
+    /// Pops a vector and a scalar, and pushes that quantile of each group.
+    Quantile(Grouping),
+    /// Counts the series of each group with the same value, which becomes a label.
+    CountValues {
+        label: String,
+        grouping: Grouping,
+    },
+    /// The variance of each group, or its root.
+    Deviation {
+        is_root: bool,
+        grouping: Grouping,
+    },
+    /// Applies a function to each value of a vector.
+    Map(ValueFunction),
+    /// Pops a scalar and a vector, and applies a function to each of its values and the scalar.
+    MapWith(ScalarFunction),
+    /// Pops the greatest and the least value, and a vector.
+    Clamp,
+    /// Replaces each value by the evaluation time, in seconds.
+    EvaluationTime,
+    /// Turns a vector with one series into a scalar.
+    ScalarOf,
+    /// Pushes 1 with these labels where a vector has no value.
+    Absent(Labels),
+    Relabel(Relabel),
+    /// Pops the buckets and the quantile, and pushes the quantile's value.
+    HistogramQuantile,
+    /// Pops the buckets, the upper and the lower value, and pushes the fraction of observations between them.
+    HistogramFraction,
+}
+
+/// The side of which several series may match one of the other, and the labels that the result gets from that one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum GroupSide {
+    Left(Vec<String>),
+    Right(Vec<String>),
+}
+
+/// A function of a value and a scalar.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ScalarFunction {
+    /// To a multiple of the scalar.
+    Round,
+    AtLeast,
+    AtMost,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BinaryOp {
+    Arithmetic(Arithmetic),
+    Comparison(Comparison),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arithmetic {
+    Add,
+    Sub,
+    Mul,
+    Div,
+    Mod,
+    Pow,
+    Atan2,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    Equal,
+    NotEqual,
+    Greater,
+    Less,
+    GreaterOrEqual,
+    LessOrEqual,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SetOp {
+    And,
+    Or,
+    Unless,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeptFirst {
+    Highest,
+    Lowest,
+}
+
+/// The labels that must be equal for two series to match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Matching {
+    On(Vec<String>),
+    Ignoring(Vec<String>),
+}

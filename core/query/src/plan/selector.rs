@@ -1,0 +1,133 @@
+//! A selector of a plan, and the selection that it requests from the source.
+
+use tributary_model::Tenant;
+use tributary_store::Matcher;
+
+use super::{Plan, RangeFunction};
+use crate::source::{AggregateRequest, Aggregation, SampleFunction, Selection, TimeMs};
+use crate::steps::Steps;
+
+#[derive(Debug)]
+pub(crate) struct Selector {
+    pub(crate) matchers: Vec<Matcher>,
+    /// The `offset` modifier: how far the evaluation time is moved back, or forward if negative.
+    pub(crate) offset: TimeMs,
+    /// The `@` modifier: the time at which the selector is evaluated, whatever the evaluation time.
+    pub(crate) at: Option<TimeMs>,
+    /// The samples are the results of this query. `None`: they are stored, and selected by the matchers.
+    pub(crate) subquery: Option<Subquery>,
+    pub(crate) range_length: RangeLength,
+    /// The range function that is applied to the samples of each range.
+    pub(crate) function: Option<RangeFunction>,
+    pub(crate) aggregation: Option<Aggregation>,
+}
+
+/// A query that is evaluated at regular times, whose results are the samples of a selector.
+#[derive(Debug)]
+pub(crate) struct Subquery {
+    pub(crate) plan: Box<Plan>,
+    /// `None`: the engine's default.
+    pub(crate) step: Option<TimeMs>,
+}
+
+/// The length of the time range that a selector reads before each evaluation time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RangeLength {
+    Lookback,
+    Range(TimeMs),
+}
+
+impl RangeLength {
+    pub(crate) fn millis(self, lookback: TimeMs) -> TimeMs {
+        match self {
+            RangeLength::Lookback => lookback,
+            RangeLength::Range(range) => range,
+        }
+    }
+}
+
+impl Selector {
+    /// The times at which the selector is evaluated.
+    pub(crate) fn steps(&self, steps: Steps) -> Steps {
+        self.at.map_or(steps, Steps::instant)
+    }
+
+    /// The times at which the subquery is evaluated: multiples of its step.
+    pub(crate) fn substeps(&self, steps: Steps, step: TimeMs) -> Steps {
+        let steps = self.steps(steps);
+        let after = steps.start - self.offset - self.range_length.millis(0);
+        let aligned = after / step * step;
+        let start = if aligned <= after { aligned + step } else { aligned };
+        Steps { start, end: (steps.last() - self.offset).max(start), step }
+    }
+
+    /// The data to fetch for these evaluation times. `hold` is how far an evaluation time may be
+    /// moved back to reach complete data.
+    pub(crate) fn selection(
+        &self,
+        tenant: &Tenant,
+        steps: Steps,
+        lookback: TimeMs,
+        hold: TimeMs,
+    ) -> Selection {
+        let steps = self.steps(steps);
+        Selection {
+            tenant: tenant.clone(),
+            matchers: self.matchers.clone(),
+            start: steps.start - self.offset - self.range_length.millis(lookback) - hold,
+            end: steps.last() - self.offset,
+        }
+    }
+
+    /// The request for a source that can apply the selector's function and its aggregation. `None` if no source can.
+    pub(crate) fn aggregate_request(
+        &self,
+        tenant: &Tenant,
+        steps: Steps,
+        lookback: TimeMs,
+        only_complete: bool,
+    ) -> Option<AggregateRequest> {
+        if self.subquery.is_some() {
+            return None;
+        }
+        let function = match (self.range_length, self.function) {
+            (RangeLength::Lookback, None) => SampleFunction::Latest { lookback_ms: lookback },
+            (RangeLength::Range(range_ms), Some(RangeFunction::Rate)) => {
+                SampleFunction::Rate { range_ms }
+            }
+            (RangeLength::Range(range_ms), Some(RangeFunction::Increase)) => {
+                SampleFunction::Increase { range_ms }
+            }
+            _ => return None,
+        };
+        Some(AggregateRequest {
+            tenant: tenant.clone(),
+            matchers: self.matchers.clone(),
+            steps,
+            offset: self.offset,
+            function,
+            aggregation: self.aggregation.clone(),
+            only_complete,
+        })
+    }
+
+    /// Whether both selectors have the same result.
+    pub(super) fn is_same(&self, other: &Selector) -> bool {
+        self.function == other.function
+            && self.aggregation == other.aggregation
+            && self.needs_same_samples(other)
+    }
+
+    pub(crate) fn needs_same_samples(&self, other: &Selector) -> bool {
+        let alike = |a: &Matcher, b: &Matcher| {
+            (a.name(), a.op(), a.value()) == (b.name(), b.op(), b.value())
+        };
+        self.subquery.is_none()
+            && other.subquery.is_none()
+            && self.at == other.at
+            && self.offset == other.offset
+            && self.range_length == other.range_length
+            && self.matchers.len() == other.matchers.len()
+            && self.matchers.iter().zip(&other.matchers).all(|(a, b)| alike(a, b))
+    }
+}

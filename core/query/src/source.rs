@@ -1,0 +1,220 @@
+//! The interface through which the engine reads series.
+//!
+//! A source returns the series of a selection as columns: sorted timestamps and values. The engine does not
+//! need to know whether they were stored as samples or computed from span metric deltas; for the latter it
+//! only needs the time up to which they are complete.
+//!
+//! A source may also compute an aggregation by itself, so that only its result needs to become series.
+//!
+//! ```text
+//! Engine ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶ SeriesSource
+//!        ◀─ AggregatedSeries{labels + rows} ─
+//!        ── Selection{tenant, matchers, times} ──▶
+//!        ◀─ SeriesSet{series: labels + columns, warnings} ─
+//! ```
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tributary_model::{Exemplar, Labels, Tenant};
+use tributary_store::Matcher;
+
+pub use crate::error::SourceError;
+use crate::steps::Steps;
+pub use crate::steps::TimeMs;
+
+/// The data that one vector or matrix selector of a query needs.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    pub tenant: Tenant,
+    /// Matchers on the labels. A series must satisfy all of them.
+    pub matchers: Vec<Matcher>,
+    /// The time range of the samples: `start < timestamp <= end`.
+    pub start: TimeMs,
+    pub end: TimeMs,
+}
+
+/// A request for what a query computes from the series of one selector: a function of the samples in a time range before
+/// each evaluation time, and an aggregation over the series.
+#[derive(Clone, Debug)]
+pub struct AggregateRequest {
+    pub tenant: Tenant,
+    pub matchers: Vec<Matcher>,
+    pub steps: Steps,
+    /// How far the evaluation times are moved back.
+    pub offset: TimeMs,
+    pub function: SampleFunction,
+    /// `None` returns the result for each series.
+    pub aggregation: Option<Aggregation>,
+    /// Whether evaluation times are moved back to complete data: see [`Series::complete_to`].
+    pub only_complete: bool,
+}
+
+impl AggregateRequest {
+    /// The data that the request reads.
+    pub fn selection(&self) -> Selection {
+        let hold = if self.only_complete { MAX_HOLD_MS } else { 0 };
+        Selection {
+            tenant: self.tenant.clone(),
+            matchers: self.matchers.clone(),
+            start: self.steps.start - self.offset - self.function.range_ms() - hold,
+            end: self.steps.last() - self.offset,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampleFunction {
+    /// The latest sample.
+    Latest {
+        lookback_ms: TimeMs,
+    },
+    Increase {
+        range_ms: TimeMs,
+    },
+    /// The increase per second.
+    Rate {
+        range_ms: TimeMs,
+    },
+    /// The sum of the deltas whose windows end in the range: an increase without extrapolation. PromQL has no name for it.
+    Count {
+        range_ms: TimeMs,
+    },
+}
+
+impl SampleFunction {
+    pub(crate) fn range_ms(self) -> TimeMs {
+        match self {
+            SampleFunction::Latest { lookback_ms } => lookback_ms,
+            SampleFunction::Increase { range_ms }
+            | SampleFunction::Rate { range_ms }
+            | SampleFunction::Count { range_ms } => range_ms,
+        }
+    }
+
+    pub(crate) fn is_count(self) -> bool {
+        matches!(self, SampleFunction::Count { .. })
+    }
+
+    pub(crate) fn is_latest(self) -> bool {
+        matches!(self, SampleFunction::Latest { .. })
+    }
+}
+
+/// Combines the series that have the same values of some labels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Aggregation {
+    pub op: AggregateOp,
+    pub grouping: Grouping,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AggregateOp {
+    Sum,
+    Avg,
+    Min,
+    Max,
+    Count,
+}
+
+/// The labels by which an aggregation groups. The names are sorted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    By(Vec<String>),
+    /// All labels but these and the metric name.
+    Without(Vec<String>),
+}
+
+/// The answer to an [`AggregateRequest`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AggregatedSeries {
+    /// The name of the metric that the values were computed from.
+    pub metric: String,
+    /// The labels of each series, or of each histogram without `le`. No two are equal.
+    pub labels: Vec<Labels>,
+    /// The `le` of all buckets, if the answer consists of histograms.
+    pub bounds: Option<Vec<String>>,
+    /// For each series or bucket one value for each evaluation time. The buckets of a histogram follow each other.
+    pub values: Vec<f64>,
+    /// For each series or histogram whether it has a value at each evaluation time.
+    pub present: Vec<bool>,
+    pub warnings: Vec<String>,
+    pub infos: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Series {
+    pub labels: Labels,
+    /// Timestamps, strictly ascending. Series of one group share them.
+    pub times: Arc<[TimeMs]>,
+    /// One value for each timestamp.
+    pub values: Vec<f64>,
+    /// The time up to which the series is complete, for span metrics. The engine evaluates such a series as
+    /// of `min(t, complete_to)`, at most [`MAX_HOLD_MS`] earlier than `t`, so that graphs do not drop at
+    /// their right end while windows are still open. `None` for stored samples, which are used as they are.
+    pub complete_to: Option<TimeMs>,
+}
+
+/// How far an evaluation time may be moved back to reach complete data, in milliseconds.
+pub const MAX_HOLD_MS: TimeMs = 60_000;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SeriesSet {
+    pub series: Vec<Series>,
+    /// Warnings for the client, for example about an edge that lags behind.
+    pub warnings: Vec<String>,
+    /// Notes for the client, for example about a lower resolution.
+    pub infos: Vec<String>,
+}
+
+/// The exemplars of one series.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SeriesExemplars {
+    pub labels: Labels,
+    /// Exemplars, ascending by time.
+    pub exemplars: Vec<Exemplar>,
+    /// The unit of the exemplars' values, in nanoseconds.
+    pub unit_ns: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ExemplarSet {
+    pub series: Vec<SeriesExemplars>,
+    pub warnings: Vec<String>,
+    pub infos: Vec<String>,
+}
+
+/// A callback that receives the labels of one series. Labels are passed one by one, since those of all series
+/// together may not fit in memory.
+pub type LabelVisitor<'a> = &'a (dyn Fn(&Labels) + Sync);
+
+#[async_trait]
+pub trait SeriesSource: Send + Sync {
+    async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
+
+    /// Computes an aggregation. `None` if the source cannot do so: then the engine selects the series and computes it.
+    async fn aggregate(
+        &self,
+        _request: &AggregateRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        Ok(None)
+    }
+
+    /// Calls `visit` with the labels of each series that has a sample in the selection's time range, and
+    /// returns warnings. For long ranges whole days (UTC) are searched, and a series may be visited more than
+    /// once.
+    async fn labels(
+        &self,
+        selection: &Selection,
+        visit: LabelVisitor<'_>,
+    ) -> Result<Vec<String>, SourceError> {
+        let answer = self.select(selection).await?;
+        answer.series.iter().for_each(|series| visit(&series.labels));
+        Ok(answer.warnings)
+    }
+
+    /// Returns the exemplars whose spans ended in the selection's time range.
+    async fn exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
+        Ok(ExemplarSet::default())
+    }
+}

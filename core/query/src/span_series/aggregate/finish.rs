@@ -1,0 +1,131 @@
+//! Makes series of the sums.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Labels, METRIC_NAME, Naming};
+
+use super::outputs::{OfLayout, Outputs};
+use super::rows::{Extreme, Rows};
+use super::step_ranges::StepRanges;
+use crate::eval::KeyOf;
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, TimeMs};
+use crate::span_series::requested_series::{Metric, RequestedSeries};
+
+pub(super) struct Finish<'a> {
+    pub(super) request: &'a AggregateRequest,
+    pub(super) metric: Metric,
+    pub(super) requested: &'a RequestedSeries<'a>,
+    pub(super) complete_to: Option<TimeMs>,
+    pub(super) naming: &'a Naming,
+}
+
+impl Finish<'_> {
+    pub(super) fn series(&self, outputs: Outputs, answer: &mut AggregatedSeries) {
+        let keeps_bounds = self.metric == Metric::Buckets && self.keeps("le");
+        if keeps_bounds && outputs.by_layout.len() == 1 {
+            self.histograms(outputs, answer);
+        } else {
+            self.merged(outputs, keeps_bounds, answer);
+        }
+    }
+
+    /// One output histogram after the other, all with the same bounds.
+    fn histograms(&self, outputs: Outputs, answer: &mut AggregatedSeries) {
+        let Some(OfLayout { width_ms, bounds, rows }) = outputs.by_layout.into_iter().next() else {
+            return;
+        };
+        let (steps, ranges) = (self.request.steps.count(), self.ranges(width_ms));
+        let wanted = self.buckets(&bounds);
+        answer.bounds = Some(wanted.iter().map(|(_, le)| le.clone()).collect());
+        answer.values.reserve_exact(rows.len() * wanted.len() * steps);
+        for (labels, rows) in outputs.labels.into_iter().zip(rows) {
+            let Some(rows) = rows.filter(Rows::has_values) else { continue };
+            answer.labels.push(self.with_name(labels));
+            let mut values = self.values(&rows, &ranges);
+            for (bucket, _) in &wanted {
+                let row = &mut values[bucket * steps..][..steps];
+                self.finish(row, &rows.groups);
+                answer.values.extend_from_slice(row);
+            }
+            answer.present.extend(rows.groups.iter().map(|groups| *groups > 0));
+        }
+    }
+
+    /// One series after the other. Series that differ only in labels that the request does not keep become one.
+    fn merged(&self, outputs: Outputs, keeps_bounds: bool, answer: &mut AggregatedSeries) {
+        let (steps, extreme) = (self.request.steps.count(), Extreme::of(self.request));
+        let mut all = BTreeMap::<Labels, Rows>::new();
+        for OfLayout { width_ms, bounds, rows } in outputs.by_layout {
+            let (wanted, ranges) = (self.buckets(&bounds), self.ranges(width_ms));
+            for (labels, rows) in outputs.labels.iter().zip(rows) {
+                let Some(rows) = rows.filter(Rows::has_values) else { continue };
+                let values = self.values(&rows, &ranges);
+                for (bucket, le) in &wanted {
+                    let mut labels = self.with_name(labels.clone());
+                    if keeps_bounds {
+                        labels.set("le", le.as_str());
+                    }
+                    let row = &values[bucket * steps..][..steps];
+                    let merged = all.entry(labels).or_insert_with(|| Rows::new(1, steps));
+                    match extreme {
+                        Some(extreme) => extreme.fold(merged, row, &rows.groups),
+                        None => merged.add_values(row, &rows.groups),
+                    }
+                }
+            }
+        }
+        for (labels, Rows { mut cumulative, groups, .. }) in all {
+            self.finish(&mut cumulative, &groups);
+            answer.labels.push(labels);
+            answer.values.extend(cumulative);
+            answer.present.extend(groups.iter().map(|groups| *groups > 0));
+        }
+    }
+
+    /// The requested buckets, each with its index and its `le`.
+    fn buckets(&self, bounds: &[u64]) -> Vec<(usize, String)> {
+        if self.metric != Metric::Buckets {
+            return vec![(0, String::new())];
+        }
+        let all = bounds.iter().copied().map(Some).chain([None]).map(|bound| self.naming.le(bound));
+        all.enumerate().filter(|(_, le)| self.requested.has_bucket(le)).collect()
+    }
+
+    fn ranges(&self, width_ms: TimeMs) -> StepRanges {
+        StepRanges::of(self.request, self.complete_to, width_ms)
+    }
+
+    fn values(&self, rows: &Rows, ranges: &StepRanges) -> Vec<f64> {
+        match Extreme::of(self.request) {
+            Some(_) => rows.cumulative.clone(),
+            None => rows.values(self.request.function, ranges, self.metric.units(self.naming)),
+        }
+    }
+
+    /// Turns sums into averages or counts.
+    fn finish(&self, values: &mut [f64], groups: &[u32]) {
+        let cells = values.iter_mut().zip(groups).filter(|(_, groups)| **groups > 0);
+        match self.request.aggregation {
+            Some(Aggregation { op: AggregateOp::Avg, .. }) => {
+                cells.for_each(|(value, n)| *value /= f64::from(*n));
+            }
+            Some(Aggregation { op: AggregateOp::Count, .. }) => {
+                cells.for_each(|(value, n)| *value = f64::from(*n));
+            }
+            _ => {}
+        }
+    }
+
+    fn keeps(&self, label: &str) -> bool {
+        let aggregation = self.request.aggregation.as_ref();
+        aggregation.is_none_or(|aggregation| KeyOf::from(&aggregation.grouping).keeps(label))
+    }
+
+    /// Adds the metric's name if the request keeps it. The results of functions have none.
+    fn with_name(&self, mut labels: Labels) -> Labels {
+        if self.request.function.is_latest() && self.keeps(METRIC_NAME) {
+            labels.set(METRIC_NAME, self.requested.name(self.naming));
+        }
+        labels
+    }
+}

@@ -1,0 +1,110 @@
+//! Finds the output to which a group belongs.
+//!
+//! Which label holds which field of a group depends only on the fields that the group has. So this is worked out once for
+//! all groups with the same fields, and labels are made for new outputs only.
+
+use std::collections::HashMap;
+
+use tributary_model::{Group, Labels, Naming};
+
+use super::outputs::Outputs;
+use crate::eval::KeyOf;
+use crate::span_series::requested_series::RequestedSeries;
+
+pub(super) struct OutputIndex<'a> {
+    naming: &'a Naming,
+    requested: &'a RequestedSeries<'a>,
+    /// `None`: each group is an output of its own.
+    grouping: Option<KeyOf<'a>>,
+    /// The latest one is mostly that of the next group too.
+    shapes: Vec<Shape>,
+    latest: usize,
+    /// The output for the values of the labels that are kept.
+    known: HashMap<Vec<u8>, usize>,
+    /// The memory of a key of `known`.
+    key: Vec<u8>,
+}
+
+/// What groups with values for the same fields have in common.
+struct Shape {
+    /// A group with these fields.
+    example: Group,
+    /// For each matcher, the index of the field that it tests. `None` if the groups have no such label.
+    tested: Vec<Option<usize>>,
+    /// The labels that are kept, with the indexes of their fields.
+    kept: Vec<(String, usize)>,
+}
+
+impl<'a> OutputIndex<'a> {
+    pub(super) fn new(
+        naming: &'a Naming,
+        requested: &'a RequestedSeries<'a>,
+        grouping: Option<KeyOf<'a>>,
+    ) -> Self {
+        OutputIndex {
+            naming,
+            requested,
+            grouping,
+            shapes: Vec::new(),
+            latest: 0,
+            known: HashMap::new(),
+            key: Vec::new(),
+        }
+    }
+
+    /// Returns the index of the group's output. `None` if the matchers do not select the group.
+    pub(super) fn output(&mut self, group: &Group, outputs: &mut Outputs) -> Option<usize> {
+        if !self.shapes.get(self.latest).is_some_and(|shape| shape.fits(group)) {
+            self.latest =
+                self.shapes.iter().position(|shape| shape.fits(group)).unwrap_or_else(|| {
+                    self.shapes.push(self.shape(group));
+                    self.shapes.len() - 1
+                });
+        }
+        let Shape { tested, kept, .. } = &self.shapes[self.latest];
+        let value = |field: usize| group.fields().nth(field).map_or("", |(_, value)| value);
+        let mut matchers = self.requested.group_matchers().iter().zip(tested);
+        if !matchers.all(|(matcher, field)| matcher.matches(field.map_or("", value))) {
+            return None;
+        }
+        self.key.clear();
+        self.key.extend_from_slice(&self.latest.to_le_bytes());
+        for (_, field) in kept {
+            let value = value(*field).as_bytes();
+            self.key.extend_from_slice(&value.len().to_le_bytes());
+            self.key.extend_from_slice(value);
+        }
+        if let Some(output) = self.known.get(&self.key) {
+            return Some(*output);
+        }
+        let labels = kept.iter().map(|(label, field)| (label.as_str(), value(*field)));
+        let output = outputs.index(Labels::from_pairs(labels));
+        self.known.insert(self.key.clone(), output);
+        Some(output)
+    }
+
+    fn shape(&self, group: &Group) -> Shape {
+        let mut kept = self.naming.label_fields(group);
+        let held =
+            |label: &str| kept.iter().find(|(name, _)| name == label).map(|(_, field)| *field);
+        let matchers = self.requested.group_matchers().iter();
+        let tested = matchers.map(|matcher| held(matcher.name())).collect();
+        if let Some(grouping) = &self.grouping {
+            kept.retain(|(label, _)| grouping.keeps(label));
+        }
+        Shape { example: group.clone(), tested, kept }
+    }
+}
+
+impl Shape {
+    fn fits(&self, group: &Group) -> bool {
+        let Group { service, span_name, dimensions, external, .. } = &self.example;
+        let same_names = |a: &Labels, b: &Labels| {
+            a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.0 == b.0)
+        };
+        service.is_empty() == group.service.is_empty()
+            && span_name.is_empty() == group.span_name.is_empty()
+            && same_names(dimensions, &group.dimensions)
+            && same_names(external, &group.external)
+    }
+}

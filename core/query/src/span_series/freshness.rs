@@ -1,0 +1,64 @@
+//! Up to when each edge has delivered its data, for readers that wait until it is complete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tributary_model::Tenant;
+use tributary_proto::EdgeId;
+
+use super::{Options, SpanSeries};
+use crate::source::{Selection, SourceError, TimeMs};
+
+#[derive(Clone, Debug, Default)]
+pub struct Freshness {
+    pub edges: Vec<EdgeWatermark>,
+    /// Whether every shard has a current replica that answers.
+    pub has_all_shards: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct EdgeWatermark {
+    pub edge: EdgeId,
+    pub name: String,
+    /// The lowest one over all shards.
+    pub watermark_ms: TimeMs,
+    pub is_awaited: bool,
+}
+
+impl SpanSeries {
+    pub async fn freshness(&self) -> Result<Freshness, SourceError> {
+        let nothing =
+            Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 0 };
+        let shards = self.open_shards(&nothing).await?;
+        let mut lowest = BTreeMap::new();
+        for completeness in shards.completeness() {
+            for (producer, watermark_ms) in completeness.live.iter() {
+                let lowest = lowest.entry(producer.edge).or_insert(*watermark_ms);
+                *lowest = (*watermark_ms).min(*lowest);
+            }
+        }
+        let Options { edge_name, is_awaited, .. } = &self.options;
+        let edges = lowest.into_iter().map(|(edge, watermark_ms)| EdgeWatermark {
+            edge,
+            name: edge_name(edge),
+            watermark_ms,
+            is_awaited: is_awaited(edge),
+        });
+        Ok(Freshness { edges: edges.collect(), has_all_shards: shards.warnings.is_empty() })
+    }
+
+    /// Returns a source whose answers do not wait for these edges.
+    #[must_use]
+    pub fn not_awaiting(mut self, edges: BTreeSet<EdgeId>) -> Self {
+        let is_awaited = self.options.is_awaited;
+        self.options.is_awaited = Arc::new(move |edge| !edges.contains(&edge) && is_awaited(edge));
+        self
+    }
+
+    /// Returns a source whose answers may have this many points, however much memory other queries use.
+    #[must_use]
+    pub fn with_own_share(mut self, max_points: usize) -> Self {
+        (self.options.max_points, self.options.memory) = (max_points, Default::default());
+        self
+    }
+}

@@ -1,0 +1,255 @@
+//! Converts answers to the messages of `query.proto` and back. The way back checks what protobuf cannot, beginning with
+//! whether the answer has the kind of its request.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tributary_model::codec::DecodeError::{self, Bad};
+use tributary_model::codec::{Reader, Writer};
+use tributary_model::{Exemplar, Labels, SpanIds};
+use tributary_proto::ProducerId;
+use tributary_proto::query as proto;
+use tributary_proto::query::answer::Kind;
+use tributary_proto::query::layout_sums::Content;
+use tributary_store::{Completeness, RetentionCutoffs};
+
+use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
+use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
+use crate::span_series::PartOfSeries;
+use crate::span_series::aggregate::{OfLayout, Outputs, Rows};
+
+type Result<T> = std::result::Result<T, DecodeError>;
+
+const WRONG_KIND: DecodeError = Bad("kind of answer for this request");
+
+/// What a query has to know of a shard before it reads any.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ShardState {
+    pub(super) completeness: Completeness,
+    pub(super) cutoffs: RetentionCutoffs,
+}
+
+pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
+    let watermark = |&(producer, time_ms): &(ProducerId, TimeMs)| proto::Watermark {
+        producer: producer.to_bytes().to_vec().into(),
+        time_ms,
+    };
+    let shards = states.map(|ShardState { completeness, cutoffs }| proto::ShardState {
+        complete_to_ms: completeness.complete_to_ms,
+        watermarks: completeness.live.iter().map(watermark).collect(),
+        raw_cutoff_ms: cutoffs.raw_ms,
+        minutes_cutoff_ms: cutoffs.minutes_ms,
+        hours_cutoff_ms: cutoffs.hours_ms,
+        exemplars_cutoff_ms: cutoffs.exemplars_ms,
+    });
+    Kind::Open(proto::OpenAnswer { shards: shards.collect() })
+}
+
+pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> {
+    let Kind::Open(answer) = answer else { return Err(WRONG_KIND) };
+    check(answer.shards.len() == shards, "number of shards")?;
+    let watermark = |proto::Watermark { producer, time_ms }| {
+        Ok((ProducerId::from_bytes(&producer).ok_or(Bad("producer"))?, time_ms))
+    };
+    let state = |state: proto::ShardState| {
+        let live = state.watermarks.into_iter().map(watermark).collect::<Result<_>>()?;
+        let completeness = Completeness { complete_to_ms: state.complete_to_ms, live };
+        let cutoffs = RetentionCutoffs {
+            raw_ms: state.raw_cutoff_ms,
+            minutes_ms: state.minutes_cutoff_ms,
+            hours_ms: state.hours_cutoff_ms,
+            exemplars_ms: state.exemplars_cutoff_ms,
+        };
+        Ok(ShardState { completeness, cutoffs })
+    };
+    answer.shards.into_iter().map(state).collect()
+}
+
+pub(super) fn write_series(part: &PartOfSeries) -> Kind {
+    let mut rows = Writer::new();
+    let mut last_times = None;
+    let series = part.series.iter().map(|Series { times, values, complete_to, .. }| {
+        let has_own_times = last_times.replace(times).is_none_or(|last| !Arc::ptr_eq(last, times));
+        if has_own_times {
+            write_differences(times.iter().copied(), &mut rows);
+        }
+        write_row(values, &mut rows);
+        let own_timestamps = has_own_times.then_some(times.len() as u32);
+        proto::Series { own_timestamps, complete_to_ms: *complete_to }
+    });
+    Kind::Series(proto::SeriesAnswer {
+        series: series.collect(),
+        labels: Some(write_label_sets(part.series.iter().map(|series| &series.labels))),
+        rows: rows.into_bytes().into(),
+        has_span_metrics: part.has_span_metrics,
+    })
+}
+
+pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
+    let Kind::Series(answer) = answer else { return Err(WRONG_KIND) };
+    let labels = read_label_sets(answer.labels)?;
+    check(labels.len() == answer.series.len(), "number of label sets")?;
+    let mut rows = Reader::new(&answer.rows);
+    let mut times: Arc<[TimeMs]> = Arc::from([]);
+    let series = answer.series.iter().zip(labels).map(|(series, labels)| {
+        if let Some(len) = series.own_timestamps {
+            let mut own = Vec::with_capacity(rows.left().min(len as usize));
+            read_differences(&mut rows, len as usize, |time| own.push(time))?;
+            times = own.into();
+        }
+        let values = read_rows(&mut rows, 1, times.len())?;
+        Ok(Series { labels, times: times.clone(), values, complete_to: series.complete_to_ms })
+    });
+    let series = series.collect::<Result<_>>()?;
+    rows.finish()?;
+    Ok(PartOfSeries { series, labels: Vec::new(), has_span_metrics: answer.has_span_metrics })
+}
+
+pub(super) fn write_labels(part: &PartOfSeries) -> Kind {
+    let labels = Some(write_label_sets(part.labels.iter()));
+    Kind::Labels(proto::LabelsAnswer { labels, has_span_metrics: part.has_span_metrics })
+}
+
+pub(super) fn read_labels(answer: Kind) -> Result<PartOfSeries> {
+    let Kind::Labels(answer) = answer else { return Err(WRONG_KIND) };
+    let labels = read_label_sets(answer.labels)?;
+    Ok(PartOfSeries { series: Vec::new(), labels, has_span_metrics: answer.has_span_metrics })
+}
+
+pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
+    let exemplar = |&Exemplar { duration_ns, end_ms, ids }: &Exemplar| proto::Exemplar {
+        duration_ns,
+        end_ms,
+        trace_id: ids.trace.to_vec().into(),
+        span_id: ids.span.to_vec().into(),
+    };
+    let series = set.series.iter().map(|series| proto::SeriesExemplars {
+        exemplars: series.exemplars.iter().map(exemplar).collect(),
+        unit_ns: series.unit_ns,
+    });
+    Kind::Exemplars(proto::ExemplarsAnswer {
+        series: series.collect(),
+        labels: Some(write_label_sets(set.series.iter().map(|series| &series.labels))),
+        infos: set.infos.clone(),
+    })
+}
+
+pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
+    let Kind::Exemplars(answer) = answer else { return Err(WRONG_KIND) };
+    let labels = read_label_sets(answer.labels)?;
+    check(labels.len() == answer.series.len(), "number of label sets")?;
+    let exemplar = |proto::Exemplar { duration_ns, end_ms, trace_id, span_id }| {
+        let trace = trace_id[..].try_into().map_err(|_| Bad("trace id"))?;
+        let span = span_id[..].try_into().map_err(|_| Bad("span id"))?;
+        Ok(Exemplar { duration_ns, end_ms, ids: SpanIds { trace, span } })
+    };
+    let series = answer.series.into_iter().zip(labels).map(|(series, labels)| {
+        let exemplars = series.exemplars.into_iter().map(exemplar).collect::<Result<_>>()?;
+        Ok(SeriesExemplars { labels, exemplars, unit_ns: series.unit_ns })
+    });
+    let series = series.collect::<Result<_>>()?;
+    Ok(ExemplarSet { series, warnings: Vec::new(), infos: answer.infos })
+}
+
+pub(super) fn write_aggregate(outputs: &Outputs) -> Kind {
+    Kind::Aggregate(proto::AggregateAnswer {
+        labels: Some(write_label_sets(outputs.labels.iter())),
+        layouts: outputs.by_layout.iter().map(write_layout).collect(),
+        have_samples: outputs.have_samples,
+        first_sample_ms: outputs.first_sample,
+    })
+}
+
+/// Returns `None` if the request also selects stored series. `steps` is the number of steps of the request.
+pub(super) fn read_aggregate(answer: Kind, steps: usize) -> Result<Option<Outputs>> {
+    let answer = match answer {
+        Kind::Aggregate(answer) => answer,
+        Kind::HasStoredSeries(_) => return Ok(None),
+        _ => return Err(WRONG_KIND),
+    };
+    let mut outputs = Outputs::default();
+    outputs.have_samples = answer.have_samples;
+    outputs.first_sample = answer.first_sample_ms;
+    for (index, labels) in read_label_sets(answer.labels)?.into_iter().enumerate() {
+        check(outputs.index(labels) == index, "outputs: two have the same labels")?;
+    }
+    for layout in answer.layouts {
+        check(layout.outputs.len() <= outputs.labels.len(), "number of label sets")?;
+        outputs.by_layout.push(read_layout(layout, steps)?);
+    }
+    Ok(Some(outputs))
+}
+
+pub(super) fn read_statistics(answer: Kind, shards: usize) -> Result<Vec<proto::ShardStatistics>> {
+    let Kind::Statistics(answer) = answer else { return Err(WRONG_KIND) };
+    check(answer.shards.len() == shards, "number of shards")?;
+    Ok(answer.shards)
+}
+
+fn write_layout(layout: &OfLayout) -> proto::LayoutSums {
+    let mut w = Writer::new();
+    let outputs = layout.rows.iter().map(|rows| {
+        let Some(Rows { groups, bucket_sums, cumulative }) = rows else { return Content::Nothing };
+        let groups: Vec<_> = groups.iter().copied().map(f64::from).collect();
+        for numbers in [&groups, bucket_sums, cumulative] {
+            numbers.chunks_exact(groups.len()).for_each(|row| write_row(row, &mut w));
+        }
+        if cumulative.is_empty() { Content::Sums } else { Content::SumsAndCumulative }
+    });
+    proto::LayoutSums {
+        width_ms: layout.width_ms,
+        bounds_ns: layout.bounds.to_vec(),
+        outputs: outputs.map(i32::from).collect(),
+        rows: w.into_bytes().into(),
+    }
+}
+
+fn read_layout(layout: proto::LayoutSums, steps: usize) -> Result<OfLayout> {
+    check(layout.width_ms > 0, "width of windows")?;
+    let buckets = layout.bounds_ns.len() + 1;
+    let mut r = Reader::new(&layout.rows);
+    let rows = layout.outputs.iter().map(|content| {
+        let cumulative_rows = match Content::try_from(*content).map_err(|_| Bad("output"))? {
+            Content::Nothing => return Ok(None),
+            Content::Sums => 0,
+            Content::SumsAndCumulative => buckets,
+        };
+        Ok(Some(Rows {
+            groups: read_rows(&mut r, 1, steps)?.iter().map(|groups| *groups as u32).collect(),
+            bucket_sums: read_rows(&mut r, buckets, steps)?,
+            cumulative: read_rows(&mut r, cumulative_rows, steps)?,
+        }))
+    });
+    let rows = rows.collect::<Result<_>>()?;
+    r.finish()?;
+    Ok(OfLayout { width_ms: layout.width_ms, bounds: layout.bounds_ns.into(), rows })
+}
+
+fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSets {
+    let mut sets = proto::LabelSets::default();
+    let mut known = HashMap::new();
+    for labels in all {
+        sets.sizes.push(labels.len() as u32);
+        for text in labels.iter().flat_map(|(name, value)| [name, value]) {
+            sets.indexes.push(*known.entry(text).or_insert_with(|| {
+                sets.texts.push(text.to_owned());
+                sets.texts.len() as u32 - 1
+            }));
+        }
+    }
+    sets
+}
+
+fn read_label_sets(sets: Option<proto::LabelSets>) -> Result<Vec<Labels>> {
+    let proto::LabelSets { texts, sizes, indexes } = sets.ok_or(Bad("labels: missing"))?;
+    let labels: usize = sizes.iter().map(|size| *size as usize).sum();
+    check(indexes.len() == 2 * labels, "number of labels")?;
+    check(indexes.iter().all(|index| (*index as usize) < texts.len()), "index of a text")?;
+    let text = |index: u32| &texts[index as usize];
+    let mut pairs = indexes.as_chunks().0.iter().map(|&[name, value]| (text(name), text(value)));
+    Ok(sizes.iter().map(|size| Labels::from_pairs(pairs.by_ref().take(*size as usize))).collect())
+}
+
+fn check(is_valid: bool, what: &'static str) -> Result<()> {
+    if is_valid { Ok(()) } else { Err(Bad(what)) }
+}

@@ -1,0 +1,138 @@
+//! Round trips of the messages that are converted. `span_series_test.rs` sends each kind of request to a real store.
+
+use tributary_model::{Exemplar, Labels, Naming, SpanIds};
+use tributary_proto::{BootId, EdgeId, ProducerId};
+use tributary_store::{MatchOp, Matcher};
+
+use super::answers::*;
+use super::*;
+use crate::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
+};
+use crate::span_series::aggregate::Rows;
+use crate::steps::Steps;
+
+fn sent<M: Message + Default>(message: M) -> M {
+    M::decode(&message.encode_to_vec()[..]).unwrap()
+}
+
+fn answered(kind: answer::Kind) -> answer::Kind {
+    sent(proto::Answer { kind: Some(kind) }).kind.unwrap()
+}
+
+fn labels(service: &str) -> Labels {
+    Labels::from_pairs([("service_name", service), ("x", "y")])
+}
+
+/// Its message contains a `ReadRequest`, which is all that requests for series, labels and exemplars say.
+fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> NodeRequest {
+    let ops = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
+    let aggregate = AggregateRequest {
+        tenant: Tenant::new("shop").unwrap(),
+        matchers: ops.map(|op| Matcher::new("a", op, "b|c").unwrap()).into(),
+        steps: Steps { start: -5, end: 100, step: 10 },
+        offset: -7,
+        function,
+        aggregation,
+        only_complete: true,
+    };
+    NodeRequest { aggregate, naming: Naming::default(), idle_ms: 60, complete_to: Some(0) }
+}
+
+fn outputs() -> Outputs {
+    let mut outputs = Outputs::default();
+    outputs.have_samples = true;
+    outputs.first_sample = -3;
+    outputs.index(Labels::default());
+    for (service, cumulative) in [("a", vec![0.0, 0.5, -0.25, 1e300, 0.0, 7.0]), ("b", vec![])] {
+        let index = outputs.index(labels(service));
+        let bucket_sums = vec![1.0, 5.0, 3.0, 0.0, 0.0, 0.0];
+        let rows = Rows { bucket_sums, cumulative, groups: vec![1, 2, 0] };
+        *outputs.rows(10_000, &Arc::from([5]), index) = Some(rows);
+    }
+    outputs
+}
+
+#[test]
+fn requests_survive_a_round_trip() {
+    use AggregateOp::{Avg, Count, Max, Min, Sum};
+    let rate = |op, grouping| {
+        aggregate(SampleFunction::Rate { range_ms: 30 }, Some(Aggregation { op, grouping }))
+    };
+    let by = [Sum, Avg, Min, Max, Count].map(|op| rate(op, Grouping::By(Vec::new())));
+    for request in by.into_iter().chain([
+        rate(Sum, Grouping::Without(vec!["x".into(), "y".into()])),
+        aggregate(SampleFunction::Latest { lookback_ms: 1 }, None),
+        aggregate(SampleFunction::Increase { range_ms: 2 }, None),
+    ]) {
+        let received = NodeRequest::try_from(sent(proto::AggregateRequest::from(request.clone())));
+        assert_eq!(format!("{:?}", received.unwrap()), format!("{request:?}"));
+    }
+}
+
+#[test]
+fn answers_survive_a_round_trip() {
+    let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
+    let live = Arc::from([(producer, TimeMs::MIN)]);
+    let states = vec![ShardState {
+        completeness: Completeness { complete_to_ms: Some(0), live },
+        cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
+    }];
+    assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
+
+    let times: Arc<[TimeMs]> = Arc::from([-5, 10_000, 20_000]);
+    let of =
+        |values| Series { labels: labels("a"), times: times.clone(), values, complete_to: None };
+    let series = vec![
+        Series { labels: labels("b"), complete_to: Some(7), ..of(vec![0.0, 1.0, 2.0]) },
+        of(vec![0.5, f64::INFINITY, f64::NAN]),
+        Series { times: Arc::from([3]), ..of(vec![-0.0]) },
+    ];
+    let part = PartOfSeries { series, labels: Vec::new(), has_span_metrics: true };
+    let received = read_series(answered(write_series(&part))).unwrap();
+    assert_eq!(format!("{received:?}"), format!("{part:?}"));
+    assert!(Arc::ptr_eq(&received.series[0].times, &received.series[1].times));
+
+    let part = PartOfSeries { series: Vec::new(), labels: vec![labels("c"), labels("x")], ..part };
+    assert_eq!(read_labels(answered(write_labels(&part))), Ok(part));
+
+    let ids = SpanIds { trace: [1; 16], span: [2; 8] };
+    let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
+    let series = vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000 }];
+    let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
+    assert_eq!(read_exemplars(answered(write_exemplars(&set))), Ok(set));
+
+    assert_eq!(read_aggregate(answered(write_aggregate(&outputs())), 3), Ok(Some(outputs())));
+    let has_stored_series = answer::Kind::HasStoredSeries(proto::HasStoredSeries {});
+    assert_eq!(read_aggregate(answered(has_stored_series), 3), Ok(None));
+}
+
+#[test]
+fn invalid_requests_are_refused() {
+    let is_refused = |damage: fn(&mut proto::AggregateRequest)| {
+        let mut request = aggregate(SampleFunction::Rate { range_ms: 30 }, None).into();
+        damage(&mut request);
+        NodeRequest::try_from(request).is_err()
+    };
+    assert!(is_refused(|request| request.step_ms = 0));
+    assert!(is_refused(|request| request.function = 99));
+    assert!(is_refused(|request| request.offset_ms = i64::MIN));
+    assert!(is_refused(|request| request.read.as_mut().unwrap().naming = None));
+    assert!(is_refused(|request| request.read.as_mut().unwrap().matchers[2].value = "(".into()));
+}
+
+#[test]
+fn invalid_answers_are_refused() {
+    let is_refused = |damage: fn(&mut proto::AggregateAnswer)| {
+        let answer::Kind::Aggregate(mut answer) = write_aggregate(&outputs()) else { panic!() };
+        damage(&mut answer);
+        read_aggregate(answer::Kind::Aggregate(answer), 3).is_err()
+    };
+    assert!(is_refused(|answer| answer.layouts[0].width_ms = 0));
+    assert!(is_refused(|answer| answer.layouts[0].rows.truncate(20)));
+    assert!(is_refused(|answer| answer.layouts[0].outputs.truncate(2)));
+    assert!(is_refused(|answer| answer.layouts[0].outputs.push(0)));
+    assert!(is_refused(|answer| answer.labels.as_mut().unwrap().texts.truncate(1)));
+    assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(1)));
+    assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(0)));
+}

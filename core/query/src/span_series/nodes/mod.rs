@@ -1,0 +1,253 @@
+//! Reads the shards that this node cannot read itself through other nodes.
+//!
+//! ```text
+//! 1. Open:  which data is complete, for all shards      ─▶ one completeness time for the whole answer
+//! 2. Read:  series, labels, exemplars or sums up to then ─▶ parts, which are added to those of this node
+//! ```
+//!
+//! A node that was found in the first step also answers the second one, so that both see the same data. If it is lost in
+//! between, the query starts again.
+//!
+//! The messages are those of `query.proto`. This file asks, `serve` answers, and `requests` and `answers` convert.
+
+mod answers;
+mod packed_rows;
+mod requests;
+mod serve;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, try_join_all};
+use prost::Message;
+use tributary_model::Tenant;
+use tributary_model::codec::DecodeError;
+use tributary_proto::query::{self as proto, answer, request};
+use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
+use tributary_store::{Completeness, RetentionCutoffs, View};
+
+use self::answers::ShardState;
+use self::requests::ReadRequest;
+use super::aggregate::{NodeRequest, Outputs};
+use super::{PartOfSeries, SpanSeries, missing};
+use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
+
+/// How often a query starts again when a node is lost.
+const ATTEMPTS: usize = 3;
+
+/// All shards at the beginning of a query.
+pub(super) struct OpenShards {
+    pub(super) views: Vec<View>,
+    pub(super) parts: Vec<NodePart>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Shards that another node reads.
+pub(super) struct NodePart {
+    node: u64,
+    shards: Vec<ShardId>,
+    states: Vec<ShardState>,
+}
+
+/// Runs a query again if a node was lost meanwhile.
+pub(super) async fn with_retries<'a, T>(
+    mut attempt: impl FnMut() -> BoxFuture<'a, Result<T, SourceError>>,
+) -> Result<T, SourceError> {
+    for _ in 1..ATTEMPTS {
+        match attempt().await {
+            Err(SourceError::Lost(_)) => {}
+            done => return done,
+        }
+    }
+    attempt().await
+}
+
+impl OpenShards {
+    pub(super) fn completeness(&self) -> impl Iterator<Item = Completeness> {
+        let others = self.parts.iter().flat_map(|part| &part.states);
+        let others = others.map(|state| state.completeness.clone());
+        self.views.iter().map(View::completeness).chain(others)
+    }
+
+    /// The latest cutoffs: shards receive new ones one after the other.
+    pub(super) fn cutoffs(&self, selection: &Selection) -> RetentionCutoffs {
+        let own = self.views.iter().map(|view| view.cutoffs(&selection.tenant));
+        let others = self.parts.iter().flat_map(|part| &part.states).map(|state| state.cutoffs);
+        own.chain(others).max_by_key(|cutoffs| cutoffs.raw_ms).unwrap_or_default()
+    }
+}
+
+impl SpanSeries {
+    /// Returns a source that also reads the shards of other nodes.
+    #[must_use]
+    pub fn with_others(self, others: Arc<dyn OtherNodes>) -> Self {
+        SpanSeries { others: Some(others), ..self }
+    }
+
+    /// Finds out which node reads which shard.
+    pub(super) async fn open_shards(
+        &self,
+        selection: &Selection,
+    ) -> Result<OpenShards, SourceError> {
+        // This comes before the views are taken, so that none is from the time when its replica still lagged.
+        let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
+        let (mut views, mut failed) = self.store.views_and_failures();
+        self.limit_reads(&mut views);
+        let others = others.map(|(others, mut elsewhere)| {
+            // A replica may have been deleted in between.
+            let lacks_view =
+                |shard: &ShardId| views.binary_search_by_key(shard, View::shard).is_err();
+            elsewhere.extend((0..self.store.shards()).map(ShardId).filter(lacks_view));
+            elsewhere.sort_unstable();
+            elsewhere.dedup();
+            (others, elsewhere)
+        });
+        let Some((others, elsewhere)) = others.filter(|(_, elsewhere)| !elsewhere.is_empty())
+        else {
+            return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });
+        };
+        let FoundNodes { parts, missing: unread, reason } =
+            others.find(elsewhere.clone(), open_request(&selection.tenant)).await;
+        let is_ours = |shard| !elsewhere.contains(&shard) || unread.contains(&shard);
+        views.retain(|view| is_ours(view.shard()));
+        failed.retain(|failure| is_ours(failure.shard));
+        let mut warnings = missing(&failed);
+        for shard in unread {
+            if views.iter().any(|view| view.shard() == shard) {
+                warnings.push(format!(
+                    "shard {shard} may lack its latest data: this core lags behind, and no other one answers ({reason})"
+                ));
+            } else if !failed.iter().any(|failure| failure.shard == shard) {
+                return Err(SourceError::Store(format!(
+                    "no core that has shard {shard} answers ({reason}): start the cores that are away"
+                )));
+            }
+        }
+        let parts = parts.into_iter().map(|opened| NodePart::new(others, opened));
+        Ok(OpenShards { views, parts: parts.collect::<Result<_, _>>()?, warnings })
+    }
+
+    pub(super) async fn series_of_others(
+        &self,
+        parts: &[NodePart],
+        selection: &Selection,
+        complete_to: Option<TimeMs>,
+        labels_only: bool,
+    ) -> Result<Vec<PartOfSeries>, SourceError> {
+        let request = self.read_request(selection, complete_to);
+        if labels_only {
+            self.ask_parts(parts, request::Kind::Labels(request), answers::read_labels).await
+        } else {
+            self.ask_parts(parts, request::Kind::Series(request), answers::read_series).await
+        }
+    }
+
+    pub(super) async fn exemplars_of_others(
+        &self,
+        parts: &[NodePart],
+        selection: &Selection,
+    ) -> Result<Vec<ExemplarSet>, SourceError> {
+        let request = request::Kind::Exemplars(self.read_request(selection, None));
+        self.ask_parts(parts, request, answers::read_exemplars).await
+    }
+
+    /// Returns `None` if the request also selects stored series.
+    pub(super) async fn outputs_of_others(
+        &self,
+        parts: &[NodePart],
+        request: NodeRequest,
+    ) -> Result<Option<Vec<Outputs>>, SourceError> {
+        let steps = request.aggregate.steps.count();
+        let read = |answer| answers::read_aggregate(answer, steps);
+        let outputs = self.ask_parts(parts, request::Kind::Aggregate(request.into()), read).await?;
+        Ok(outputs.into_iter().collect())
+    }
+
+    fn read_request(
+        &self,
+        selection: &Selection,
+        complete_to: Option<TimeMs>,
+    ) -> proto::ReadRequest {
+        let naming = self.options.naming.clone();
+        let idle_ms = self.options.idle.as_millis() as TimeMs;
+        ReadRequest { selection: selection.clone(), naming, idle_ms, complete_to }.into()
+    }
+
+    /// Sends a request to the node of each part, and converts the answers with `read`.
+    async fn ask_parts<T>(
+        &self,
+        parts: &[NodePart],
+        request: request::Kind,
+        read: impl Fn(answer::Kind) -> Result<T, DecodeError> + Copy,
+    ) -> Result<Vec<T>, SourceError> {
+        let Some(others) = self.others.as_deref() else { return Ok(Vec::new()) };
+        let request = encode(request);
+        try_join_all(parts.iter().map(|part| part.ask(others, request.clone(), read))).await
+    }
+}
+
+impl NodePart {
+    /// `opened` is a node's answer to an [`open_request`].
+    fn new(others: &dyn OtherNodes, opened: NodeAnswer) -> Result<Self, SourceError> {
+        let NodeAnswer { node, shards, answer } = opened;
+        let states = decode(others, node, answer, |kind| answers::read_open(kind, shards.len()))?;
+        Ok(NodePart { node, shards, states })
+    }
+
+    async fn ask<T>(
+        &self,
+        others: &dyn OtherNodes,
+        request: Bytes,
+        read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+    ) -> Result<T, SourceError> {
+        let answer = others.ask(self.node, &self.shards, request).await;
+        decode(others, self.node, answer.map_err(SourceError::Lost)?, read)
+    }
+}
+
+/// The request with which nodes are found.
+pub(super) fn open_request(tenant: &Tenant) -> Bytes {
+    encode(request::Kind::Open(proto::OpenRequest { tenant: tenant.as_str().to_owned() }))
+}
+
+/// Asks a node that was found for the statistics of its shards.
+pub(super) async fn statistics_of_other(
+    others: &dyn OtherNodes,
+    opened: NodeAnswer,
+    tenant: &Tenant,
+    max_values: u32,
+) -> Result<Vec<proto::ShardStatistics>, SourceError> {
+    let part = NodePart::new(others, opened)?;
+    let request = proto::StatisticsRequest { tenant: tenant.as_str().to_owned(), max_values };
+    let read = |answer| answers::read_statistics(answer, part.shards.len());
+    part.ask(others, encode(request::Kind::Statistics(request)), read).await
+}
+
+fn encode(request: request::Kind) -> Bytes {
+    proto::Request { kind: Some(request) }.encode_to_vec().into()
+}
+
+/// Decodes a node's answer and converts it with `read`. An answer that the protocol does not allow is reported.
+fn decode<T>(
+    others: &dyn OtherNodes,
+    node: u64,
+    answer: Bytes,
+    read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+) -> Result<T, SourceError> {
+    let converted = match proto::Answer::decode(answer).map(|answer| answer.kind) {
+        Ok(Some(answer::Kind::TooMuch(reason))) => return Err(SourceError::TooMuch(reason)),
+        Ok(Some(answer::Kind::Failed(reason))) => return Err(SourceError::Store(reason)),
+        Ok(Some(kind)) => read(kind).map_err(|error| error.to_string()),
+        Ok(None) => Err("it is of no known kind".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    converted.map_err(|problem| {
+        let what = format!("an invalid answer to a query: {problem}");
+        others.report_violation(node, &what);
+        SourceError::Store(format!("a core sent {what}"))
+    })
+}
+
+#[cfg(test)]
+#[path = "messages_test.rs"]
+mod tests;

@@ -1,0 +1,177 @@
+//! Converts requests to the messages of `query.proto` and back. The way back checks what protobuf cannot.
+
+use tributary_model::codec::DecodeError::{self, Bad};
+use tributary_model::{Naming, Tenant};
+use tributary_proto::query as proto;
+use tributary_proto::query::aggregate_request::Function;
+use tributary_proto::query::{aggregation, matcher};
+use tributary_store::{MatchOp, Matcher};
+
+use crate::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, TimeMs,
+};
+use crate::span_series::aggregate::NodeRequest;
+use crate::steps::{MAX_TIME_MS, Steps};
+
+/// More steps than any node permits.
+const MAX_STEPS: usize = 1 << 24;
+
+/// A selection, with the settings by which the asking node turns groups into series.
+#[derive(Clone, Debug)]
+pub(super) struct ReadRequest {
+    pub(super) selection: Selection,
+    pub(super) naming: Naming,
+    /// How long a group's series continue after its last delta.
+    pub(super) idle_ms: TimeMs,
+    /// The time up to which all shards are complete.
+    pub(super) complete_to: Option<TimeMs>,
+}
+
+impl From<ReadRequest> for proto::ReadRequest {
+    fn from(request: ReadRequest) -> Self {
+        let Naming { calls, latency, unit_ns, service, span_name, kind, status } = request.naming;
+        proto::ReadRequest {
+            tenant: request.selection.tenant.as_str().to_owned(),
+            matchers: request.selection.matchers.iter().map(write_matcher).collect(),
+            start_ms: request.selection.start,
+            end_ms: request.selection.end,
+            naming: Some(proto::Naming {
+                calls,
+                latency,
+                unit_ns,
+                service,
+                span_name,
+                kind,
+                status,
+            }),
+            idle_ms: request.idle_ms,
+            complete_to_ms: request.complete_to,
+        }
+    }
+}
+
+impl TryFrom<proto::ReadRequest> for ReadRequest {
+    type Error = DecodeError;
+
+    fn try_from(request: proto::ReadRequest) -> Result<Self, DecodeError> {
+        let proto::Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+            request.naming.filter(|naming| naming.unit_ns > 0).ok_or(Bad("naming"))?;
+        let tenant = read_tenant(&request.tenant)?;
+        let matchers = request.matchers.into_iter().map(read_matcher).collect::<Result<_, _>>()?;
+        Ok(ReadRequest {
+            selection: Selection { tenant, matchers, start: request.start_ms, end: request.end_ms },
+            naming: Naming { calls, latency, unit_ns, service, span_name, kind, status },
+            idle_ms: request.idle_ms,
+            complete_to: request.complete_to_ms,
+        })
+    }
+}
+
+impl From<NodeRequest> for proto::AggregateRequest {
+    fn from(NodeRequest { aggregate, naming, idle_ms, complete_to }: NodeRequest) -> Self {
+        let AggregateRequest { tenant, matchers, steps, .. } = aggregate;
+        let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
+        let function = match aggregate.function {
+            SampleFunction::Latest { .. } => Function::Latest,
+            SampleFunction::Increase { .. } => Function::Increase,
+            SampleFunction::Rate { .. } => Function::Rate,
+            SampleFunction::Count { .. } => Function::Count,
+        };
+        proto::AggregateRequest {
+            read: Some(ReadRequest { selection, naming, idle_ms, complete_to }.into()),
+            step_ms: steps.step,
+            offset_ms: aggregate.offset,
+            function: function.into(),
+            range_ms: aggregate.function.range_ms(),
+            aggregation: aggregate.aggregation.map(write_aggregation),
+            only_complete: aggregate.only_complete,
+        }
+    }
+}
+
+impl TryFrom<proto::AggregateRequest> for NodeRequest {
+    type Error = DecodeError;
+
+    fn try_from(request: proto::AggregateRequest) -> Result<Self, DecodeError> {
+        let proto::AggregateRequest { range_ms, offset_ms, .. } = request;
+        if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
+            return Err(Bad("range or offset"));
+        }
+        let function = match request.function() {
+            Function::Latest => SampleFunction::Latest { lookback_ms: range_ms },
+            Function::Increase => SampleFunction::Increase { range_ms },
+            Function::Rate => SampleFunction::Rate { range_ms },
+            Function::Count => SampleFunction::Count { range_ms },
+            Function::Unspecified => return Err(Bad("function")),
+        };
+        let ReadRequest { selection, naming, idle_ms, complete_to } =
+            request.read.ok_or(Bad("selection"))?.try_into()?;
+        let steps = Steps { start: selection.start, end: selection.end, step: request.step_ms };
+        steps.check(MAX_STEPS).map_err(|_| Bad("steps"))?;
+        let aggregate = AggregateRequest {
+            tenant: selection.tenant,
+            matchers: selection.matchers,
+            steps,
+            offset: offset_ms,
+            function,
+            aggregation: request.aggregation.map(read_aggregation).transpose()?,
+            only_complete: request.only_complete,
+        };
+        Ok(NodeRequest { aggregate, naming, idle_ms, complete_to })
+    }
+}
+
+pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {
+    Tenant::new(name).map_err(|_| Bad("tenant"))
+}
+
+fn write_matcher(matcher: &Matcher) -> proto::Matcher {
+    let op = match matcher.op() {
+        MatchOp::Equal => matcher::Op::Equal,
+        MatchOp::NotEqual => matcher::Op::NotEqual,
+        MatchOp::Regex => matcher::Op::Regex,
+        MatchOp::NotRegex => matcher::Op::NotRegex,
+    };
+    proto::Matcher { name: matcher.name().into(), op: op.into(), value: matcher.value().into() }
+}
+
+fn read_matcher(matcher: proto::Matcher) -> Result<Matcher, DecodeError> {
+    let op = match matcher.op() {
+        matcher::Op::Equal => MatchOp::Equal,
+        matcher::Op::NotEqual => MatchOp::NotEqual,
+        matcher::Op::Regex => MatchOp::Regex,
+        matcher::Op::NotRegex => MatchOp::NotRegex,
+        matcher::Op::Unspecified => return Err(Bad("operator of a matcher")),
+    };
+    Matcher::new(matcher.name, op, matcher.value).map_err(|_| Bad("regular expression"))
+}
+
+fn write_aggregation(Aggregation { op, grouping }: Aggregation) -> proto::Aggregation {
+    let op = match op {
+        AggregateOp::Sum => aggregation::Op::Sum,
+        AggregateOp::Avg => aggregation::Op::Avg,
+        AggregateOp::Min => aggregation::Op::Min,
+        AggregateOp::Max => aggregation::Op::Max,
+        AggregateOp::Count => aggregation::Op::Count,
+    };
+    match grouping {
+        Grouping::By(labels) => proto::Aggregation { op: op.into(), without: false, labels },
+        Grouping::Without(labels) => proto::Aggregation { op: op.into(), without: true, labels },
+    }
+}
+
+fn read_aggregation(aggregation: proto::Aggregation) -> Result<Aggregation, DecodeError> {
+    let op = match aggregation.op() {
+        aggregation::Op::Sum => AggregateOp::Sum,
+        aggregation::Op::Avg => AggregateOp::Avg,
+        aggregation::Op::Min => AggregateOp::Min,
+        aggregation::Op::Max => AggregateOp::Max,
+        aggregation::Op::Count => AggregateOp::Count,
+        aggregation::Op::Unspecified => return Err(Bad("operator of an aggregation")),
+    };
+    if !aggregation.labels.is_sorted() {
+        return Err(Bad("order of the labels of an aggregation"));
+    }
+    let grouping = if aggregation.without { Grouping::Without } else { Grouping::By };
+    Ok(Aggregation { op, grouping: grouping(aggregation.labels) })
+}

@@ -1,0 +1,108 @@
+//! Answers the requests of other nodes about shards of this one.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use prost::Message;
+use tributary_model::Labels;
+use tributary_model::codec::DecodeError;
+use tributary_proto::ShardId;
+use tributary_proto::link::MAX_ANSWER_BYTES;
+use tributary_proto::query::{self as proto, answer, request};
+use tributary_store::View;
+
+use super::answers::{self, ShardState};
+use super::requests::{ReadRequest, read_tenant};
+use crate::source::SourceError;
+use crate::span_series::aggregate::run_node_request;
+use crate::span_series::statistics::statistics_in;
+use crate::span_series::{Options, SpanSeries, task};
+
+impl SpanSeries {
+    /// Reads some of this node's shards for another node. The request and the answer are encoded messages of `query.proto`.
+    /// An error means that another node should be asked.
+    pub async fn answer_node(&self, shards: &[ShardId], request: &[u8]) -> Result<Vec<u8>, String> {
+        let mut views = self.store.views();
+        views.retain(|view| shards.contains(&view.shard()));
+        self.limit_reads(&mut views);
+        if views.len() < shards.len() {
+            return Err("this core cannot read one of the shards".into());
+        }
+        let request = proto::Request::decode(request).map_err(|error| error.to_string())?;
+        let request = request.kind.ok_or("the request is of no known kind")?;
+        let answer = task::spawn(&self.options, self.clone().answer(views, request)).await;
+        let encode = |kind| proto::Answer { kind: Some(kind) }.encode_to_vec();
+        let encoded = encode(match answer.map_err(|error| error.to_string())? {
+            Ok(answer) => answer,
+            Err(SourceError::TooMuch(text)) => answer::Kind::TooMuch(text),
+            Err(SourceError::Store(text) | SourceError::Lost(text)) => answer::Kind::Failed(text),
+        });
+        // Some bytes are left for the envelope.
+        if encoded.len() > MAX_ANSWER_BYTES - 1024 {
+            let bytes = encoded.len();
+            let reason = format!("a core would have to send {bytes} bytes of series for it");
+            return Ok(encode(answer::Kind::TooMuch(reason)));
+        }
+        Ok(encoded)
+    }
+
+    async fn answer(
+        self,
+        views: Vec<View>,
+        request: request::Kind,
+    ) -> Result<answer::Kind, SourceError> {
+        Ok(match request {
+            request::Kind::Open(request) => {
+                let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+                answers::write_open(views.iter().map(|view| ShardState {
+                    completeness: view.completeness(),
+                    cutoffs: view.cutoffs(&tenant),
+                }))
+            }
+            request::Kind::Series(request) => {
+                let (source, ReadRequest { selection, complete_to, .. }) =
+                    self.as_asked(request)?;
+                let part = source.read_views(&views, &selection, complete_to, None).await?;
+                answers::write_series(&part)
+            }
+            request::Kind::Labels(request) => {
+                let (source, ReadRequest { selection, complete_to, .. }) =
+                    self.as_asked(request)?;
+                let labels = Mutex::new(Vec::new());
+                let visit = |found: &Labels| labels.lock().expect("no panics").push(found.clone());
+                let mut part =
+                    source.read_views(&views, &selection, complete_to, Some(&visit)).await?;
+                part.labels = labels.into_inner().expect("no panics");
+                answers::write_labels(&part)
+            }
+            request::Kind::Exemplars(request) => {
+                let (source, request) = self.as_asked(request)?;
+                answers::write_exemplars(&source.exemplars_in(&views, &request.selection).await?)
+            }
+            request::Kind::Aggregate(request) => {
+                let request = request.try_into().map_err(invalid)?;
+                match run_node_request(request, &self.options, views).await? {
+                    Some(outputs) => answers::write_aggregate(&outputs),
+                    None => answer::Kind::HasStoredSeries(proto::HasStoredSeries {}),
+                }
+            }
+            request::Kind::Statistics(request) => {
+                let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+                let shards = statistics_in(&views, &tenant, request.max_values).await?;
+                answer::Kind::Statistics(proto::StatisticsAnswer { shards })
+            }
+        })
+    }
+
+    /// Checks a request, and returns it with a source that has the settings of the asking node.
+    fn as_asked(&self, request: proto::ReadRequest) -> Result<(Self, ReadRequest), SourceError> {
+        let request = ReadRequest::try_from(request).map_err(invalid)?;
+        let idle = Duration::from_millis(request.idle_ms.unsigned_abs());
+        let options = Options { naming: request.naming.clone(), idle, ..self.options.clone() };
+        Ok((SpanSeries { options, ..self.clone() }, request))
+    }
+}
+
+fn invalid(error: DecodeError) -> SourceError {
+    SourceError::Store(format!("a core refused the request of another one: {error}"))
+}

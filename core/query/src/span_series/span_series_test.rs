@@ -1,0 +1,518 @@
+//! Tests with a real store on an in-memory disk: batches are sent to it, and series are read.
+
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use prost::Message;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    Delta, DeltaSet, Exemplar, Exemplars, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
+    encode_exemplars,
+};
+use tributary_proto::query::{self as proto, answer};
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{
+    Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeAnswer, ProducerId, ProducerMessage,
+    Seq, ShardId, Shutdown,
+};
+use tributary_raft::ReplicatedStore;
+use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, SetRetention, TimeRange};
+
+use super::*;
+use crate::source::SeriesExemplars;
+
+#[path = "aggregate/aggregate_test.rs"]
+mod aggregates;
+
+struct World {
+    store: StoreHandle,
+    seqs: std::collections::BTreeMap<(u8, u16), u64>,
+}
+
+fn producer(number: u8) -> ProducerId {
+    ProducerId { edge: EdgeId([number; 16]), boot: BootId([0; 8]) }
+}
+
+impl World {
+    async fn new() -> Self {
+        let disk = MemoryDisk::new();
+        let (store, handle) =
+            ReplicatedStore::open_alone(&disk, Default::default()).await.expect("opens");
+        let (keep, shutdown) = Shutdown::channel();
+        tokio::spawn(async move {
+            store.run(shutdown).await;
+            drop(keep);
+        });
+        World { store: handle, seqs: Default::default() }
+    }
+
+    /// The deltas of a service's spans, each given as (window end, duration in ms).
+    fn spans(tenant: &str, service: &str, layout: &Layout, spans: &[(i64, u64)]) -> DeltaSet {
+        let tenant = Tenant::new(tenant).expect("valid");
+        let group = Group { service: service.into(), span_name: "op".into(), ..Group::default() };
+        let mut windows = std::collections::BTreeMap::new();
+        for (end, ms) in spans {
+            let delta = windows.entry(WindowEnd(*end)).or_insert_with(|| Delta::empty(layout));
+            delta.observe(layout, ms * 1_000_000);
+        }
+        let mut content = DeltaSet::default();
+        let of_layout = content.tenant(&tenant).layout(layout.id(), layout);
+        of_layout.groups.insert(group.id(&tenant), GroupContent { group, windows });
+        content
+    }
+
+    /// Sends the deltas to their shards, and the watermark to every shard.
+    async fn ship(&mut self, from: u8, content: DeltaSet, watermark_ms: i64) {
+        let mut parts = content.by_shard(self.store.shards());
+        for shard in 0..self.store.shards() {
+            let part = parts.remove(&shard).unwrap_or_default();
+            let seq = self.seqs.entry((from, shard)).or_default();
+            *seq += 1;
+            let batch = DeltaBatch {
+                producer: producer(from),
+                shard: ShardId(shard),
+                seq: Seq(*seq),
+                digest: Digest(part.digest()),
+                watermark_ms,
+                payload: Bytes::from(part.encode()),
+            };
+            let answer = self.store.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
+            assert_eq!(answer, Ok(Ack::Applied));
+        }
+    }
+
+    async fn set_retention(&self, tenant: &str, cutoffs: RetentionCutoffs) {
+        for shard in 0..self.store.shards() {
+            let command = SetRetention { tenant: tenant.to_owned(), cutoffs };
+            assert_eq!(self.store.propose(ShardId(shard), command).await, Ok(Ack::Applied));
+        }
+    }
+
+    async fn select(&self, tenant: &str, name: &str, start: i64, end: i64) -> SeriesSet {
+        let source = SpanSeries::new(
+            self.store.clone(),
+            Options::default(),
+            Arc::new(ManualClock::at_ms(1 << 40)),
+        );
+        let selection = Selection {
+            tenant: Tenant::new(tenant).expect("valid"),
+            matchers: vec![Matcher::new("__name__", MatchOp::Equal, name).expect("valid")],
+            start,
+            end,
+        };
+        source.select(&selection).await.expect("answers")
+    }
+}
+
+/// Reads every other shard as if two other nodes had it. The first question of a query is lost now and then.
+struct HalfElsewhere {
+    source: SpanSeries,
+    asked: AtomicUsize,
+    /// Replaces the answer to each request that follows the opening one.
+    forged: Option<Bytes>,
+    violations: AtomicUsize,
+}
+
+impl HalfElsewhere {
+    fn of(source: &SpanSeries) -> SpanSeries {
+        source.clone().with_others(Self::new(source, None))
+    }
+
+    fn new(source: &SpanSeries, forged: Option<Bytes>) -> Arc<Self> {
+        let source = source.clone();
+        Arc::new(HalfElsewhere { source, asked: 0.into(), forged, violations: 0.into() })
+    }
+}
+
+#[async_trait]
+impl OtherNodes for HalfElsewhere {
+    fn elsewhere(&self) -> Vec<ShardId> {
+        (1..self.source.store.shards()).step_by(2).map(ShardId).collect()
+    }
+
+    async fn find(&self, shards: Vec<ShardId>, request: Bytes) -> FoundNodes {
+        let (first, second): (Vec<_>, Vec<_>) =
+            shards.into_iter().partition(|shard: &ShardId| shard.0 % 4 == 1);
+        let mut found = FoundNodes::default();
+        for (node, shards) in [(1, first), (2, second)] {
+            let answer = self.source.answer_node(&shards, &request).await.expect("answers");
+            found.parts.push(NodeAnswer { node, shards, answer: answer.into() });
+        }
+        found
+    }
+
+    async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
+        assert!(shards.iter().all(|shard| u64::from(shard.0 % 4).div_ceil(2) == node));
+        if let Some(forged) = &self.forged {
+            return Ok(forged.clone());
+        }
+        if self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(5) {
+            return Err("it was killed".into());
+        }
+        self.source.answer_node(shards, &request).await.map(Bytes::from)
+    }
+
+    fn report_violation(&self, _: u64, _: &str) {
+        self.violations.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not() {
+    let clock = Arc::new(ManualClock::at_ms(T));
+    let source = SpanSeries::new(World::new().await.store, Options::default(), clock);
+    let selection = Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 1 };
+    let encoded = |kind| proto::Answer { kind: Some(kind) }.encode_to_vec();
+    for (answer, expected, violations) in [
+        (vec![0xff], "failed to decode", 1),
+        (Vec::new(), "no known kind", 1),
+        (encoded(answer::Kind::Open(proto::OpenAnswer::default())), "kind of answer", 1),
+        (encoded(answer::Kind::Series(proto::SeriesAnswer::default())), "labels", 1),
+        (encoded(answer::Kind::TooMuch("points".into())), "reads too much: points", 0),
+        (encoded(answer::Kind::Failed("damage".into())), "store: damage", 0),
+    ] {
+        let others = HalfElsewhere::new(&source, Some(answer.into()));
+        let split = source.clone().with_others(others.clone());
+        let error = split.select(&selection).await.expect_err("fails").to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(others.violations.load(Ordering::Relaxed), violations, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn shards_of_other_nodes_are_part_of_each_answer() {
+    let mut world = World::new().await;
+    let services: Vec<_> = (0..40).map(|number| format!("s{number}")).collect();
+    for (number, service) in services.iter().enumerate() {
+        let at = T + 10_000 * (1 + number as i64 % 5);
+        let content = World::spans("default", service, &Layout::default(), &[(at, 1), (at, 70)]);
+        world.ship(1, content, T + 60_000).await;
+    }
+    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
+    let split = HalfElsewhere::of(&source);
+    let all = Matcher::new("__name__", MatchOp::Regex, ".+").expect("valid");
+    let (tenant, matchers) = (Tenant::default(), vec![all]);
+    let selection = Selection { tenant, matchers, start: T, end: T + 60_000 };
+    let sorted = async |source: &SpanSeries| {
+        let mut answer = source.select(&selection).await.expect("answers");
+        answer.series.sort_by(|a, b| a.labels.cmp(&b.labels));
+        answer
+    };
+    let answer = sorted(&source).await;
+    assert!(answer.series.len() > 40 * 10, "{}", answer.series.len());
+    assert_eq!(sorted(&split).await, answer);
+    let visited = async |source: &SpanSeries| {
+        let seen = Mutex::new(std::collections::BTreeSet::new());
+        let visit = |labels: &Labels| {
+            seen.lock().expect("no panics").insert(labels.clone());
+        };
+        source.labels(&selection, &visit).await.expect("answers");
+        seen.into_inner().expect("no panics")
+    };
+    assert_eq!(visited(&split).await, visited(&source).await);
+    let exemplars = split.exemplars(&selection).await.expect("answers");
+    assert_eq!(exemplars, source.exemplars(&selection).await.expect("answers"));
+
+    // Statistics are not asked for again: the shards of a lost node are left out with a warning.
+    let split = HalfElsewhere::of(&source);
+    let (expected, _) = source.statistics(&selection.tenant, 100).await.expect("answers");
+    let (shards, warnings) = split.statistics(&selection.tenant, 100).await.expect("answers");
+    assert_eq!((shards.len(), warnings.len()), (expected.len() * 3 / 4, 1));
+    let (shards, warnings) = split.statistics(&selection.tenant, 100).await.expect("answers");
+    assert!(warnings.is_empty() && expected.iter().all(|shard| shards.contains(shard)));
+    assert_eq!(shards.iter().flat_map(|shard| &shard.groups).map(|of| of.count).sum::<u64>(), 40);
+}
+
+const CALLS: &str = "llm_traces_span_metrics_calls_total";
+const BUCKET: &str = "llm_traces_span_metrics_latency_bucket";
+/// A time on the boundary of a time partition, long after the epoch.
+const T: i64 = 28_800_000 * 1000;
+
+fn points(series: &Series) -> Vec<(i64, f64)> {
+    series.times.iter().zip(&series.values).map(|(time, value)| (time - T, *value)).collect()
+}
+
+#[tokio::test]
+async fn new_counter_starts_at_zero_and_continues_to_the_watermark() {
+    let mut world = World::new().await;
+    let spans =
+        World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1), (T + 10_000, 1)]);
+    world.ship(1, spans, T + 30_000).await;
+    let answer = world.select("default", CALLS, T - 60_000, T + 90_000).await;
+    assert_eq!(answer.series.len(), 1);
+    assert_eq!(points(&answer.series[0]), [(0, 0.0), (10_000, 2.0), (20_000, 2.0), (30_000, 2.0)]);
+    assert_eq!(answer.series[0].complete_to, Some(T + 30_000));
+    assert_eq!(answer.warnings, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn counter_continues_across_partitions_and_late_data_lands_in_its_own_window() {
+    let mut world = World::new().await;
+    let layout = Layout::default();
+    let first = World::spans("default", "a", &layout, &[(T - 10_000, 1), (T + 10_000, 1)]);
+    world.ship(1, first, T + 20_000).await;
+    let late = World::spans("default", "a", &layout, &[(T - 10_000, 1), (T - 20_000, 1)]);
+    world.ship(1, late, T + 20_000).await;
+    let answer = world.select("default", CALLS, T - 40_000, T + 20_000).await;
+    let expected =
+        [(-30_000, 0.0), (-20_000, 1.0), (-10_000, 3.0), (0, 3.0), (10_000, 4.0), (20_000, 4.0)];
+    assert_eq!(points(&answer.series[0]), expected);
+    let later = world.select("default", CALLS, T + 10_000, T + 20_000).await;
+    assert_eq!(points(&later.series[0]), [(20_000, 4.0)]);
+}
+
+#[tokio::test]
+async fn buckets_of_two_layouts_are_combined_and_never_decrease() {
+    let mut world = World::new().await;
+    let other = Layout::explicit(10_000, vec![3_000_000, 10_000_000]).expect("ascends");
+    // Spans of 1, 5 and 9 ms with the default bounds, then of 1, 5 and 50 ms with two other bounds.
+    let spans = World::spans(
+        "default",
+        "a",
+        &Layout::default(),
+        &[(T + 10_000, 1), (T + 10_000, 5), (T + 10_000, 9)],
+    );
+    world.ship(1, spans, T + 10_000).await;
+    let spans =
+        World::spans("default", "a", &other, &[(T + 20_000, 1), (T + 20_000, 5), (T + 20_000, 50)]);
+    world.ship(1, spans, T + 20_000).await;
+    let answer = world.select("default", BUCKET, T - 60_000, T + 20_000).await;
+    let at = |le: &str| {
+        let series = answer.series.iter().find(|s| s.labels.get("le") == Some(le));
+        points(series.expect("a series of that bound"))
+            .into_iter()
+            .map(|(_, v)| v)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(at("2"), [0.0, 1.0, 1.0]);
+    assert_eq!(at("3"), [0.0, 1.0, 2.0]);
+    assert_eq!(at("6"), [0.0, 2.0, 3.0]);
+    assert_eq!(at("10"), [0.0, 3.0, 5.0]);
+    assert_eq!(at("15000"), [0.0, 3.0, 5.0]);
+    assert_eq!(at("+Inf"), [0.0, 3.0, 6.0]);
+}
+
+#[tokio::test]
+async fn tenants_are_separate() {
+    let mut world = World::new().await;
+    for (tenant, count) in [("blue", 1), ("red", 3)] {
+        let spans = vec![(T + 10_000, 1); count];
+        world.ship(1, World::spans(tenant, "a", &Layout::default(), &spans), T + 10_000).await;
+    }
+    for (tenant, value) in [("blue", 1.0), ("red", 3.0)] {
+        let answer = world.select(tenant, CALLS, T, T + 10_000).await;
+        assert_eq!(answer.series.iter().map(points).collect::<Vec<_>>(), [[(10_000, value)]]);
+    }
+    assert!(world.select("green", CALLS, T, T + 10_000).await.series.is_empty());
+}
+
+#[tokio::test]
+async fn windows_of_an_hour_have_samples_an_hour_apart() {
+    const H: i64 = 3_600_000;
+    // Midnight.
+    let cut = T + 16 * H;
+    let mut world = World::new().await;
+    let ends = [cut - 3 * H + 10_000, cut - 3 * H + 20_000, cut - 10_000, cut + 10_000];
+    let spans = World::spans("default", "a", &Layout::default(), &ends.map(|end| (end, 1)));
+    world.ship(1, spans, cut + 20_000).await;
+    let before = world.select("default", CALLS, cut - 4 * H, cut + H).await;
+    assert_eq!(before.infos, Vec::<String>::new());
+    let last = points(&before.series[0]).pop();
+
+    world
+        .set_retention(
+            "default",
+            RetentionCutoffs { raw_ms: cut, minutes_ms: cut, ..RetentionCutoffs::default() },
+        )
+        .await;
+    let answer = world.select("default", CALLS, cut - 4 * H, cut + H).await;
+    let found: Vec<_> = points(&answer.series[0]);
+    let expected =
+        [(-3 * H, 0.0), (-2 * H, 2.0), (-H, 2.0), (0, 3.0), (10_000, 4.0), (20_000, 4.0)];
+    assert_eq!(found, expected.map(|(time, value)| (time + cut - T, value)));
+    assert_eq!(found.last().copied(), last);
+    assert_eq!(answer.infos.len(), 1);
+    assert!(answer.infos[0].contains("one sample per hour"), "{:?}", answer.infos);
+    // From the middle of one window to the middle of the next.
+    let inside = world.select("default", CALLS, cut - 3 * H / 2, cut - H / 2).await;
+    assert_eq!(points(&inside.series[0]), [(cut - H - T, 2.0)]);
+}
+
+#[tokio::test]
+async fn groups_without_retained_data_have_no_series() {
+    let midnight = T + 16 * 3_600_000;
+    let mut world = World::new().await;
+    let spans = [("gone", midnight - 20_000), ("there", midnight + 20_000)];
+    for (service, end) in spans {
+        world.ship(1, World::spans("default", service, &Layout::default(), &[(end, 1)]), end).await;
+    }
+    let cutoffs = RetentionCutoffs {
+        raw_ms: midnight,
+        minutes_ms: midnight,
+        hours_ms: midnight,
+        ..RetentionCutoffs::default()
+    };
+    world.set_retention("default", cutoffs).await;
+    let clock = Arc::new(ManualClock::at_ms(midnight + 30_000));
+    let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
+    let (tenant, end) = (Tenant::default(), midnight + 30_000);
+    let selection = Selection { tenant, matchers: Vec::new(), start: 0, end };
+    let labels = labels_of(&source, &selection).await;
+    assert!(labels.iter().all(|labels| labels.get("service_name") == Some("there")), "{labels:?}");
+    assert_eq!(labels.len(), 17 + 3);
+}
+
+async fn labels_of(source: &SpanSeries, selection: &Selection) -> Vec<Labels> {
+    let found = Mutex::new(Vec::new());
+    let visit = |labels: &Labels| found.lock().expect("no test panics here").push(labels.clone());
+    source.labels(selection, &visit).await.expect("answers");
+    found.into_inner().expect("no test panics here")
+}
+
+#[tokio::test]
+async fn slowest_producer_limits_completeness_and_is_named_in_a_warning() {
+    let mut world = World::new().await;
+    world.ship(2, DeltaSet::default(), T - 300_000).await;
+    let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 1)]);
+    world.ship(1, spans, T + 10_000).await;
+    let answer = world.select("default", CALLS, T, T + 20_000).await;
+    assert_eq!(answer.series[0].complete_to, Some(T - 300_000));
+    assert_eq!(answer.warnings.len(), 1);
+    assert!(answer.warnings[0].starts_with(&format!("edge {} is 320 s behind", EdgeId([2; 16]))));
+}
+
+#[tokio::test]
+async fn labels_of_a_long_range_are_those_of_a_short_one_with_the_same_data() {
+    let mut world = World::new().await;
+    for service in ["a", "b"] {
+        let spans = World::spans("default", service, &Layout::default(), &[(T + 10_000, 1)]);
+        world.ship(1, spans, T + 10_000).await;
+    }
+    let labels = async |start| {
+        let source = SpanSeries::new(
+            world.store.clone(),
+            Options::default(),
+            Arc::new(ManualClock::at_ms(T + 20_000)),
+        );
+        let (tenant, end) = (Tenant::default(), T + 20_000);
+        let selection = Selection { tenant, matchers: Vec::new(), start, end };
+        let mut labels = labels_of(&source, &selection).await;
+        labels.sort();
+        labels
+    };
+    let over_all_time = labels(0).await;
+    assert_eq!(over_all_time.len(), 2 * (17 + 3));
+    assert_eq!(over_all_time, labels(T).await);
+}
+
+#[tokio::test]
+async fn deleted_data_has_no_samples_but_stays_in_the_counter() {
+    let mut world = World::new().await;
+    let layout = Layout::default();
+    for service in ["a", "b"] {
+        let spans = [1, 2, 3, 4].map(|window| (T + window * 10_000, 1));
+        world.ship(1, World::spans("default", service, &layout, &spans), T + 40_000).await;
+    }
+    let delete = async |id, service, from_ms, to_ms| {
+        let matcher = Matcher::new("service_name", MatchOp::Equal, service).expect("valid");
+        let deletion = DeleteRequest {
+            id: DeleteId(id),
+            tenant: Tenant::default(),
+            groups: Some(vec![matcher]),
+            naming: Naming::default(),
+            series: vec![Matcher::new("", MatchOp::Equal, "none").expect("valid")],
+            range: TimeRange { from_ms, to_ms },
+        };
+        world.store.delete(deletion).await.expect("every shard answers");
+    };
+    let counters = async || {
+        let answer = world.select("default", CALLS, T - 60_000, T + 40_000).await;
+        let of = |series: &Series| {
+            (series.labels.get("service_name").unwrap_or_default().to_owned(), points(series))
+        };
+        answer.series.iter().map(of).collect::<std::collections::BTreeMap<_, _>>()
+    };
+    let all = vec![(0, 0.0), (10_000, 1.0), (20_000, 2.0), (30_000, 3.0), (40_000, 4.0)];
+    delete(1, "a", T + 10_000, T + 30_000).await;
+    let part = vec![(0, 0.0), (10_000, 1.0), (40_000, 4.0)];
+    assert_eq!(counters().await, [("a".into(), part.clone()), ("b".into(), all.clone())].into());
+    world.store.checkpoint().await.expect("the disk is well");
+    assert_eq!(counters().await, [("a".into(), part), ("b".into(), all.clone())].into());
+    delete(2, "a", i64::MIN, i64::MAX).await;
+    assert_eq!(counters().await, [("b".into(), all)].into());
+
+    let source = SpanSeries::new(
+        world.store.clone(),
+        Options::default(),
+        Arc::new(ManualClock::at_ms(T + 40_000)),
+    );
+    let (tenant, end) = (Tenant::default(), T + 40_000);
+    let everything = Selection { tenant, matchers: Vec::new(), start: 0, end };
+    let labels = labels_of(&source, &everything).await;
+    assert!(labels.iter().all(|labels| labels.get("service_name") == Some("b")));
+    assert_eq!(labels.len(), 17 + 3);
+}
+
+#[tokio::test]
+async fn repeated_delete_keeps_data_that_came_after_the_first() {
+    let mut world = World::new().await;
+    let spans = |window| World::spans("default", "a", &Layout::default(), &[(T + window, 1)]);
+    let deletion = DeleteRequest {
+        id: DeleteId(1),
+        tenant: Tenant::default(),
+        groups: Some(Vec::new()),
+        naming: Naming::default(),
+        series: Vec::new(),
+        range: TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
+    };
+    world.ship(1, spans(10_000), T + 10_000).await;
+    world.store.delete(deletion.clone()).await.expect("every shard answers");
+    world.ship(1, spans(20_000), T + 20_000).await;
+    world.store.delete(deletion).await.expect("every shard answers");
+    let answer = world.select("default", CALLS, T - 60_000, T + 20_000).await;
+    assert_eq!(points(&answer.series[0]), [(10_000, 1.0), (20_000, 2.0)]);
+}
+
+#[tokio::test]
+async fn exemplars_belong_to_calls_and_to_their_bucket() {
+    let mut world = World::new().await;
+    let tenant = Tenant::default();
+    let spans = World::spans("default", "a", &Layout::default(), &[(T + 10_000, 3)]);
+    let content = spans.tenants[&tenant].clone();
+    let group = *content.layouts.values().next().expect("one").groups.keys().next().expect("one");
+    world.ship(1, spans, T + 10_000).await;
+    let mut exemplars = Exemplars::default();
+    let ids = SpanIds { trace: [7; 16], span: [8; 8] };
+    let of_minute =
+        |end_ms, ms: u64| Exemplar { duration_ns: ms * 1_000_000, end_ms: T + end_ms, ids };
+    [of_minute(5_000, 3), of_minute(65_000, 60_000)].into_iter().for_each(|one| exemplars.add(one));
+    let payload = encode_exemplars(&[(tenant.clone(), [(group, exemplars)].into())].into()).into();
+    let shard = ShardId(group.shard(world.store.shards()));
+    let entry = ProducerMessage::Exemplars { producer: producer(1), payload };
+    assert_eq!(world.store.propose(shard, entry).await, Ok(Ack::Applied));
+
+    let source = SpanSeries::new(
+        world.store.clone(),
+        Options::default(),
+        Arc::new(ManualClock::at_ms(1 << 40)),
+    );
+    let ask = async |name, (start, end)| {
+        let matchers = vec![Matcher::new("__name__", MatchOp::Equal, name).expect("valid")];
+        let (start, end) = (T + start, T + end);
+        let selection = Selection { tenant: tenant.clone(), matchers, start, end };
+        let found = source.exemplars(&selection).await.expect("answers");
+        assert_eq!((found.warnings, found.infos), (vec![], vec![]));
+        let le = |series: &SeriesExemplars| series.labels.get("le").map(str::to_owned);
+        let ends = |series: &SeriesExemplars| {
+            series.exemplars.iter().map(|one| one.end_ms - T).collect::<Vec<_>>()
+        };
+        found.series.iter().map(|series| (le(series), ends(series))).collect::<Vec<_>>()
+    };
+    let all = (0, 90_000);
+    assert_eq!(ask(CALLS, all).await, [(None, vec![5_000, 65_000])]);
+    let (finite, infinite) = (Some("4".to_owned()), Some("+Inf".to_owned()));
+    assert_eq!(ask(BUCKET, all).await, [(finite, vec![5_000]), (infinite, vec![65_000])]);
+    assert_eq!(ask(CALLS, (5_000, 65_000)).await, [(None, vec![65_000])], "the range is as asked");
+    assert_eq!(ask("up", all).await, []);
+}

@@ -1,0 +1,195 @@
+//! All rule groups of a cluster, and which of them read the results of which others.
+//!
+//! A rule group waits for those whose results it reads. Otherwise its result would depend on which of them is faster, above all while
+//! they catch up. If rule groups read each other in a circle, one of them does not wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tributary_model::{METRIC_NAME, Naming, Tenant};
+use tributary_query::span_series::selects_span_metrics;
+use tributary_store::{MatchOp, Matcher};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::document::{Key, Kind};
+use crate::definition::{Rule, RuleGroup};
+
+/// The names of the files that Tributary brings itself begin with this.
+pub const BUILT_IN: &str = "built-in/";
+
+/// A rule file of a tenant.
+pub(crate) struct CatalogueFile {
+    pub(crate) tenant: Tenant,
+    pub(crate) name: String,
+    pub(crate) text: String,
+    pub(crate) groups: Vec<Arc<RuleGroup>>,
+    /// A sentence that says why the file cannot be read. It has no groups then.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Default)]
+pub(crate) struct Catalogue {
+    /// In the order of their tenants and names.
+    pub(crate) files: Vec<Arc<CatalogueFile>>,
+    /// In the order of the files.
+    pub(crate) groups: Vec<Arc<ScheduledGroup>>,
+    by_key: BTreeMap<Key, usize>,
+}
+
+pub struct ScheduledGroup {
+    pub tenant: Tenant,
+    pub file: String,
+    pub group: Arc<RuleGroup>,
+    pub(crate) key: Key,
+    /// For each rule, whether it reads span metrics, or what other rules have made of them.
+    pub(crate) reads_spans: Vec<bool>,
+    /// The rule groups for which this one waits.
+    pub(crate) inputs: Vec<Key>,
+}
+
+/// A rule, as the index of its rule group and its index in that.
+type Place = (usize, usize);
+
+impl ScheduledGroup {
+    /// Identifies a rule among those of all rule groups.
+    pub(crate) fn id_of(&self, rule: &Rule) -> u64 {
+        xxh3_64_with_seed(self.key.as_bytes(), rule.id)
+    }
+}
+
+impl Catalogue {
+    pub(crate) fn new(files: Vec<Arc<CatalogueFile>>, naming: &Naming) -> Self {
+        let mut groups: Vec<_> = files
+            .iter()
+            .flat_map(|file| file.groups.iter().map(|group| schedule(file, group, naming)))
+            .collect();
+        let reads = reads(&groups);
+        while let Some((reader, _)) = reads.iter().find(|(reader, writer)| {
+            groups[writer.0].reads_spans[writer.1] && !groups[reader.0].reads_spans[reader.1]
+        }) {
+            groups[reader.0].reads_spans[reader.1] = true;
+        }
+        let mut inputs = vec![Vec::new(); groups.len()];
+        for (reader, writer) in
+            BTreeSet::from_iter(reads.iter().map(|(reader, writer)| (reader.0, writer.0)))
+        {
+            if !waits_for(&inputs, writer, reader) {
+                inputs[reader].push(writer);
+                let key = groups[writer].key.clone();
+                groups[reader].inputs.push(key);
+            }
+        }
+        let by_key =
+            groups.iter().enumerate().map(|(index, group)| (group.key.clone(), index)).collect();
+        Catalogue { files, groups: groups.into_iter().map(Arc::new).collect(), by_key }
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Arc<ScheduledGroup>> {
+        self.by_key.get(key).map(|index| &self.groups[*index])
+    }
+
+    /// The rule groups of a tenant, each after those for which it waits.
+    pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
+        let mut left = Vec::from_iter(self.groups.iter().filter(|group| group.tenant == *tenant));
+        let (mut ordered, mut keys) = (Vec::new(), BTreeSet::new());
+        while !left.is_empty() {
+            let is_next = |group: &mut &Arc<ScheduledGroup>| {
+                group.inputs.iter().all(|input| keys.contains(input))
+                    && keys.insert(group.key.clone())
+            };
+            ordered.extend(left.extract_if(.., is_next));
+        }
+        ordered
+    }
+}
+
+fn schedule(file: &CatalogueFile, group: &Arc<RuleGroup>, naming: &Naming) -> ScheduledGroup {
+    let reads_spans =
+        |rule: &Rule| rule.selectors.iter().any(|selector| selects_span_metrics(selector, naming));
+    ScheduledGroup {
+        tenant: file.tenant.clone(),
+        file: file.name.clone(),
+        key: Kind::Group.key(&file.tenant, &format!("{:?} {:?}", file.name, group.name)),
+        reads_spans: group.rules.iter().map(reads_spans).collect(),
+        group: group.clone(),
+        inputs: Vec::new(),
+    }
+}
+
+/// The pairs of a rule and another one whose results it may read.
+fn reads(groups: &[ScheduledGroup]) -> Vec<(Place, Place)> {
+    let rules = || {
+        let groups = groups.iter().enumerate();
+        groups.flat_map(|(at, of)| {
+            of.group
+                .rules
+                .iter()
+                .enumerate()
+                .map(move |(index, rule)| ((at, index), &of.tenant, rule))
+        })
+    };
+    let mut writers = BTreeMap::<&Tenant, BTreeMap<&str, Vec<(Place, &Rule)>>>::new();
+    for (place, tenant, rule) in rules() {
+        for metric in rule.metrics() {
+            writers.entry(tenant).or_default().entry(metric).or_default().push((place, rule));
+        }
+    }
+    let mut reads = Vec::new();
+    for (reader, tenant, rule) in rules() {
+        for selector in &rule.selectors {
+            let is_name = |matcher: &&Matcher| {
+                matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal
+            };
+            let candidates: Vec<_> = match selector.iter().find(is_name) {
+                Some(name) => writers[tenant].get(name.value()).into_iter().flatten().collect(),
+                None => writers[tenant].values().flatten().collect(),
+            };
+            let matching = candidates.into_iter().filter(|(_, writer)| writer.may_match(selector));
+            reads.extend(matching.map(|(writer, _)| (reader, *writer)));
+        }
+    }
+    reads
+}
+
+/// Whether a rule group is the other one, or waits for it, directly or not.
+fn waits_for(inputs: &[Vec<usize>], group: usize, other: usize) -> bool {
+    let (mut open, mut seen) = (vec![group], BTreeSet::new());
+    while let Some(next) = open.pop() {
+        if seen.insert(next) {
+            open.extend(&inputs[next]);
+        }
+    }
+    seen.contains(&other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse_file;
+
+    #[test]
+    fn groups_wait_for_what_they_read_but_not_in_a_circle() {
+        let text = "groups:
+- { name: alerts, rules: [{ alert: A, expr: 'r{of=\"spans\"}' }, { alert: B, expr: up }] }
+- { name: spans, rules: [{ record: r, expr: llm_traces_span_metrics_calls_total or ALERTS, labels: { of: spans } }] }
+- { name: nodes, rules: [{ record: r, expr: up, labels: { of: nodes } }] }";
+        let groups = parse_file("f", text).expect("valid").into_iter().map(Arc::new).collect();
+        let file = CatalogueFile {
+            error: None,
+            tenant: Tenant::default(),
+            name: "f".into(),
+            text: text.into(),
+            groups,
+        };
+        let catalogue = Catalogue::new(vec![Arc::new(file)], &Naming::default());
+        let ordered = catalogue.in_order_of_inputs(&Tenant::default()).into_iter();
+        assert_eq!(
+            Vec::from_iter(ordered.map(|of| (
+                &*of.group.name,
+                of.inputs.len(),
+                &of.reads_spans[..]
+            ))),
+            [("spans", 0, &[true][..]), ("nodes", 0, &[false]), ("alerts", 1, &[true, false])]
+        );
+    }
+}

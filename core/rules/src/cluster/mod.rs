@@ -1,0 +1,405 @@
+//! The rules of a cluster as any of its cores knows and changes them. All of it is in the cluster's state, so all cores answer alike.
+
+pub(crate) mod backfill;
+pub(crate) mod catalogue;
+pub(crate) mod document;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use tracing::error;
+use tributary_model::{Layout, Naming, Tenant};
+use tributary_proto::{Clock, off_runtime};
+use tributary_raft::{ChangeError, Cluster, DocumentChanges, Documents, MetaCommand, RuleChange};
+
+use self::backfill::{Backfill, RuleFilter};
+use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
+use self::document::{Kind, pack, unpack};
+use crate::definition::{InvalidFile, RuleGroup, parse_file};
+use crate::evaluation::{GroupState, RuleState, WrapQuery};
+use crate::slo::{self, Objectives};
+use crate::template::External;
+
+/// The file that is made of a tenant's objectives. The document of this name holds the objectives themselves.
+const SLO_FILE: &str = "built-in/slo";
+const OWN_ALERTS_FILE: &str = "built-in/tributary.yml";
+
+#[derive(Clone)]
+pub struct Options {
+    pub naming: Naming,
+    pub external: External,
+    /// The rule file about the cluster itself, with the tenant that has the cluster's own metrics.
+    pub own_alerts: Option<(Tenant, &'static str)>,
+    /// The number of points that all running queries of rules may have together.
+    pub max_points: usize,
+    pub wrap_query: WrapQuery,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let (naming, external) = Default::default();
+        Options {
+            naming,
+            external,
+            own_alerts: None,
+            max_points: 25_000_000,
+            wrap_query: |query| query,
+        }
+    }
+}
+
+#[derive(Debug, Error)]
+pub enum RulesError {
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+    InvalidFiles(Vec<InvalidFile>),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    NotFound(String),
+    /// A document that another release has written.
+    #[error("{0}")]
+    Unreadable(String),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+}
+
+pub struct FileChange {
+    pub name: String,
+    pub text: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredFile {
+    text: String,
+    /// Whether it comes from the configuration of `tributary dev`, and goes when that no longer names it.
+    is_configured: bool,
+}
+
+pub struct GroupStatus {
+    pub scheduled: Arc<ScheduledGroup>,
+    pub state: GroupState,
+}
+
+pub struct Rules {
+    pub(crate) cluster: Cluster,
+    pub(crate) options: Options,
+    pub(crate) clock: Arc<dyn Clock>,
+    catalogue: Mutex<(CatalogueInputs, Arc<Catalogue>)>,
+}
+
+/// What the catalogue is made of.
+#[derive(Default, PartialEq, Eq)]
+struct CatalogueInputs {
+    files: Arc<Documents>,
+    /// The bucket bounds of each tenant that has objectives.
+    bounds_ns: BTreeMap<Tenant, Vec<u64>>,
+}
+
+impl Rules {
+    pub fn new(cluster: Cluster, options: Options, clock: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Rules { cluster, options, clock, catalogue: Mutex::default() })
+    }
+
+    /// Adds or replaces rule files: all of them, or none.
+    pub async fn apply(&self, tenant: &Tenant, files: Vec<FileChange>) -> Result<(), RulesError> {
+        self.change(RuleChange::PutFiles(checked(tenant, files, false)?)).await
+    }
+
+    /// The same for the files of a configuration. It also deletes those of an earlier one.
+    pub async fn configure(
+        &self,
+        tenant: &Tenant,
+        files: Vec<FileChange>,
+    ) -> Result<(), RulesError> {
+        let mut changes = checked(tenant, files, true)?;
+        for (key, file) in &*self.cluster.node.state().rules.files {
+            if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
+                changes.entry(key.clone()).or_insert(None);
+            }
+        }
+        if changes.is_empty() { Ok(()) } else { self.change(RuleChange::PutFiles(changes)).await }
+    }
+
+    pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
+        self.cluster.groups.change_state(&MetaCommand::Barrier).await?;
+        for name in names {
+            check_name(name)?;
+            if !self.cluster.node.state().rules.files.contains_key(&Kind::File.key(tenant, name)) {
+                return Err(no_file(tenant, name));
+            }
+        }
+        self.change(RuleChange::PutFiles(
+            names.iter().map(|name| (Kind::File.key(tenant, name), None)).collect(),
+        ))
+        .await
+    }
+
+    /// Deletes all files and the objectives of a tenant.
+    pub async fn delete_all(&self, tenant: &Tenant) -> Result<(), RulesError> {
+        let files = self.cluster.node.state().rules.files.clone();
+        let own = Kind::File.all(&files).filter(|(of, ..)| of == tenant);
+        self.change(RuleChange::PutFiles(
+            own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect(),
+        ))
+        .await
+    }
+
+    pub fn file(&self, tenant: &Tenant, name: &str) -> Result<String, RulesError> {
+        let catalogue = self.catalogue();
+        let file = catalogue.files.iter().find(|file| file.tenant == *tenant && file.name == name);
+        match file.ok_or_else(|| no_file(tenant, name))?.as_ref() {
+            CatalogueFile { error: Some(error), text, .. } if text.is_empty() => {
+                Err(RulesError::Unreadable(error.clone()))
+            }
+            file => Ok(file.text.clone()),
+        }
+    }
+
+    pub async fn apply_objectives(&self, tenant: &Tenant, text: String) -> Result<(), RulesError> {
+        let objectives = Objectives::parse(&text).map_err(RulesError::Invalid)?;
+        let rules = slo::rule_file(&objectives, &self.options.naming, &self.bounds_ns(tenant));
+        parse_file(SLO_FILE, &rules).map_err(|invalid| RulesError::InvalidFiles(vec![invalid]))?;
+        let file = pack(&StoredFile { text, is_configured: false });
+        self.change(RuleChange::PutFiles([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()))
+            .await
+    }
+
+    /// The text that was applied. It is empty while the defaults hold.
+    pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
+        let files = self.cluster.node.state().rules.files.clone();
+        let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
+            return Ok(String::new());
+        };
+        unpack::<StoredFile>(file).map(|file| file.text).map_err(unreadable_objectives)
+    }
+
+    /// The objectives of a tenant, and the bounds of its buckets.
+    pub fn objectives(&self, tenant: &Tenant) -> Result<(Objectives, Vec<u64>), RulesError> {
+        let objectives = Objectives::parse(&self.objectives_text(tenant)?);
+        Ok((objectives.map_err(unreadable_objectives)?, self.bounds_ns(tenant)))
+    }
+
+    /// A sentence for each rule file and backfill that cannot be read, with its tenant.
+    pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
+        let (catalogue, book) = (self.catalogue(), self.cluster.node.state().rules.clone());
+        let files = catalogue.files.iter();
+        let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
+        let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
+            let error = unpack::<Backfill>(backfill).err()?;
+            Some((
+                tenant,
+                format!("the backfill {name} cannot be read, and does not run ({error})"),
+            ))
+        });
+        files.chain(backfills).collect()
+    }
+
+    /// The same for one tenant.
+    pub fn unreadable(&self, tenant: &Tenant) -> Vec<String> {
+        let all = self.all_unreadable().into_iter();
+        all.filter(|(of, _)| of == tenant).map(|(_, sentence)| sentence).collect()
+    }
+
+    /// The rule groups of a tenant, in the order of their files.
+    pub fn groups(&self, tenant: &Tenant) -> Vec<GroupStatus> {
+        let (catalogue, backfills) = (self.catalogue(), self.backfills(tenant));
+        let status = |scheduled: &Arc<ScheduledGroup>| {
+            let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
+                let failed = RuleState { error: Some(error), ..RuleState::default() };
+                let rules = scheduled.group.rules.iter().map(|rule| (rule.id, failed.clone()));
+                GroupState { rules: rules.collect(), ..GroupState::default() }
+            });
+            state.gaps.retain(|gap| {
+                !backfills.iter().any(|backfill| backfill.has_filled(scheduled, gap))
+            });
+            GroupStatus { scheduled: scheduled.clone(), state }
+        };
+        catalogue
+            .groups
+            .iter()
+            .filter(|scheduled| scheduled.tenant == *tenant)
+            .map(status)
+            .collect()
+    }
+
+    /// The backfills that wait, run or have finished lately, the oldest first.
+    pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
+        let book = self.cluster.node.state().rules.clone();
+        let own = Kind::Backfill.all(&book.states).filter(|(of, ..)| of == tenant);
+        own.filter_map(|(.., backfill)| unpack(backfill).ok()).collect()
+    }
+
+    /// Orders a backfill, and returns it.
+    pub async fn backfill(
+        &self,
+        tenant: &Tenant,
+        filter: RuleFilter,
+        from_ms: i64,
+        to_ms: i64,
+    ) -> Result<Backfill, RulesError> {
+        self.cluster.groups.change_state(&MetaCommand::Barrier).await?;
+        let (catalogue, ordered_ms) = (self.catalogue(), self.clock.now_ms());
+        if !catalogue
+            .groups
+            .iter()
+            .any(|of| of.tenant == *tenant && filter.rules(of).next().is_some())
+        {
+            return Err(RulesError::NotFound(
+                "no recording rule has these names: see 'tributary ctl rule list'".into(),
+            ));
+        }
+        let to_ms = to_ms.min(ordered_ms);
+        if !(0..to_ms).contains(&from_ms) {
+            return Err(RulesError::Invalid(
+                "a backfill has to begin before its end, and in the past".into(),
+            ));
+        }
+        let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
+        let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
+        self.change(RuleChange::PutStates { evaluator: None, states }).await.map(|()| backfill)
+    }
+
+    /// A rule group that was never evaluated has the default state. The error is a sentence for operators.
+    pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> Result<GroupState, String> {
+        let book = self.cluster.node.state().rules.clone();
+        let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
+        saved.map(Option::unwrap_or_default).map_err(|error| {
+            format!("the saved state of the rule group cannot be read, so its alerts start again ({error})")
+        })
+    }
+
+    pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
+        let state = self.cluster.node.state();
+        let tenants =
+            BTreeSet::from_iter(state.directory.tenants.keys().cloned().chain([Tenant::default()]));
+        let tenants = tenants
+            .into_iter()
+            .chain(Kind::File.all(&state.rules.files).map(|(tenant, ..)| tenant));
+        let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
+        let bounds_ns =
+            tenants.into_iter().map(|tenant| (tenant.clone(), self.bounds_ns(&tenant))).collect();
+        let inputs = CatalogueInputs { files: state.rules.files.clone(), bounds_ns };
+        let mut known = self.catalogue.lock().expect("nothing panics while it is held");
+        if known.0 != inputs {
+            let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
+                let is_same = |file: &&Arc<CatalogueFile>| {
+                    (&file.tenant, &file.name, Ok(&file.text)) == (&tenant, &name, text.as_ref())
+                };
+                let loaded = known.1.files.iter().find(is_same).cloned();
+                loaded.unwrap_or_else(|| load(tenant, name, text))
+            });
+            let catalogue = off_runtime(|| Catalogue::new(files.collect(), &self.options.naming));
+            *known = (inputs, Arc::new(catalogue));
+        }
+        known.1.clone()
+    }
+
+    /// The texts of all rule files, the built-in ones included, or why they cannot be read.
+    fn texts(
+        &self,
+        inputs: &CatalogueInputs,
+    ) -> BTreeMap<(Tenant, String), Result<String, String>> {
+        let stored = Kind::File.all(&inputs.files).map(|(tenant, name, file)| {
+            ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
+        });
+        let mut texts = BTreeMap::from_iter(stored);
+        for (tenant, bounds_ns) in &inputs.bounds_ns {
+            let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_insert(Ok(String::new()));
+            let objectives = text.clone().and_then(|text| Objectives::parse(&text));
+            *text = objectives.map(|own| slo::rule_file(&own, &self.options.naming, bounds_ns));
+        }
+        texts.extend(
+            self.options
+                .own_alerts
+                .clone()
+                .map(|(tenant, text)| ((tenant, OWN_ALERTS_FILE.into()), Ok(text.into()))),
+        );
+        texts
+    }
+
+    /// The bounds that all of a tenant's histograms have, as far as this core's shards show.
+    fn bounds_ns(&self, tenant: &Tenant) -> Vec<u64> {
+        let views = self.cluster.store.views();
+        let layouts = BTreeMap::from_iter(views.iter().flat_map(|view| view.layouts(tenant)));
+        let first =
+            layouts.values().next().map_or_else(Layout::default, |layout| Layout::clone(layout));
+        let is_common =
+            |bound: &u64| layouts.values().all(|layout| layout.bounds_ns().contains(bound));
+        first.bounds_ns().iter().copied().filter(is_common).collect()
+    }
+
+    async fn change(&self, change: RuleChange) -> Result<(), RulesError> {
+        Ok(self.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await?)
+    }
+}
+
+pub(crate) fn backfill_key(
+    tenant: &Tenant,
+    Backfill { ordered_ms, filter, .. }: &Backfill,
+) -> document::Key {
+    Kind::Backfill.key(
+        tenant,
+        &format!("{ordered_ms:015} {:?} {:?} {:?}", filter.file, filter.group, filter.rule),
+    )
+}
+
+fn checked(
+    tenant: &Tenant,
+    files: Vec<FileChange>,
+    is_configured: bool,
+) -> Result<DocumentChanges, RulesError> {
+    files.iter().try_for_each(|file| check_name(&file.name))?;
+    let invalid = files.iter().filter_map(|file| parse_file(&file.name, &file.text).err());
+    let invalid = off_runtime(|| Vec::from_iter(invalid));
+    if !invalid.is_empty() {
+        return Err(RulesError::InvalidFiles(invalid));
+    }
+    let change = |FileChange { name, text }| {
+        (Kind::File.key(tenant, &name), Some(pack(&StoredFile { text, is_configured })))
+    };
+    Ok(files.into_iter().map(change).collect())
+}
+
+fn check_name(name: &str) -> Result<(), RulesError> {
+    if name.starts_with(BUILT_IN) {
+        return Err(RulesError::Invalid(format!(
+            "names that begin with {BUILT_IN} are Tributary's own: 'tributary ctl slo apply' and rules.own_alerts change those files"
+        )));
+    }
+    Ok(())
+}
+
+fn no_file(tenant: &Tenant, name: &str) -> RulesError {
+    RulesError::NotFound(format!(
+        "the tenant {tenant} has no rule file {name:?}: see 'tributary ctl rule list'"
+    ))
+}
+
+fn unreadable_objectives(error: String) -> RulesError {
+    RulesError::Unreadable(format!(
+        "the objectives cannot be read ({error}): apply them again with 'tributary ctl slo apply'"
+    ))
+}
+
+fn load(tenant: Tenant, name: String, text: Result<String, String>) -> Arc<CatalogueFile> {
+    let parse =
+        |text: String| parse_file(&name, &text).map_err(|invalid| invalid.mistakes.join("; "));
+    let (groups, error) = match text.clone().and_then(parse) {
+        Ok(groups) => (groups, None),
+        Err(error) => {
+            let error = format!(
+                "the rule file {name} cannot be read, so its rules are not evaluated ({error}): apply it again, or run the release that accepted it"
+            );
+            error!(%tenant, "{error}");
+            (Vec::new(), Some(error))
+        }
+    };
+    let is_silent = |group: &RuleGroup| name == SLO_FILE && group.name == slo::SILENT_GROUP;
+    let groups = groups
+        .into_iter()
+        .map(|group| Arc::new(RuleGroup { is_silent: is_silent(&group), ..group }))
+        .collect();
+    Arc::new(CatalogueFile { tenant, name, text: text.unwrap_or_default(), groups, error })
+}

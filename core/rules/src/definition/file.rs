@@ -1,0 +1,236 @@
+//! Checks a rule file, and names each mistake with its line, rule group and rule.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_saphyr::Spanned;
+use thiserror::Error;
+use tributary_model::METRIC_NAME;
+use tributary_query::selectors;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::yaml::{FileFields, GroupFields, RuleFields, Text, TextMap, read_yaml};
+use super::{Alerting, Rule, RuleGroup};
+use crate::duration::parse_duration;
+use crate::template::Template;
+
+/// The interval of a rule group that names none.
+const USUAL_INTERVAL_MS: i64 = 60_000;
+/// Each evaluation is an entry in the cluster's log.
+const LEAST_INTERVAL_MS: i64 = 1_000;
+
+#[derive(Debug, Error)]
+#[error("{}", mistakes.iter().map(|mistake| format!("{file}: {mistake}")).collect::<Vec<_>>().join("\n"))]
+pub struct InvalidFile {
+    pub file: String,
+    pub mistakes: Vec<String>,
+}
+
+/// `file` is the name in errors.
+pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile> {
+    let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
+    let fields = read_yaml::<Option<FileFields>>(text).map_err(|mistake| invalid(vec![mistake]))?;
+    let (fields, mut checker) = (fields.unwrap_or_default(), Checker::default());
+    checker.unknown(&fields.unknown, FileFields::FIELDS);
+    let groups = fields.groups.into_iter().flatten().map(|group| checker.group(group)).collect();
+    if checker.mistakes.is_empty() { Ok(groups) } else { Err(invalid(checker.mistakes)) }
+}
+
+#[derive(Default)]
+struct Checker {
+    mistakes: Vec<String>,
+    group_names: BTreeSet<String>,
+    /// The rule group and the rule that are being checked.
+    place: String,
+}
+
+impl Checker {
+    fn group(&mut self, group: Spanned<GroupFields>) -> RuleGroup {
+        let (line, fields) = (line(&group), group.value);
+        let name = fields.name.map(|name| name.value).unwrap_or_default();
+        let place = format!(", group {name:?}");
+        self.place.clone_from(&place);
+        if name.is_empty() {
+            self.report(line, "a group needs a name");
+        } else if !self.group_names.insert(name.clone()) {
+            self.report(line, "another group of this file has the same name");
+        }
+        self.unknown(&fields.unknown, GroupFields::FIELDS);
+        let interval_ms = match self.duration("interval", &fields.interval) {
+            0 => USUAL_INTERVAL_MS,
+            given => given,
+        };
+        if interval_ms < LEAST_INTERVAL_MS {
+            self.report(line, "interval must be 1s or longer");
+        }
+        let limit = fields.limit.and_then(|limit| {
+            self.check(
+                &limit,
+                "limit",
+                limit.value.parse::<i64>().map_err(|_| "give a whole number"),
+            )
+        });
+        let query_offset_ms = self.duration("query_offset", &fields.query_offset);
+        let (labels, mut rules) = (fields.labels.unwrap_or_default(), Vec::new());
+        let mut ids = BTreeSet::new();
+        for (number, fields) in (1..).zip(fields.rules.into_iter().flatten()) {
+            self.place = format!("{place}, rule {number}");
+            let mut rule = self.rule(fields, labels.clone());
+            // Rules with the same name and labels are told apart by their order.
+            while !ids.insert(rule.id) {
+                rule.id = rule.id.wrapping_add(1);
+            }
+            rules.push(rule);
+        }
+        let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(0);
+        RuleGroup { name, interval_ms, query_offset_ms, limit, rules, is_silent: false }
+    }
+
+    fn rule(&mut self, rule: Spanned<RuleFields>, mut labels: TextMap) -> Rule {
+        let (line, fields) = (line(&rule), rule.value);
+        let given = |text: Option<Text>| text.filter(|text| !text.value.is_empty());
+        let (record, alert) = (given(fields.record), given(fields.alert));
+        let name =
+            alert.as_ref().or(record.as_ref()).map(|name| name.value.clone()).unwrap_or_default();
+        self.place += &format!(" ({name})");
+        if record.is_some() == alert.is_some() {
+            self.report(line, "a rule needs either record or alert");
+        }
+        if record.is_some() && name.contains(['{', '}']) {
+            self.report(line, "record is the name of a metric, without braces");
+        }
+        self.unknown(&fields.unknown, RuleFields::FIELDS);
+        let expr = given(fields.expr);
+        let selectors = match &expr {
+            Some(expr) => self.check(expr, "expr", selectors(&expr.value)),
+            None => {
+                self.report(line, "a rule needs expr");
+                None
+            }
+        };
+        labels.extend(fields.labels.unwrap_or_default());
+        for (name, value) in
+            labels.iter().filter(|(name, _)| ["", METRIC_NAME].contains(&name.as_str()))
+        {
+            self.report(self::line(value), &format!("{name:?} cannot be the name of a label"));
+        }
+        let annotations = fields.annotations.unwrap_or_default();
+        let pending_ms = self.duration("for", &fields.pending);
+        let keep_firing_ms = self.duration("keep_firing_for", &fields.keep_firing);
+        if alert.is_none() && (pending_ms > 0 || keep_firing_ms > 0 || !annotations.is_empty()) {
+            self.report(line, "only alerts have for, keep_firing_for and annotations");
+        }
+        let alerting = alert.map(|_| Alerting {
+            pending_ms,
+            keep_firing_ms,
+            labels: self.templates("label", &labels),
+            annotations: self.templates("annotation", &annotations),
+        });
+        let labels: BTreeMap<_, _> = labels
+            .into_iter()
+            .map(|(name, value)| (name, value.value.unwrap_or_default()))
+            .collect();
+        let identity = serde_json::to_vec(&(&name, &labels, alerting.is_some()));
+        Rule {
+            id: xxh3_64(&identity.expect("text can be encoded")),
+            name,
+            query: expr.map(|expr| expr.value.trim().into()).unwrap_or_default(),
+            labels,
+            alerting,
+            selectors: selectors.unwrap_or_default(),
+        }
+    }
+
+    fn templates(&mut self, kind: &str, texts: &TextMap) -> Vec<(String, Template)> {
+        let parse = |(name, text): (&String, &Spanned<Option<String>>)| {
+            let template = Template::parse(text.value.as_deref().unwrap_or_default());
+            Some((name.clone(), self.check(text, &format!("{kind} {name}"), template)?))
+        };
+        texts.iter().filter_map(parse).collect()
+    }
+
+    fn duration(&mut self, field: &str, text: &Option<Text>) -> i64 {
+        text.as_ref()
+            .and_then(|text| self.check(text, field, parse_duration(&text.value)))
+            .unwrap_or(0)
+    }
+
+    fn unknown(&mut self, unknown: &[Text], known: &[&str]) {
+        for field in unknown {
+            let mistake = format!(
+                "there is no field {}; the fields here are {}",
+                field.value,
+                known.join(", ")
+            );
+            self.report(line(field), &mistake);
+        }
+    }
+
+    fn check<T, V>(
+        &mut self,
+        at: &Spanned<V>,
+        field: &str,
+        outcome: Result<T, impl ToString>,
+    ) -> Option<T> {
+        outcome
+            .map_err(|error| self.report(line(at), &format!("{field}: {}", error.to_string())))
+            .ok()
+    }
+
+    fn report(&mut self, line: u64, mistake: &str) {
+        self.mistakes.push(format!("line {line}{}: {mistake}", self.place));
+    }
+}
+
+fn line<T>(value: &Spanned<T>) -> u64 {
+    value.referenced.line()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_mistake_is_named_with_its_place() {
+        let text = "\
+groups:
+- name: shop
+  intervall: 1m
+  rules:
+  - record: a
+    expr: sum(
+  - alert: Down
+    expr: up == 0
+    for: 5
+    annotations:
+      summary: '{{ $label.job }}'
+- name: shop
+  rules:
+  - { record: b, expr: up, for: 1m }
+";
+        let Err(invalid) = parse_file("rules.yml", text) else { panic!("it is invalid") };
+        let expected = [
+            r#"line 3, group "shop": there is no field intervall"#,
+            r#"line 6, group "shop", rule 1 (a): expr: parse error"#,
+            r#"line 9, group "shop", rule 2 (Down): for: "5" is no duration"#,
+            r#"line 11, group "shop", rule 2 (Down): annotation summary"#,
+            r#"line 12, group "shop": another group"#,
+            r#"line 14, group "shop", rule 1 (b): only alerts"#,
+        ];
+        assert_eq!(invalid.mistakes.len(), expected.len(), "{invalid}");
+        for (found, expected) in invalid.mistakes.iter().zip(expected) {
+            assert!(found.starts_with(expected), "{found}");
+        }
+    }
+
+    #[test]
+    fn values_keep_their_text_and_rules_inherit_labels() {
+        let text = "{ groups: [{ name: 1, labels: { a: no, b: x }, rules: [{ record: r, expr: 0.10, labels: { b: 1.50, c: } }] }] }";
+        let groups = parse_file("rules.yml", text).expect("valid");
+        let rule = &groups[0].rules[0];
+        assert_eq!(
+            (&*rule.query, Vec::from_iter(rule.labels.values().cloned())),
+            ("0.10", ["no", "1.50", ""].map(String::from).into())
+        );
+        assert!(parse_file("empty.yml", "# nothing\n").expect("valid").is_empty());
+    }
+}

@@ -1,0 +1,104 @@
+//! Rule files in the format of Prometheus 3.
+
+mod file;
+mod yaml;
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Labels, METRIC_NAME};
+use tributary_store::Matcher;
+
+pub use self::file::{InvalidFile, parse_file};
+pub(crate) use self::yaml::read_yaml;
+use crate::template::Template;
+
+/// The metrics that alerting rules write.
+pub(crate) const ALERTS: &str = "ALERTS";
+pub(crate) const ALERTS_FOR_STATE: &str = "ALERTS_FOR_STATE";
+pub(crate) const ALERT_NAME: &str = "alertname";
+
+/// Rules that are evaluated in order, at each multiple of an interval.
+pub struct RuleGroup {
+    pub name: String,
+    pub interval_ms: i64,
+    /// How long after each timestamp it is evaluated.
+    pub query_offset_ms: i64,
+    /// The number of series or alerts above which a rule fails. Zero means no limit.
+    pub limit: usize,
+    pub rules: Vec<Rule>,
+    /// Whether its alerts only show in the API, and are not sent.
+    pub is_silent: bool,
+}
+
+pub struct Rule {
+    /// The name of the recorded metric, or of the alert.
+    pub name: String,
+    pub query: String,
+    /// With those of the rule group. An empty value removes a label.
+    pub labels: BTreeMap<String, String>,
+    /// `None` for a recording rule.
+    pub alerting: Option<Alerting>,
+    /// Identifies the rule within its rule group, also after its query or its place have changed.
+    pub(crate) id: u64,
+    pub(crate) selectors: Vec<Vec<Matcher>>,
+}
+
+pub struct Alerting {
+    /// The field `for`.
+    pub pending_ms: i64,
+    pub keep_firing_ms: i64,
+    pub annotations: Vec<(String, Template)>,
+    pub(crate) labels: Vec<(String, Template)>,
+}
+
+impl RuleGroup {
+    /// The latest timestamp that is not after a time.
+    pub(crate) fn timestamp_at(&self, time_ms: i64) -> i64 {
+        time_ms - time_ms.rem_euclid(self.interval_ms)
+    }
+
+    pub(crate) fn has_recording_rules(&self) -> bool {
+        self.rules.iter().any(|rule| rule.alerting.is_none())
+    }
+}
+
+impl Rule {
+    /// The names of the metrics that the rule writes.
+    pub(crate) fn metrics(&self) -> Vec<&str> {
+        if self.alerting.is_some() { vec![ALERTS, ALERTS_FOR_STATE] } else { vec![&self.name] }
+    }
+
+    /// Whether a selector may select series that the rule writes.
+    pub(crate) fn may_match(&self, selector: &[Matcher]) -> bool {
+        selector.iter().all(|matcher| match (matcher.name(), &self.alerting) {
+            (METRIC_NAME, _) => self.metrics().iter().any(|metric| matcher.matches(metric)),
+            (ALERT_NAME, Some(_)) => matcher.matches(&self.name),
+            (name, None) => self.labels.get(name).is_none_or(|value| matcher.matches(value)),
+            (_, Some(_)) => true,
+        })
+    }
+
+    /// Whether the rule's query names a metric that another rule may write.
+    pub(crate) fn reads(&self, other: &Rule) -> bool {
+        let has_name =
+            |selector: &[Matcher]| selector.iter().any(|matcher| matcher.name() == METRIC_NAME);
+        self.selectors.iter().any(|selector| has_name(selector) && other.may_match(selector))
+    }
+
+    /// Whether the rule may write a series.
+    pub(crate) fn may_write(&self, series: &Labels) -> bool {
+        let has = |name: &str, value: &str| series.get(name).unwrap_or_default() == value;
+        self.metrics().iter().any(|metric| has(METRIC_NAME, metric))
+            && match self.alerting {
+                Some(_) => has(ALERT_NAME, &self.name),
+                None => self.labels.iter().all(|(name, value)| has(name, value)),
+            }
+    }
+
+    /// The labels under which a recording rule writes a series of its result.
+    pub(crate) fn recorded(&self, mut labels: Labels) -> Labels {
+        labels.set(METRIC_NAME, &self.name);
+        self.labels.iter().for_each(|(name, value)| labels.set(name, value));
+        labels
+    }
+}

@@ -1,0 +1,156 @@
+//! The life of an alert.
+//!
+//! ```text
+//!         found           found for `for`           not found for `keep_firing_for`            15 minutes
+//! (none) ──────▶ pending ────────────────▶ firing ─────────────────────────────────▶ resolved ───────────▶ (none)
+//!    ◀─ not found ──┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use tributary_model::{Labels, METRIC_NAME};
+
+use crate::definition::{ALERTS, ALERTS_FOR_STATE, Alerting};
+use crate::template::scientific;
+
+/// How long a resolved alert is still sent, in case an Alertmanager was away.
+const RESOLVED_KEPT_MS: i64 = 15 * 60_000;
+/// The annotation that names the edges whose data was missing.
+const LATE_EDGES: &str = "late_edges";
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Alert {
+    pub labels: Labels,
+    pub annotations: Labels,
+    /// JSON has no NaN.
+    value_bits: u64,
+    pub phase: AlertPhase,
+    /// When the alert became pending.
+    pub active_ms: i64,
+    /// Since when it fires only because of `keep_firing_for`.
+    pub keep_firing_since_ms: Option<i64>,
+    /// When this evaluator sent the alert last. `None` if it has changed since.
+    #[serde(skip)]
+    pub(crate) sent_ms: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AlertPhase {
+    Pending,
+    Firing { fired_ms: i64 },
+    Resolved { fired_ms: i64, resolved_ms: i64 },
+}
+
+impl Alert {
+    pub(super) fn new(labels: Labels, annotations: Labels, value: f64, active_ms: i64) -> Self {
+        let (value_bits, phase) = (value.to_bits(), AlertPhase::Pending);
+        Alert {
+            labels,
+            annotations,
+            value_bits,
+            phase,
+            active_ms,
+            keep_firing_since_ms: None,
+            sent_ms: None,
+        }
+    }
+
+    /// The value as Prometheus's API writes it.
+    pub fn value_text(&self) -> String {
+        scientific(f64::from_bits(self.value_bits))
+    }
+
+    pub fn is_firing(&self) -> bool {
+        matches!(self.phase, AlertPhase::Firing { .. })
+    }
+
+    /// `pending` or `firing`. `None` for an alert that is resolved.
+    pub fn state(&self) -> Option<&'static str> {
+        match self.phase {
+            AlertPhase::Pending => Some("pending"),
+            AlertPhase::Firing { .. } => Some("firing"),
+            AlertPhase::Resolved { .. } => None,
+        }
+    }
+
+    /// Its samples of `ALERTS` and `ALERTS_FOR_STATE`.
+    pub(super) fn samples(&self) -> Vec<(Labels, f64)> {
+        let Some(state) = self.state() else { return Vec::new() };
+        let (mut alerts, mut for_state) = (self.labels.clone(), self.labels.clone());
+        alerts.set(METRIC_NAME, ALERTS);
+        alerts.set("alertstate", state);
+        for_state.set(METRIC_NAME, ALERTS_FOR_STATE);
+        vec![(alerts, 1.0), (for_state, self.active_ms.div_euclid(1000) as f64)]
+    }
+
+    /// Returns whether the alert still exists.
+    fn advance_without_result(&mut self, rule: &Alerting, now_ms: i64, is_held: bool) -> bool {
+        match self.phase {
+            AlertPhase::Resolved { resolved_ms, .. } => {
+                return now_ms - resolved_ms <= RESOLVED_KEPT_MS;
+            }
+            _ if is_held => {}
+            AlertPhase::Pending => return false,
+            AlertPhase::Firing { fired_ms } => {
+                if now_ms - *self.keep_firing_since_ms.get_or_insert(now_ms) >= rule.keep_firing_ms
+                {
+                    (self.phase, self.sent_ms) =
+                        (AlertPhase::Resolved { fired_ms, resolved_ms: now_ms }, None);
+                }
+            }
+        }
+        true
+    }
+
+    fn advance_with_result(&mut self, rule: &Alerting, now_ms: i64) {
+        self.keep_firing_since_ms = None;
+        // A firing alert becomes pending again if its rule gets a longer `for`.
+        if now_ms - self.active_ms < rule.pending_ms {
+            (self.phase, self.sent_ms) = (AlertPhase::Pending, None);
+        } else if self.phase == AlertPhase::Pending {
+            self.phase = AlertPhase::Firing { fired_ms: now_ms };
+        }
+    }
+}
+
+/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. With `is_held`, the others stay as they are.
+pub(super) fn advance(
+    alerts: &mut Vec<Alert>,
+    mut found: BTreeMap<Labels, Alert>,
+    rule: &Alerting,
+    now_ms: i64,
+    is_held: bool,
+) {
+    alerts.retain_mut(|alert| {
+        let Some(result) = alert.state().and_then(|_| found.remove(&alert.labels)) else {
+            return alert.advance_without_result(rule, now_ms, is_held);
+        };
+        let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
+        (alert.annotations, alert.value_bits) = (result.annotations, result.value_bits);
+        alert.annotations.set(LATE_EDGES, late_edges);
+        alert.advance_with_result(rule, now_ms);
+        true
+    });
+    for mut alert in found.into_values() {
+        alert.advance_with_result(rule, now_ms);
+        alerts.push(alert);
+    }
+    // A resolved alert stays while the next one with its labels is pending, since it may not have been sent yet.
+    let firing: BTreeSet<_> =
+        alerts.iter().filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()).collect();
+    alerts.retain(|alert| alert.state().is_some() || !firing.contains(&alert.labels));
+    alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
+}
+
+/// Sets the annotation with the late edges, or removes it if there are none. Alerts whose annotation changes are sent again.
+pub(super) fn name_late_edges(alerts: &mut [Alert], edges: &[String]) {
+    let names = edges.join(", ");
+    for alert in alerts {
+        let is_news = alert.state().is_some() || alert.sent_ms.is_none();
+        if is_news && alert.annotations.get(LATE_EDGES).unwrap_or_default() != names {
+            alert.annotations.set(LATE_EDGES, &names);
+            alert.sent_ms = None;
+        }
+    }
+}

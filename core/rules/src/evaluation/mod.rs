@@ -1,0 +1,205 @@
+//! What one timestamp does to a rule group: its samples, and the changes of its alerts.
+
+mod alert;
+mod querier;
+mod results;
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::Instant;
+use tributary_model::{Labels, Limit, METRIC_NAME};
+use tributary_query::Sample;
+
+pub use self::alert::{Alert, AlertPhase};
+pub use self::querier::WrapQuery;
+pub(crate) use self::querier::{Permits, Querier};
+pub(crate) use self::results::{Points, Results, is_close, is_stale};
+pub use self::state::{Gap, GroupState, RuleState};
+use crate::definition::{ALERT_NAME, Alerting, Rule, RuleGroup};
+use crate::template::{Answers, Expansion, External, Scope, Template};
+
+/// The number of alerts above which a rule fails. They are all in the cluster's state.
+const MAX_ALERTS: usize = 10_000;
+/// The size of the labels and annotations of all alerts of a rule, in bytes.
+const MAX_ALERT_BYTES: usize = 16 << 20;
+
+/// A rule group from one timestamp to the next.
+#[derive(Default)]
+pub(crate) struct GroupEvaluation {
+    pub(crate) state: GroupState,
+    /// The series that each rule has written last, by its id. They get a stale marker when they end.
+    series: BTreeMap<u64, BTreeSet<Labels>>,
+}
+
+/// All that the evaluation of one timestamp reads.
+pub(crate) struct Inputs<'a> {
+    pub(crate) group: &'a RuleGroup,
+    pub(crate) time_ms: i64,
+    pub(crate) querier: &'a Querier,
+    pub(crate) external: &'a External,
+    /// What each rule lacks, by its index. Rules that are not listed have all their data.
+    pub(crate) missing: &'a BTreeMap<usize, MissingData>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MissingData {
+    pub(crate) late_edges: Vec<String>,
+    /// Whether alerts stay as they are if the rule no longer finds them.
+    pub(crate) holds_alerts: bool,
+}
+
+impl GroupEvaluation {
+    pub(crate) fn new(state: GroupState) -> Self {
+        GroupEvaluation { state, series: BTreeMap::new() }
+    }
+
+    /// Evaluates all rules in order, and adds their samples to `results`, where the next rule finds them.
+    pub(crate) async fn evaluate(&mut self, inputs: &Inputs<'_>, results: &mut Results) {
+        let (time_ms, began) = (inputs.time_ms, Instant::now());
+        for (index, rule) in inputs.group.rules.iter().enumerate() {
+            let (state, began) = (self.state.rules.entry(rule.id).or_default(), Instant::now());
+            let missing = inputs.missing.get(&index).cloned().unwrap_or_default();
+            let samples = inputs.rule(rule, &missing, &mut state.alerts, results).await;
+            alert::name_late_edges(&mut state.alerts, &missing.late_edges);
+            (state.late_edges, state.seconds) = (missing.late_edges, began.elapsed().as_secs_f32());
+            state.error = samples.as_ref().err().cloned();
+            let Ok(samples) = samples else { continue };
+            let series = self.series.entry(rule.id).or_default();
+            for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
+                results.end(ended, time_ms);
+            }
+            samples.iter().for_each(|(labels, value)| results.add(labels, time_ms, *value));
+            *series = samples.into_keys().collect();
+        }
+        let ids: BTreeSet<_> = inputs.group.rules.iter().map(|rule| rule.id).collect();
+        self.remove_rules(|id| !ids.contains(&id), time_ms, results);
+        self.state.evaluated_ms = Some(time_ms);
+        self.state.seconds = began.elapsed().as_secs_f32();
+    }
+
+    /// Forgets rules, and ends their series.
+    pub(crate) fn remove_rules(
+        &mut self,
+        is_removed: impl Fn(u64) -> bool,
+        time_ms: i64,
+        results: &mut Results,
+    ) {
+        self.state.rules.retain(|id, _| !is_removed(*id));
+        for (_, series) in self.series.extract_if(.., |id, _| is_removed(*id)) {
+            series.iter().for_each(|labels| results.end(labels, time_ms));
+        }
+    }
+}
+
+impl Inputs<'_> {
+    /// Returns the samples of one rule. After an error its alerts are as they were, unless they are too many.
+    async fn rule(
+        &self,
+        rule: &Rule,
+        missing: &MissingData,
+        alerts: &mut Vec<Alert>,
+        results: &Results,
+    ) -> Result<BTreeMap<Labels, f64>, String> {
+        let found = self.querier.instant(results, &rule.query, self.time_ms).await?;
+        let Some(alerting) = &rule.alerting else {
+            check_limit(found.len(), self.group.limit, "series")?;
+            return by_labels(
+                found.into_iter().map(|sample| (rule.recorded(sample.labels), sample.value)),
+            );
+        };
+        let limit = Some(self.group.limit)
+            .filter(|limit| (1..MAX_ALERTS).contains(limit))
+            .unwrap_or(MAX_ALERTS);
+        check_limit(found.len(), limit, "alerts").inspect_err(|_| alerts.clear())?;
+        let (mut answers, mut current, mut bytes) = (Answers::default(), Vec::new(), 0);
+        for sample in &found {
+            let alert = self.alert(rule, alerting, sample, &mut answers, results).await;
+            let texts = alert.labels.iter().chain(alert.annotations.iter());
+            bytes += texts.map(|(name, value)| name.len() + value.len()).sum::<usize>();
+            check_limit(bytes, MAX_ALERT_BYTES, "bytes of alerts")
+                .inspect_err(|_| alerts.clear())?;
+            current.push((alert.labels.clone(), alert));
+        }
+        alert::advance(alerts, by_labels(current)?, alerting, self.now_ms(), missing.holds_alerts);
+        Ok(alerts.iter().flat_map(Alert::samples).collect())
+    }
+
+    async fn alert(
+        &self,
+        rule: &Rule,
+        alerting: &Alerting,
+        sample: &Sample,
+        answers: &mut Answers,
+        results: &Results,
+    ) -> Alert {
+        let (mut labels, mut annotations) = (sample.labels.clone(), Labels::default());
+        labels.remove(METRIC_NAME);
+        for (templates, expanded) in
+            [(&alerting.labels, &mut labels), (&alerting.annotations, &mut annotations)]
+        {
+            for (name, template) in templates {
+                let text = self.expand(template, sample, answers, results).await;
+                expanded.set(
+                    name,
+                    text.unwrap_or_else(|error| format!("<error expanding template: {error}>")),
+                );
+            }
+        }
+        labels.set(ALERT_NAME, &rule.name);
+        Alert::new(labels, annotations, sample.value, self.now_ms())
+    }
+
+    async fn expand(
+        &self,
+        template: &Template,
+        sample: &Sample,
+        answers: &mut Answers,
+        results: &Results,
+    ) -> Result<String, String> {
+        let scope = Scope { sample, external: self.external, now_ms: self.now_ms() };
+        let mut queries = 0;
+        loop {
+            match template.expand(&scope, answers) {
+                Expansion::Text(text) => return Ok(text),
+                Expansion::Failed(error) => return Err(error),
+                Expansion::NeedsQuery(query) => {
+                    queries += 1;
+                    Limit::TEMPLATE_QUERIES.check(queries).map_err(|error| error.to_string())?;
+                    let answer = self.querier.instant(results, &query, self.time_ms).await;
+                    answers.insert(query, answer);
+                }
+            }
+        }
+    }
+
+    /// The time by which alerts go.
+    fn now_ms(&self) -> i64 {
+        self.time_ms + self.group.query_offset_ms
+    }
+}
+
+fn check_limit(found: usize, limit: usize, what: &str) -> Result<(), String> {
+    if limit > 0 && found > limit {
+        return Err(format!(
+            "the rule has {found} {what}, and the limit is {limit}: aggregate them"
+        ));
+    }
+    Ok(())
+}
+
+/// Fails if two results have the same labels.
+pub(crate) fn by_labels<T>(
+    results: impl IntoIterator<Item = (Labels, T)>,
+) -> Result<BTreeMap<Labels, T>, String> {
+    let mut distinct = BTreeMap::new();
+    for (labels, result) in results {
+        if distinct.contains_key(&labels) {
+            return Err(format!(
+                "two results have the same labels once those of the rule are set: {labels}"
+            ));
+        }
+        distinct.insert(labels, result);
+    }
+    Ok(distinct)
+}

@@ -1,0 +1,128 @@
+//! Runs the queries of rules.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+use tributary_model::{Labels, Tenant};
+use tributary_query::source::{SeriesSource, SourceError};
+use tributary_query::span_series::SpanSeries;
+use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::results::{Results, WithResults};
+
+type RunningQuery<'a> = BoxFuture<'a, Result<QueryAnswer, Error>>;
+/// Wraps each query, for example to count its memory.
+pub type WrapQuery = for<'a> fn(RunningQuery<'a>) -> RunningQuery<'a>;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// A query is slow if its last run took longer.
+const SLOW_QUERY: Duration = Duration::from_secs(2);
+
+/// Limits the queries that run at the same time. Slow ones get only half of the places, so that they cannot hold up the others.
+pub(crate) struct Permits {
+    all: Semaphore,
+    of_slow: Semaphore,
+    /// The hashes of the queries that are slow, each with its tenant.
+    slow: Mutex<BTreeSet<u64>>,
+}
+
+impl Permits {
+    pub(crate) fn new(places: usize) -> Self {
+        let (all, of_slow) = (Semaphore::new(places), Semaphore::new(places.div_ceil(2)));
+        Permits { all, of_slow, slow: Mutex::default() }
+    }
+
+    async fn run<T>(&self, tenant: &Tenant, query: &str, running: impl Future<Output = T>) -> T {
+        let slow = || self.slow.lock().expect("nothing panics while it is held");
+        let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
+        let was_slow = slow().contains(&hash);
+        let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
+        let (_place, began) = (self.all.acquire().await, Instant::now());
+        let outcome = running.await;
+        if began.elapsed() > SLOW_QUERY {
+            slow().insert(hash);
+        } else {
+            slow().remove(&hash);
+        }
+        outcome
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Querier {
+    pub(crate) engine: Engine,
+    pub(crate) tenant: Tenant,
+    /// `None` in unit tests.
+    pub(crate) stored: Option<SpanSeries>,
+    /// Results that are stored, but that the replica which is read may not have yet.
+    pub(crate) recent: Vec<Arc<Results>>,
+    pub(crate) permits: Arc<Permits>,
+    pub(crate) wrap: WrapQuery,
+    /// Until when a query is repeated that fails because a shard cannot be read.
+    pub(crate) retry_until: Instant,
+}
+
+impl Querier {
+    pub(crate) async fn instant(
+        &self,
+        results: &Results,
+        query: &str,
+        time_ms: i64,
+    ) -> Result<Vec<Sample>, String> {
+        let answer =
+            self.run(results, query, time_ms, None).await.map_err(|error| match error {
+                Error::Timeout => format!(
+                    "the query is too slow: it took more than {:?}",
+                    self.engine.options().timeout
+                ),
+                other => other.to_string(),
+            })?;
+        match answer.value {
+            Value::Vector(samples) => Ok(samples),
+            Value::Scalar(time, value) => {
+                Ok(vec![Sample { labels: Labels::default(), time, value }])
+            }
+            Value::String(..) | Value::Matrix(_) => {
+                Err("the result is neither an instant vector nor a scalar".into())
+            }
+        }
+    }
+
+    pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryAnswer, Error> {
+        self.run(&Results::default(), query, steps.start, Some(steps)).await
+    }
+
+    async fn run(
+        &self,
+        results: &Results,
+        query: &str,
+        time_ms: i64,
+        steps: Option<Steps>,
+    ) -> Result<QueryAnswer, Error> {
+        let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
+        let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
+        let (source, params) = (WithResults { results, stored }, Params::default());
+        loop {
+            let running: RunningQuery<'_> = match steps {
+                Some(steps) => {
+                    Box::pin(self.engine.range(&source, &self.tenant, query, steps, &params))
+                }
+                None => {
+                    Box::pin(self.engine.instant(&source, &self.tenant, query, time_ms, &params))
+                }
+            };
+            match self.permits.run(&self.tenant, query, (self.wrap)(running)).await {
+                Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
+                    if Instant::now() < self.retry_until => {}
+                answer => return answer,
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Samples in memory that queries see on top of the stored ones: the results of rules until the shards have them, and all data of a
+//! unit test.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use tributary_model::{Labels, METRIC_NAME, SampleValue};
+use tributary_query::source::{
+    AggregateRequest, AggregatedSeries, Selection, Series, SeriesSet, SeriesSource, SourceError,
+};
+use tributary_store::Matcher;
+
+pub(crate) type Points = BTreeMap<i64, SampleValue>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Results {
+    by_metric: BTreeMap<String, BTreeMap<Labels, Points>>,
+}
+
+pub(crate) fn is_stale(value: &SampleValue) -> bool {
+    *value == SampleValue::STALE
+}
+
+/// Whether two values differ at most as sums do whose terms were added in another order.
+pub(crate) fn is_close(a: f64, b: f64) -> bool {
+    a == b || (a.is_nan() && b.is_nan()) || (a - b).abs() <= 1e-12 * a.abs().min(b.abs())
+}
+
+impl Results {
+    /// The first value for a time stays, as in the shards. But a series that one rule has ended may be continued by another one.
+    pub(crate) fn add(&mut self, labels: &Labels, time_ms: i64, value: impl Into<SampleValue>) {
+        let metric =
+            self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();
+        let known =
+            metric.entry(labels.clone()).or_default().entry(time_ms).or_insert(SampleValue::STALE);
+        if is_stale(known) {
+            *known = value.into();
+        }
+    }
+
+    pub(crate) fn end(&mut self, labels: &Labels, time_ms: i64) {
+        self.add(labels, time_ms, SampleValue::STALE);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Labels, &Points)> {
+        self.by_metric.values().flatten()
+    }
+
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Labels) -> bool) {
+        self.by_metric.values_mut().for_each(|metric| metric.retain(|labels, _| is_kept(labels)));
+    }
+
+    fn matching<'a>(
+        &'a self,
+        matchers: &'a [Matcher],
+    ) -> impl Iterator<Item = (&'a Labels, &'a Points)> {
+        let of_name = || matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
+        let metrics = self
+            .by_metric
+            .iter()
+            .filter(move |(name, _)| of_name().all(|matcher| matcher.matches(name)));
+        metrics
+            .flat_map(|(_, series)| series)
+            .filter(move |(labels, _)| Matcher::all_match(matchers, labels))
+    }
+}
+
+/// The series of a source with the samples of some results.
+pub(super) struct WithResults<'a> {
+    /// The earliest come first.
+    pub(super) results: Vec<&'a Results>,
+    pub(super) stored: Option<&'a dyn SeriesSource>,
+}
+
+#[async_trait]
+impl SeriesSource for WithResults<'_> {
+    async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        let mut set = match self.stored {
+            Some(stored) => stored.select(selection).await?,
+            None => SeriesSet::default(),
+        };
+        let selected = |(labels, points): (_, &Points)| {
+            let points = points
+                .range(selection.start + 1..)
+                .take_while(|(time_ms, _)| **time_ms <= selection.end);
+            let points: Points = points.map(|(time_ms, value)| (*time_ms, *value)).collect();
+            (!points.is_empty()).then_some((labels, points))
+        };
+        let mut new = BTreeMap::<&Labels, Points>::new();
+        for results in self.results.iter().rev() {
+            for (labels, points) in results.matching(&selection.matchers).filter_map(selected) {
+                new.entry(labels).or_default().extend(points);
+            }
+        }
+        set.series.retain(|series| {
+            let Some(points) = new.get_mut(&series.labels) else { return true };
+            points.extend(
+                series
+                    .times
+                    .iter()
+                    .zip(&series.values)
+                    .map(|(time_ms, value)| (*time_ms, (*value).into())),
+            );
+            false
+        });
+        set.series.extend(new.into_iter().map(|(labels, points)| Series {
+            labels: labels.clone(),
+            times: points.keys().copied().collect(),
+            values: points.into_values().map(f64::from).collect(),
+            complete_to: None,
+        }));
+        Ok(set)
+    }
+
+    async fn aggregate(
+        &self,
+        request: &AggregateRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let has_results =
+            self.results.iter().any(|results| results.matching(&request.matchers).next().is_some());
+        match self.stored {
+            Some(stored) if !has_results => stored.aggregate(request).await,
+            Some(_) | None => Ok(None),
+        }
+    }
+}

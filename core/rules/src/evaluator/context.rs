@@ -1,0 +1,111 @@
+//! What the tasks of one evaluator share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+use tributary_model::Tenant;
+use tributary_query::Engine;
+use tributary_query::span_series::{Freshness, SpanSeries};
+
+use super::metrics::RuleMetrics;
+use super::notification::Notifier;
+use super::readiness::Absent;
+use super::role::Role;
+use crate::cluster::Rules;
+use crate::cluster::catalogue::Catalogue;
+use crate::cluster::document::Key;
+use crate::evaluation::{Permits, Querier, Results};
+
+/// The queries of rules that run at the same time. Those of dashboards have a limit of their own.
+const RUNNING_QUERIES: usize = 4;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the queries of one timestamp are repeated while a shard cannot be read. An election takes less.
+const RETRY_TIME: Duration = Duration::from_secs(20);
+/// How often a task looks whether its data has arrived.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Context {
+    pub(super) rules: Arc<Rules>,
+    pub(super) role: Role,
+    pub(super) notifier: Arc<dyn Notifier>,
+    pub(super) metrics: Arc<RuleMetrics>,
+    pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
+    pub(super) source: SpanSeries,
+    pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
+    engine: Engine,
+    permits: Arc<Permits>,
+    freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
+}
+
+/// How far a rule group is.
+pub(super) struct Position {
+    /// Up to which time it has stored all its results.
+    pub(super) until_ms: i64,
+    /// What it lacked at its last timestamp.
+    pub(super) absent: Absent,
+    /// False while it catches up.
+    pub(super) is_current: bool,
+    /// The results of its latest runs.
+    pub(super) recent: Vec<Arc<Results>>,
+}
+
+impl Context {
+    pub(super) fn new(
+        rules: Arc<Rules>,
+        role: Role,
+        source: SpanSeries,
+        notifier: Arc<dyn Notifier>,
+        metrics: Arc<RuleMetrics>,
+    ) -> Self {
+        let max_samples = rules.options.max_points / RUNNING_QUERIES;
+        Context {
+            role,
+            notifier,
+            metrics,
+            catalogue: watch::Sender::new(rules.catalogue()),
+            source: source.with_own_share(max_samples),
+            positions: watch::Sender::default(),
+            engine: Engine::new(tributary_query::Options {
+                max_samples,
+                timeout: QUERY_TIMEOUT,
+                ..Default::default()
+            }),
+            permits: Arc::new(Permits::new(RUNNING_QUERIES)),
+            freshness: Mutex::default(),
+            rules,
+        }
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.rules.clock.now_ms()
+    }
+
+    /// One reading serves all tasks for a moment, since it may have to ask other cores.
+    pub(super) async fn freshness(&self) -> Arc<Freshness> {
+        let mut latest = self.freshness.lock().await;
+        if let Some((_, known)) =
+            latest.clone().filter(|(read, _)| read.elapsed() < POLL_INTERVAL / 2)
+        {
+            return known;
+        }
+        let freshness = Arc::new(self.source.freshness().await.unwrap_or_default());
+        *latest = Some((Instant::now(), freshness.clone()));
+        freshness
+    }
+
+    pub(super) fn querier(&self, tenant: &Tenant, absent: &Absent) -> Querier {
+        Querier {
+            engine: self.engine.clone(),
+            tenant: tenant.clone(),
+            stored: Some(self.source.clone().not_awaiting(absent.edge_ids())),
+            recent: Vec::new(),
+            permits: self.permits.clone(),
+            wrap: self.rules.options.wrap_query,
+            retry_until: Instant::now()
+                + if absent.lacks_shards { Duration::ZERO } else { RETRY_TIME },
+        }
+    }
+}

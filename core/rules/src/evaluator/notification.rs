@@ -1,0 +1,90 @@
+//! What Alertmanagers are told, and when.
+
+use std::collections::BTreeSet;
+
+use tributary_model::{Labels, Tenant};
+
+use super::role::Role;
+use crate::cluster::catalogue::ScheduledGroup;
+use crate::evaluation::{AlertPhase, GroupState};
+
+/// How often an alert is sent that has not changed.
+const RESEND_MS: i64 = 60_000;
+/// An Alertmanager resolves a firing alert by itself after it has missed so many repetitions.
+const VALID_REPETITIONS: i64 = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notification {
+    pub tenant: Tenant,
+    /// With the label `tenant`, unless the tenant is `default`.
+    pub labels: Labels,
+    pub annotations: Labels,
+    /// When the alert began to fire.
+    pub starts_ms: i64,
+    /// When it was resolved. For a firing alert, a time in the future.
+    pub ends_ms: i64,
+    /// The query of its rule.
+    pub query: String,
+}
+
+/// Delivers notifications in the background.
+pub trait Notifier: Send + Sync + 'static {
+    /// A notification replaces one with the same tenant and labels that still waits. Before each attempt to deliver it, the notifier
+    /// has to ask [`Role::is_held`].
+    fn notify(&self, role: &Role, notifications: Vec<Notification>);
+}
+
+/// Returns the alerts that have changed or have to be repeated, and notes that they are sent.
+pub(super) fn take_due(
+    scheduled: &ScheduledGroup,
+    state: &mut GroupState,
+    is_tenant: impl Fn(&str) -> bool,
+    now_ms: i64,
+) -> Vec<Notification> {
+    let (group, mut due) = (&scheduled.group, Vec::new());
+    let alerts = state.rules.values().flat_map(|rule| &rule.alerts);
+    let firing = BTreeSet::from_iter(
+        alerts.filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()),
+    );
+    // Evaluations are not exactly an interval apart.
+    let resend_before_ms = now_ms - RESEND_MS + group.interval_ms.min(RESEND_MS) / 2;
+    for rule in group.rules.iter().filter(|_| !group.is_silent) {
+        for alert in state.rules.get_mut(&rule.id).into_iter().flat_map(|state| &mut state.alerts) {
+            let (starts_ms, ends_ms) = match alert.phase {
+                _ if alert
+                    .sent_ms
+                    .is_some_and(|sent_ms| (resend_before_ms..=now_ms).contains(&sent_ms)) =>
+                {
+                    continue;
+                }
+                AlertPhase::Pending => continue,
+                // Another rule has taken the alert over, and an Alertmanager knows it only by its labels.
+                AlertPhase::Resolved { .. } if firing.contains(&alert.labels) => continue,
+                AlertPhase::Firing { fired_ms } => {
+                    (fired_ms, now_ms + VALID_REPETITIONS * group.interval_ms.max(RESEND_MS))
+                }
+                AlertPhase::Resolved { fired_ms, resolved_ms } => (fired_ms, resolved_ms),
+            };
+            alert.sent_ms = Some(now_ms);
+            let (tenant, query) = (scheduled.tenant.clone(), rule.query.clone());
+            let labels = with_tenant(alert.labels.clone(), &tenant, &is_tenant);
+            let annotations = alert.annotations.clone();
+            due.push(Notification { tenant, labels, annotations, starts_ms, ends_ms, query });
+        }
+    }
+    due
+}
+
+/// A label `tenant` of the alert itself is renamed where it could pass the alert off as one of another tenant.
+fn with_tenant(mut labels: Labels, tenant: &Tenant, is_tenant: impl Fn(&str) -> bool) -> Labels {
+    let is_default = *tenant == Tenant::default();
+    if (!is_default || labels.get("tenant").is_some_and(is_tenant))
+        && let Some(own) = labels.remove("tenant")
+    {
+        labels.set("exported_tenant", own);
+    }
+    if !is_default {
+        labels.set("tenant", tenant.as_str());
+    }
+    labels
+}

@@ -1,0 +1,209 @@
+//! The role of the evaluator. Everything that it changes carries its epoch, and is refused once another core has a higher one.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tributary_model::{
+    GroupTable, Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant, WindowDeltas,
+};
+use tributary_proto::{Ack, ShardId};
+use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetaCommand, RuleChange};
+use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::evaluation::Points;
+
+/// How long a confirmation of the role holds. No other core can be elected sooner.
+const LEASE: Duration = Duration::from_millis(500);
+/// The size of one entry of states, in bytes.
+const ENTRY_BYTES: usize = 512 << 10;
+
+#[derive(Clone)]
+pub struct Role(Arc<Shared>);
+
+struct Shared {
+    cluster: Cluster,
+    evaluator: Evaluator,
+    has_ended: watch::Sender<bool>,
+    /// When the latest change was proposed that the cluster has accepted.
+    confirmed: Mutex<Option<Instant>>,
+    /// States that wait for the next entry, which is proposed by the task that has `turn`.
+    unsaved: Mutex<DocumentChanges>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+/// The role has ended, so its tasks end too.
+#[derive(Debug)]
+pub(super) struct Deposed;
+
+impl Role {
+    /// Takes the role from any other core.
+    pub(super) async fn claim(cluster: &Cluster, now_ms: i64) -> Option<Role> {
+        // Epochs follow the clock, since shards that were restored from a backup know those of another cluster.
+        let epoch = (cluster.node.state().rules.evaluator.epoch + 1).max(now_ms.unsigned_abs());
+        let evaluator = Evaluator { core: cluster.node.id, epoch };
+        cluster
+            .groups
+            .change_state(&MetaCommand::ChangeRules(RuleChange::Claim(evaluator)))
+            .await
+            .ok()?;
+        let (has_ended, confirmed, unsaved, turn) = Default::default();
+        Some(Role(Arc::new(Shared {
+            cluster: cluster.clone(),
+            evaluator,
+            has_ended,
+            confirmed,
+            unsaved,
+            turn,
+        })))
+    }
+
+    /// Whether this core still evaluates the rules. Unless the cluster has just confirmed that, this asks it.
+    pub async fn is_held(&self) -> bool {
+        while !self.has_ended() {
+            if lock(&self.0.confirmed).is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
+                return true;
+            }
+            // Over a long line, the confirmation itself takes longer than the lease.
+            let began = Instant::now();
+            if self.propose(DocumentChanges::new()).await.is_ok() && began.elapsed() < 10 * LEASE {
+                return !self.has_ended();
+            }
+        }
+        false
+    }
+
+    /// Whether this core knows that it has lost the role.
+    pub fn has_ended(&self) -> bool {
+        *self.0.has_ended.borrow()
+            || self.0.cluster.node.state().rules.evaluator != self.0.evaluator
+    }
+
+    pub(super) fn end(&self) {
+        self.0.has_ended.send_replace(true);
+    }
+
+    /// Saves states, together with those of other tasks.
+    pub(super) async fn save(&self, states: DocumentChanges) -> Result<(), Deposed> {
+        let keys = Vec::from_iter(states.keys().cloned());
+        lock(&self.0.unsaved).extend(states);
+        let _turn = self.0.turn.lock().await;
+        while keys.iter().any(|key| lock(&self.0.unsaved).contains_key(key)) {
+            let (mut entry, mut bytes) = (DocumentChanges::new(), 0);
+            while bytes < ENTRY_BYTES
+                && let Some((key, state)) = { lock(&self.0.unsaved).pop_first() }
+            {
+                bytes += key.len() + state.as_ref().map_or(0, |state| state.len());
+                entry.insert(key, state);
+            }
+            self.propose(entry).await?;
+        }
+        if self.has_ended() { Err(Deposed) } else { Ok(()) }
+    }
+
+    /// Makes the shards refuse the writes of earlier evaluators. A shard that misses this does so from this one's first write on.
+    pub(super) async fn fence_shards(&self) {
+        let nothing = RuleWrite::Samples(tributary_model::DeltaSet::default().encode().into());
+        let _ = self
+            .write((0..self.0.cluster.store.shards()).map(|shard| (shard, nothing.clone())))
+            .await;
+    }
+
+    /// Stores samples. After an error, some may be stored.
+    pub(super) async fn store<'a>(
+        &self,
+        tenant: &Tenant,
+        series: impl Iterator<Item = (&'a Labels, &'a Points)>,
+        after_ms: i64,
+    ) -> Result<Result<(), String>, Deposed> {
+        let (mut samples, shards) =
+            (RequestSamplesBuilder::new(tenant), self.0.cluster.store.shards());
+        let mut refused = Ok(());
+        for (labels, points) in series {
+            let points: Vec<Point> = points
+                .range(after_ms.saturating_add(1)..)
+                .map(|(time_ms, value)| (*time_ms, *value))
+                .collect();
+            let fits = |_, _: &[(&str, &str)], bytes| Limit::SERIES_BYTES.check(bytes);
+            refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
+        }
+        let (samples, groups) = ([samples.finish()], GroupTable::new(1));
+        let batches =
+            WindowDeltas::default().batches(|_| true, &samples, shards, |_| usize::MAX, &groups);
+        let writes = batches.into_iter().flat_map(|(shard, payloads)| {
+            payloads.into_iter().map(move |payload| (shard, RuleWrite::Samples(payload.into())))
+        });
+        let written = self.write(Vec::from_iter(writes).into_iter()).await?;
+        Ok(written.and(refused.map_err(|error| error.to_string())))
+    }
+
+    /// Deletes the samples of some series in a range of time.
+    pub(super) async fn delete(
+        &self,
+        tenant: &Tenant,
+        ids: &[SeriesId],
+        range: TimeRange,
+        now_ms: i64,
+    ) -> Result<Result<(), String>, Deposed> {
+        let shards = self.0.cluster.store.shards();
+        let id = DeleteId(xxh3_128(
+            format!("{} {now_ms} {range:?} {ids:?}", self.0.evaluator.epoch).as_bytes(),
+        ));
+        let of_shard = |shard| {
+            let series = Vec::from_iter(ids.iter().copied().filter(|id| id.shard(shards) == shard));
+            let delete =
+                DeleteCommand { id, tenant: tenant.clone(), groups: Vec::new(), series, range };
+            (!delete.series.is_empty()).then_some((shard, RuleWrite::Delete(delete)))
+        };
+        self.write((0..shards).filter_map(of_shard)).await
+    }
+
+    async fn write(
+        &self,
+        writes: impl Iterator<Item = (u16, RuleWrite)>,
+    ) -> Result<Result<(), String>, Deposed> {
+        let (store, epoch) = (&self.0.cluster.store, self.0.evaluator.epoch);
+        let propose = |(shard, write)| async move {
+            let command = ShardCommand::FromEvaluator { epoch, write };
+            // The first attempt may have timed out only because this process was paused.
+            match store.propose(ShardId(shard), command.clone()).await {
+                Err(error) if error.is_retryable() => store.propose(ShardId(shard), command).await,
+                answer => answer,
+            }
+        };
+        let answers = join_all(Vec::from_iter(writes.map(propose))).await;
+        if answers.contains(&Ok(Ack::ProducerClosed)) {
+            self.end();
+            return Err(Deposed);
+        }
+        Ok(answers
+            .into_iter()
+            .try_for_each(|answer| answer.map(drop).map_err(|error| error.to_string())))
+    }
+
+    async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {
+        let (began, mut has_ended) = (Instant::now(), self.0.has_ended.subscribe());
+        let command = MetaCommand::ChangeRules(RuleChange::PutStates {
+            evaluator: Some(self.0.evaluator),
+            states,
+        });
+        let is_accepted = tokio::select! {
+            biased;
+            _ = has_ended.wait_for(|has_ended| *has_ended) => false,
+            answer = self.0.cluster.groups.change_state_eventually(&command) => answer.is_ok(),
+        };
+        if !is_accepted {
+            self.end();
+            return Err(Deposed);
+        }
+        *lock(&self.0.confirmed) = Some(began);
+        Ok(())
+    }
+}
+
+pub(super) fn lock<T>(value: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    value.lock().expect("nothing panics while it is held")
+}

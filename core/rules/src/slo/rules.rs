@@ -1,0 +1,165 @@
+//! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and the alerts of Google's SRE workbook.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tributary_model::Naming;
+
+use super::{FAILED, KINDS, Objective, Objectives};
+use crate::duration::parse_duration;
+
+/// The rule group of the alerts that send no notifications.
+pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
+
+/// The windows, by the interval at which they are evaluated. Long ones change slowly, and take longer to read.
+const WINDOWS: [(&str, &str, &[&str]); 2] = [
+    ("short windows", "1m", &["5m", "30m", "1h"]),
+    ("long windows", "5m", &["2h", "6h", "1d", "3d"]),
+];
+/// A long and a short window, with the burn rate that both have to exceed.
+type WindowPair = (&'static str, &'static str, f64);
+/// The pairs of windows of each severity.
+const ALERTS: [(&str, [WindowPair; 2]); 2] = [
+    ("critical", [("1h", "5m", 14.4), ("6h", "30m", 6.0)]),
+    ("warning", [("1d", "2h", 3.0), ("3d", "6h", 1.0)]),
+];
+/// The bad requests that the long window needs for an alert, so that a few of them at a quiet time raise none.
+const LEAST_BAD_REQUESTS: u32 = 10;
+
+/// Services that have the same objective, as a matcher.
+struct Class {
+    objective: Objective,
+    matcher: String,
+}
+
+pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming, bounds_ns: &[u64]) -> String {
+    let classes = classes(objectives, naming, bounds_ns);
+    let mut groups = Vec::new();
+    for (name, interval, windows) in WINDOWS {
+        let rules = windows.iter().flat_map(|window| recording_rules(&classes, naming, window));
+        groups.push((name, interval, Vec::from_iter(rules)));
+    }
+    for (name, notify) in [("alerts", true), (SILENT_GROUP, false)] {
+        let classes = classes.iter().filter(|class| class.objective.notify == notify);
+        groups.push((name, "1m", classes.flat_map(|class| alerts(class, naming)).collect()));
+    }
+    let groups = groups.into_iter().filter(|(.., rules)| !rules.is_empty());
+    let groups = groups.map(
+        |(name, interval, rules)| json!({ "name": name, "interval": interval, "rules": rules }),
+    );
+    serde_saphyr::to_string(&json!({ "groups": Vec::from_iter(groups) }))
+        .expect("text can be encoded")
+}
+
+fn classes(objectives: &Objectives, naming: &Naming, bounds_ns: &[u64]) -> Vec<Class> {
+    let matcher = |operator: &str, services: Vec<&String>| {
+        let pattern =
+            Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
+        format!("{}{operator}{}", naming.service, Value::from(pattern))
+    };
+    let named = Vec::from_iter(
+        objectives.services.keys().map(|service| (service, objectives.of(service, bounds_ns))),
+    );
+    let usual = objectives.usual.objectives(bounds_ns);
+    let mut classes = Vec::<Class>::new();
+    for objective in usual.iter().chain(named.iter().flat_map(|(_, own)| own)) {
+        if classes.iter().any(|class| class.objective == *objective) {
+            continue;
+        }
+        // The usual objectives hold for all services but those that have others.
+        let is_usual = usual.contains(objective);
+        let services = named
+            .iter()
+            .filter(|(_, own)| own.contains(objective) != is_usual)
+            .map(|(service, _)| *service);
+        classes.push(Class {
+            objective: *objective,
+            matcher: matcher(if is_usual { "!~" } else { "=~" }, services.collect()),
+        });
+    }
+    classes
+}
+
+fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Value> {
+    let Naming { calls, latency, service, kind, status, .. } = naming;
+    let (requests, buckets) =
+        (format!("slo:requests:rate{window}"), format!("slo:latency_bucket:rate{window}"));
+    let mut rules = Vec::new();
+    if !classes.is_empty() {
+        let expr = format!(
+            r#"sum by ({service}, {status}) (rate({calls}{{{kind}=~"{KINDS}"}}[{window}]))"#
+        );
+        rules.push(json!({ "record": requests, "expr": expr }));
+    }
+    let bounds = BTreeSet::from_iter(
+        classes.iter().filter_map(|class| Some(class.objective.latency?.bound_ns)),
+    );
+    if !bounds.is_empty() {
+        let bounds = Vec::from_iter(
+            bounds.into_iter().map(|bound| naming.le(Some(bound)).replace('.', "[.]")),
+        )
+        .join("|");
+        let expr = format!(
+            r#"sum by ({service}, le) (rate({latency}_bucket{{{kind}=~"{KINDS}", le=~"{bounds}|[+]Inf"}}[{window}]))"#
+        );
+        rules.push(json!({ "record": buckets, "expr": expr }));
+    }
+    for Class { objective, matcher } in classes {
+        let sum =
+            |metric: &str, more: &str| format!("sum by ({service}) ({metric}{{{matcher}{more}}})");
+        let (bad, all) = match objective.latency {
+            None => {
+                let all = sum(&requests, "");
+                (
+                    format!(
+                        "{} or 0 * {all}",
+                        sum(&requests, &format!(r#", {status}="{FAILED}""#))
+                    ),
+                    all,
+                )
+            }
+            Some(latency) => {
+                let all = sum(&buckets, r#", le="+Inf""#);
+                (
+                    format!(
+                        "{all} - {}",
+                        sum(&buckets, &format!(r#", le="{}""#, naming.le(Some(latency.bound_ns))))
+                    ),
+                    all,
+                )
+            }
+        };
+        let expr = format!("({bad}) / ({all} > 0)");
+        rules.push(json!({ "record": format!("slo:bad_requests:ratio_rate{window}"), "expr": expr, "labels": { "slo": objective.name() } }));
+    }
+    rules
+}
+
+fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
+    let (service, slo, allowed) = (&naming.service, objective.name(), objective.allowed());
+    let ratio =
+        |window: &str| format!(r#"slo:bad_requests:ratio_rate{window}{{slo="{slo}", {matcher}}}"#);
+    let condition = |(long, short, burn_rate): (&str, &str, f64)| {
+        let seconds = parse_duration(long).expect("the windows are valid") / 1000;
+        let requests = format!("sum by ({service}) (slo:requests:rate{long}) * {seconds}");
+        let (long, short) = (ratio(long), ratio(short));
+        format!(
+            "({long} > {burn_rate} * {allowed} and {short} > {burn_rate} * {allowed} \
+             and on ({service}) round({long} * on ({service}) {requests}) >= {LEAST_BAD_REQUESTS})"
+        )
+    };
+    let bad = objective.latency.map_or("fail".into(), |latency| {
+        format!("take longer than {} ms", latency.bound_ns as f64 / 1e6)
+    });
+    ALERTS.map(|(severity, pairs)| {
+        json!({
+            "alert": "ErrorBudgetBurn",
+            "expr": pairs.map(condition).join(" or "),
+            "labels": { "severity": severity, "slo": slo },
+            "annotations": {
+                "summary": format!("{{{{ $labels.{service} }}}} is using up its error budget for {slo}"),
+                "description": format!("{{{{ $value | humanizePercentage }}}} of its requests {bad}, and the objective allows {{{{ {allowed} | humanizePercentage }}}}."),
+            },
+        })
+    })
+}

@@ -1,0 +1,180 @@
+//! Rewrites each `x.name` of a parsed template as a call of a function.
+//!
+//! In Go, a label that is missing is empty text, and times have methods. The values of `gotmpl` have no types that could say so. It also
+//! prints large numbers without Go's exponent, so each printed value passes a function too. The same rewrite adds the calls
+//! that count the work of a template.
+
+use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos};
+use gotmpl::{Result, Value};
+use tributary_model::Limit;
+
+use super::functions::{self, fail, text};
+use super::{times, work};
+
+/// The names of the functions that the rewritten templates call.
+pub(super) const FIELD: &str = "_field";
+pub(super) const PRINT: &str = "_print";
+
+/// The functions of Go that write their arguments into a new text.
+const PRINTING: [&str; 6] = ["print", "printf", "println", "html", "js", "urlquery"];
+
+/// Also checks that all functions and variables exist.
+pub(super) fn rewrite(
+    mut template: gotmpl::Template,
+) -> std::result::Result<gotmpl::Template, String> {
+    for name in Vec::from_iter(template.templates().into_iter().map(str::to_owned)) {
+        let Some(mut tree) = template.lookup(&name).cloned() else { continue };
+        Rewriter { variables: vec!["$".into()], depth: 0 }.list(&mut tree)?;
+        template = template.add_parse_tree(&name, tree);
+    }
+    Ok(template)
+}
+
+/// Returns the field of a value, or calls its method with the further arguments.
+pub(super) fn field(arguments: &[Value]) -> Result<Value> {
+    match arguments {
+        [Value::Map(map), Value::String(name)] => match map.get(name) {
+            Some(value) => Ok(value.clone()),
+            None if matches!(map.get("Labels"), Some(Value::Map(_))) => {
+                Err(fail(format!("there is no field {name}")))
+            }
+            None => Ok(text("")),
+        },
+        [Value::String(receiver), Value::String(name), rest @ ..] => {
+            times::method(receiver, name, rest)
+        }
+        [other, name, ..] => {
+            Err(fail(format!("a value of the type {} has no field {name}", other.type_name())))
+        }
+        _ => Err(fail("a field has no name")),
+    }
+}
+
+struct Rewriter {
+    /// The variables that are declared at the current place.
+    variables: Vec<String>,
+    /// The number of parentheses and fields around the current place. The execution recurses for each.
+    depth: usize,
+}
+
+type Checked = std::result::Result<(), String>;
+
+impl Rewriter {
+    fn list(&mut self, list: &mut ListNode) -> Checked {
+        for node in &mut list.nodes {
+            match node {
+                Node::List(list) => self.list(list)?,
+                Node::Action(ActionNode { pos, pipe }) => {
+                    self.pipe(pipe)?;
+                    pipe.commands.extend(pipe.decl.is_empty().then(|| call(*pos, PRINT, None)));
+                }
+                Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
+                    let outside = self.variables.len();
+                    self.pipe(&mut branch.pipe)?;
+                    self.list(&mut branch.body)?;
+                    branch.else_body.iter_mut().try_for_each(|list| self.list(list))?;
+                    self.variables.truncate(outside);
+                }
+                Node::Template(call) => {
+                    call.pipe.iter_mut().try_for_each(|pipe| self.pipe(pipe))?;
+                }
+                Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => {}
+            }
+        }
+        let (pos, nodes) = (list.pos, Number::Int(list.nodes.len() as i64));
+        let pipe = pipe_of(call(pos, work::STEP, Some(Expr::Number(pos, nodes))));
+        list.nodes.insert(0, Node::Action(ActionNode { pos, pipe }));
+        Ok(())
+    }
+
+    fn pipe(&mut self, pipe: &mut PipeNode) -> Checked {
+        for CommandNode { pos, args } in std::mem::take(&mut pipe.commands) {
+            let count = args.len().saturating_sub(1);
+            Limit::TEMPLATE_ARGUMENTS.check(count).map_err(|error| error.to_string())?;
+            let printing = match args.first() {
+                Some(Expr::Identifier(_, name)) => {
+                    PRINTING.into_iter().find(|known| *known == &**name)
+                }
+                _ => None,
+            };
+            // The check of an argument of a printing function. The value from the pipe comes last.
+            let check = |at| {
+                if (printing, at) == (Some("printf"), 1) { work::FORMAT } else { work::PRINTED }
+            };
+            let mut rewritten = Vec::new();
+            for (at, argument) in args.into_iter().enumerate() {
+                let (pos, words) = (argument.pos(), self.words(argument)?);
+                match (at, printing) {
+                    // A method gets the arguments that follow it.
+                    (0, _) => rewritten = words,
+                    (_, None) => rewritten.push(group(pos, words)),
+                    (_, Some(_)) => {
+                        let checked = call(pos, check(at), Some(group(pos, words)));
+                        rewritten.push(Expr::Pipe(pos, pipe_of(checked)));
+                    }
+                }
+            }
+            if printing.is_some() && !pipe.commands.is_empty() {
+                pipe.commands.push(call(pos, check(count + 1), None));
+            }
+            pipe.commands
+                .extend([CommandNode { pos, args: rewritten }, call(pos, work::VALUE, None)]);
+        }
+        self.variables.extend(pipe.decl.iter().map(ToString::to_string));
+        Ok(())
+    }
+
+    /// Returns the words of a command that has the value of an expression.
+    fn words(&mut self, expression: Expr) -> std::result::Result<Vec<Expr>, String> {
+        let (pos, outside) = (expression.pos(), self.depth);
+        self.depth += match &expression {
+            Expr::Variable(.., fields) | Expr::Field(_, fields) | Expr::Chain(.., fields) => {
+                fields.len()
+            }
+            _ => 1,
+        };
+        Limit::TEMPLATE_NESTING.check(self.depth).map_err(|error| error.to_string())?;
+        let (mut words, fields) = match expression {
+            Expr::Identifier(_, name) if !functions::exists(&name) => {
+                return Err(format!("there is no function {name}"));
+            }
+            Expr::Variable(_, name, _) if !self.variables.iter().any(|known| *known == *name) => {
+                return Err(format!("there is no variable {name}"));
+            }
+            Expr::Variable(_, name, fields) => {
+                (vec![Expr::Variable(pos, name, Vec::new())], fields)
+            }
+            Expr::Field(_, fields) => (vec![Expr::Dot(pos)], fields),
+            Expr::Chain(_, inner, fields) => (self.words(*inner)?, fields),
+            Expr::Pipe(_, mut pipe) => {
+                self.pipe(&mut pipe)?;
+                (vec![Expr::Pipe(pos, pipe)], Vec::new())
+            }
+            other => (vec![other], Vec::new()),
+        };
+        for name in fields {
+            let name = Expr::String(pos, (*name).into());
+            words = vec![Expr::Identifier(pos, FIELD.into()), group(pos, words), name];
+        }
+        self.depth = outside;
+        Ok(words)
+    }
+}
+
+/// Puts several words in parentheses.
+fn group(pos: Pos, mut args: Vec<Expr>) -> Expr {
+    if args.len() == 1 {
+        return args.remove(0);
+    }
+    Expr::Pipe(pos, pipe_of(CommandNode { pos, args }))
+}
+
+fn pipe_of(command: CommandNode) -> PipeNode {
+    PipeNode { pos: command.pos, decl: Vec::new(), commands: vec![command], is_assign: false }
+}
+
+/// A call of a function. Without an argument, it takes the value from the pipe.
+fn call(pos: Pos, function: &str, argument: Option<Expr>) -> CommandNode {
+    let name = Expr::Identifier(pos, function.into());
+    CommandNode { pos, args: [name].into_iter().chain(argument).collect() }
+}

@@ -1,0 +1,88 @@
+//! Counts the work of a template, and ends it at the limit.
+//!
+//! The rewritten template passes each value that it computes to [`VALUE`], and calls [`STEP`] in each body. A unit of work is about a
+//! byte that is written. The functions of `gotmpl` get no context, so the count belongs to the thread.
+
+use std::cell::Cell;
+
+use gotmpl::{Result, Value};
+use regex::Regex;
+use tributary_model::Limit;
+use tributary_query::RegexBudget;
+
+use super::functions::{fail, text};
+
+/// The names of the functions of this module in rewritten templates.
+pub(super) const STEP: &str = "_step";
+pub(super) const VALUE: &str = "_value";
+pub(super) const PRINTED: &str = "_printed";
+pub(super) const FORMAT: &str = "_format";
+
+/// The work of a node, of a call, and of each element of a list or a map.
+const STEP_UNITS: usize = 32;
+/// The work of compiling a regular expression, and of each character class in it.
+const REGEX_UNITS: usize = 4096;
+
+thread_local! {
+    static USED: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Runs one expansion, and returns its work too.
+pub(super) fn measured<T>(expand: impl FnOnce() -> T) -> (T, usize) {
+    USED.set(0);
+    (expand(), USED.get().min(Limit::TEMPLATE_WORK.allowed))
+}
+
+pub(super) fn charge(units: usize) -> Result<()> {
+    USED.set(USED.get().saturating_add(units));
+    Limit::TEMPLATE_WORK.check(USED.get()).map_err(fail)
+}
+
+/// Charges the nodes of a body, whose number is the argument. It prints nothing.
+pub(super) fn step(arguments: &[Value]) -> Result<Value> {
+    let nodes = arguments.first().and_then(Value::as_float).unwrap_or_default() as usize;
+    charge(STEP_UNITS * (1 + nodes)).map(|()| text(""))
+}
+
+/// Charges a computed value by its size, and returns it.
+pub(super) fn value(arguments: &[Value]) -> Result<Value> {
+    let value = arguments.last().unwrap_or(&Value::Nil);
+    // The parts of a value may be shared, so that few bytes stand for very many. The limit ends the walk.
+    let mut open = vec![value];
+    while let Some(part) = open.pop() {
+        let bytes = part.as_str().map_or(0, str::len);
+        Limit::TEMPLATE_BYTES.check(bytes).map_err(fail)?;
+        charge(STEP_UNITS + bytes)?;
+        match part {
+            Value::List(items) => open.extend(items.iter()),
+            Value::Map(fields) => open.extend(fields.values()),
+            _ => {}
+        }
+    }
+    Ok(value.clone())
+}
+
+/// The same for an argument that a function such as `printf` may write many times. It has to be small.
+pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
+    let before = USED.get();
+    let value = value(arguments)?;
+    Limit::TEMPLATE_BYTES.check(USED.get() - before - STEP_UNITS).map_err(fail)?;
+    Ok(value)
+}
+
+/// The same for the format of `printf`, in which each verb can ask for 64 KiB of padding.
+pub(super) fn format(arguments: &[Value]) -> Result<Value> {
+    let format = printed(arguments)?;
+    let verbs = format.as_str().unwrap_or_default().matches('%').count();
+    Limit::TEMPLATE_ARGUMENTS.check(verbs).map_err(fail)?;
+    Ok(format)
+}
+
+/// Compiles a regular expression within the limits of queries, and charges it and its search of a text.
+pub(super) fn regex(pattern: &str, input: &str) -> Result<Regex> {
+    let mut budget = RegexBudget::default();
+    budget.add_capturing(pattern).map_err(fail)?;
+    // At worst, a search visits the whole automaton for each byte.
+    charge(REGEX_UNITS * (1 + budget.classes) + budget.bytes / 8 * (1 + input.len() / 64))?;
+    Regex::new(pattern).map_err(fail)
+}

@@ -1,0 +1,277 @@
+//! Runs the unit tests that people write for `promtool test rules`, with this engine and this evaluation.
+
+mod series;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::evaluation::Permits;
+use serde::Deserialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::Instant;
+use tributary_model::{Labels, Tenant};
+use tributary_query::Engine;
+
+use crate::definition::{ALERT_NAME, RuleGroup, read_yaml};
+use crate::duration::{format_duration, parse_duration};
+use crate::evaluation::{GroupEvaluation, Inputs, Querier, Results, is_close};
+use crate::template::External;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TestFile {
+    /// Patterns, relative to the folder of the test.
+    pub rule_files: Vec<String>,
+    evaluation_interval: Option<Millis>,
+    group_eval_order: Vec<String>,
+    /// Values may always differ in their last digits.
+    #[serde(rename = "fuzzy_compare")]
+    _fuzzy_compare: bool,
+    tests: Vec<Test>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Test {
+    name: String,
+    interval: Option<Millis>,
+    start_timestamp: Option<String>,
+    input_series: Vec<InputSeries>,
+    alert_rule_test: Vec<AlertCase>,
+    promql_expr_test: Vec<QueryCase>,
+    external_labels: Labels,
+    external_url: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct InputSeries {
+    series: String,
+    values: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AlertCase {
+    #[serde(default)]
+    eval_time: Millis,
+    alertname: String,
+    exp_alerts: Option<Vec<ExpectedAlert>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExpectedAlert {
+    exp_labels: Option<Labels>,
+    exp_annotations: Option<Labels>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct QueryCase {
+    #[serde(default)]
+    eval_time: Millis,
+    expr: String,
+    exp_samples: Option<Vec<ExpectedSample>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ExpectedSample {
+    labels: String,
+    value: f64,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(try_from = "String")]
+struct Millis(i64);
+
+impl TryFrom<String> for Millis {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        parse_duration(&text).map(Millis)
+    }
+}
+
+/// The outcome of one test of a file. It has passed if there are no failures.
+pub struct TestOutcome {
+    pub name: String,
+    pub failures: Vec<String>,
+}
+
+impl TestFile {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        read_yaml(text)
+    }
+
+    /// `groups` are those of the rule files.
+    pub async fn run(&self, mut groups: Vec<RuleGroup>) -> Vec<TestOutcome> {
+        groups.sort_by_key(|group| {
+            self.group_eval_order.iter().position(|name| *name == group.name).unwrap_or(0)
+        });
+        let interval_ms = self
+            .evaluation_interval
+            .map(|interval| interval.0)
+            .filter(|ms| *ms > 0)
+            .unwrap_or(60_000);
+        let subquery_step = Duration::from_millis(interval_ms as u64);
+        let querier = Querier {
+            engine: Engine::new(tributary_query::Options { subquery_step, ..Default::default() }),
+            tenant: Tenant::default(),
+            stored: None,
+            recent: Vec::new(),
+            permits: Arc::new(Permits::new(1)),
+            wrap: |query| query,
+            retry_until: Instant::now(),
+        };
+        let mut outcomes = Vec::new();
+        for (number, test) in (1..).zip(&self.tests) {
+            let name =
+                if test.name.is_empty() { format!("test {number}") } else { test.name.clone() };
+            let failures =
+                test.run(&groups, interval_ms, &querier).await.unwrap_or_else(|error| vec![error]);
+            outcomes.push(TestOutcome { name, failures });
+        }
+        outcomes
+    }
+}
+
+impl Test {
+    /// Returns the cases that fail. An error ends the test.
+    async fn run(
+        &self,
+        groups: &[RuleGroup],
+        interval_ms: i64,
+        querier: &Querier,
+    ) -> Result<Vec<String>, String> {
+        let (start_ms, mut failures) = (self.start_ms()?, Vec::new());
+        let mut data =
+            self.input(start_ms, self.interval.map_or(interval_ms, |interval| interval.0))?;
+        let external =
+            External { url: self.external_url.clone(), labels: self.external_labels.clone() };
+        let mut evaluations: Vec<_> = groups.iter().map(|_| GroupEvaluation::default()).collect();
+        let alert_times = self.alert_rule_test.iter().map(|case| case.eval_time.0);
+        let last_ms =
+            alert_times.chain(self.promql_expr_test.iter().map(|case| case.eval_time.0)).max();
+        for at_ms in (0..=last_ms.unwrap_or(0)).step_by(interval_ms as usize) {
+            for (group, evaluation) in groups.iter().zip(&mut evaluations) {
+                let time_ms = start_ms + at_ms - group.query_offset_ms;
+                let inputs = Inputs {
+                    group,
+                    time_ms,
+                    querier,
+                    external: &external,
+                    missing: &BTreeMap::new(),
+                };
+                evaluation.evaluate(&inputs, &mut data).await;
+                for rule in &group.rules {
+                    if let Some(error) =
+                        evaluation.state.of(rule).and_then(|state| state.error.as_ref())
+                    {
+                        return Err(format!(
+                            "the rule {} fails at {}: {error}",
+                            rule.name,
+                            format_duration(at_ms)
+                        ));
+                    }
+                }
+            }
+            let due = self
+                .alert_rule_test
+                .iter()
+                .filter(|case| (at_ms..at_ms + interval_ms).contains(&case.eval_time.0));
+            failures.extend(due.filter_map(|case| case.check(&evaluations).err()));
+        }
+        for case in &self.promql_expr_test {
+            let checked = case.check(querier, &data, start_ms).await;
+            let time = format_duration(case.eval_time.0);
+            failures.extend(
+                checked
+                    .err()
+                    .map(|failure| format!("the query {} at {time}: {failure}", case.expr.trim())),
+            );
+        }
+        Ok(failures)
+    }
+
+    fn start_ms(&self) -> Result<i64, String> {
+        let Some(text) = &self.start_timestamp else { return Ok(0) };
+        let of_date = || {
+            Some(
+                (OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos() / 1_000_000)
+                    as i64,
+            )
+        };
+        let of_seconds = text
+            .parse::<f64>()
+            .ok()
+            .filter(|seconds| seconds.abs() < 1e10)
+            .map(|seconds| (seconds * 1000.0) as i64);
+        of_seconds.or_else(of_date).ok_or_else(|| format!("start_timestamp: {text:?} is no time"))
+    }
+
+    fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, String> {
+        let mut data = Results::default();
+        for input in &self.input_series {
+            let labels = series::labels(&input.series)?;
+            for (step, value) in (0..).zip(series::values(&input.values)?) {
+                let time_ms = start_ms.saturating_add(interval_ms.saturating_mul(step));
+                value.inspect(|value| data.add(&labels, time_ms, *value));
+            }
+        }
+        Ok(data)
+    }
+}
+
+impl AlertCase {
+    fn check(&self, evaluations: &[GroupEvaluation]) -> Result<(), String> {
+        let rules = evaluations.iter().flat_map(|evaluation| evaluation.state.rules.values());
+        let firing = rules.flat_map(|rule| &rule.alerts).filter(|alert| alert.is_firing());
+        let found = firing.filter(|alert| alert.labels.get(ALERT_NAME) == Some(&self.alertname));
+        let found = BTreeSet::from_iter(
+            found.map(|alert| format!("{} {}", alert.labels, alert.annotations)),
+        );
+        let expected = BTreeSet::from_iter(self.exp_alerts.iter().flatten().map(|alert| {
+            let mut labels = alert.exp_labels.clone().unwrap_or_default();
+            labels.set(ALERT_NAME, &self.alertname);
+            format!("{labels} {}", alert.exp_annotations.clone().unwrap_or_default())
+        }));
+        if found == expected {
+            return Ok(());
+        }
+        let time = format_duration(self.eval_time.0);
+        Err(format!("the alert {} at {time}: {}", self.alertname, difference(expected, found)))
+    }
+}
+
+impl QueryCase {
+    async fn check(&self, querier: &Querier, data: &Results, start_ms: i64) -> Result<(), String> {
+        let found = querier.instant(data, &self.expr, start_ms + self.eval_time.0).await?;
+        let found =
+            BTreeMap::from_iter(found.into_iter().map(|sample| (sample.labels, sample.value)));
+        let expected = self
+            .exp_samples
+            .iter()
+            .flatten()
+            .map(|sample| Ok((series::labels(&sample.labels)?, sample.value)));
+        let expected = expected.collect::<Result<BTreeMap<_, _>, String>>()?;
+        if found.keys().eq(expected.keys())
+            && found.values().zip(expected.values()).all(|(a, b)| is_close(*a, *b))
+        {
+            return Ok(());
+        }
+        let lines = |samples: BTreeMap<Labels, f64>| {
+            samples.iter().map(|(labels, value)| format!("{labels} {value}")).collect()
+        };
+        Err(difference(lines(expected), lines(found)))
+    }
+}
+
+fn difference(expected: BTreeSet<String>, found: BTreeSet<String>) -> String {
+    let missing = expected.difference(&found).map(|line| format!("\n  missing:    {line}"));
+    let unexpected = found.difference(&expected).map(|line| format!("\n  unexpected: {line}"));
+    format!("the result differs{}", missing.chain(unexpected).collect::<String>())
+}

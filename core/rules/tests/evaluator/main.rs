@@ -1,0 +1,275 @@
+//! The evaluator over a real store. The simulator has the changes between several cores.
+
+mod world;
+
+use tributary_model::{DeltaSet, Naming, Tenant};
+use tributary_proto::{Ack, ShardId};
+use tributary_raft::{MetaCommand, RuleChange};
+use tributary_rules::{RuleFilter, slo};
+use tributary_store::{RuleWrite, ShardCommand};
+
+use self::world::{START_MS, Spans, World, seconds};
+
+/// The seconds since the start of a test.
+const ELAPSED: &str = "(vector(time()) % 86400)";
+const CALLS: &str = "llm_traces_span_metrics_calls_total";
+
+fn every_ten_seconds(from_s: i64, to_s: i64) -> impl Iterator<Item = i64> {
+    (from_s..=to_s).step_by(10)
+}
+
+#[tokio::test(start_paused = true)]
+async fn alert_is_pending_fires_keeps_firing_and_is_resolved() {
+    let world = World::with(&format!(
+        "{{ name: g, interval: 10s, rules: [
+            {{ record: elapsed, expr: '{ELAPSED}' }},
+            {{ alert: A, expr: elapsed >= 20 < 70, for: 20s, keep_firing_for: 20s, annotations: {{ at: '{{{{ $value }}}}' }} }}] }}"
+    ))
+    .await;
+    world.until(125).await;
+    assert_eq!(
+        world.samples("ALERTS{alertstate='pending'}").await,
+        [(20, Some(1.0)), (30, Some(1.0)), (40, None)]
+    );
+    let firing = every_ten_seconds(40, 80).map(|at| (at, Some(1.0))).chain([(90, None)]);
+    assert_eq!(world.samples("ALERTS{alertstate='firing'}").await, Vec::from_iter(firing));
+    assert_eq!(
+        world.samples("ALERTS_FOR_STATE").await[0],
+        (20, Some((START_MS / 1000 + 20) as f64))
+    );
+    assert_eq!(
+        world.notified(),
+        [(40, None, r#"{at="40"}"#.into()), (40, Some(90), r#"{at="60"}"#.into())]
+    );
+    world.until(1000).await;
+    assert_eq!(world.notified().len(), 1, "the end is repeated");
+    world.until(1200).await;
+    assert_eq!(world.notified(), [], "but only for 15 minutes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_evaluator_catches_up_and_notifies_only_the_end() {
+    let mut world = World::with(&format!(
+        "{{ name: alerts, interval: 10s, rules: [{{ alert: A, expr: elapsed > 0, for: 2m }}, {{ record: copy, expr: elapsed }}] }},
+         {{ name: records, interval: 10s, rules: [{{ record: elapsed, expr: '{ELAPSED}' }}, {{ record: early, expr: elapsed <= 30 }}] }}"
+    ))
+    .await;
+    world.until(35).await;
+    world.stop_evaluator();
+    world.until(600).await;
+    world.start_evaluator();
+    world.until(615).await;
+    assert_eq!(
+        world.samples("copy").await,
+        Vec::from_iter(every_ten_seconds(0, 610).map(|at| (at, Some(at as f64))))
+    );
+    assert_eq!(
+        world.samples("early").await.last(),
+        Some(&(40, None)),
+        "the series of the earlier evaluator ends"
+    );
+    assert_eq!(world.notified(), [(130, None, "{}".into())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hours_without_an_evaluator_are_left_to_a_backfill() {
+    let mut world = World::with(&format!(
+        "{{ name: g, interval: 5m, rules: [{{ record: elapsed, expr: '{ELAPSED}' }}] }}"
+    ))
+    .await;
+    world.until(10).await;
+    world.stop_evaluator();
+    world.until(36_000).await;
+    world.start_evaluator();
+    world.until(36_010).await;
+    assert_eq!(
+        world.samples("elapsed").await,
+        Vec::from_iter((0..=36_000).step_by(300).map(|at| (at, Some(at as f64))))
+    );
+    assert_eq!(
+        (world.rules.backfills(&Tenant::default()).len(), world.group("g").state.gaps),
+        (1, Vec::new())
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
+    let two = r#"label_replace(vector(1), "a", "1", "", "") or label_replace(vector(2), "a", "2", "", "")"#;
+    let world = World::with(&format!(
+        "{{ name: g, interval: 10s, rules: [{{ record: same, expr: '{two}', labels: {{ a: x }} }}, {{ record: one, expr: 1 }}] }},
+         {{ name: limited, limit: 1, rules: [{{ alert: A, expr: '{two}' }}] }}"
+    ))
+    .await;
+    world.until(15).await;
+    for (group, expected) in [("g", "same labels"), ("limited", "the limit is 1")] {
+        let group = world.group(group);
+        let error =
+            group.state.of(&group.scheduled.group.rules[0]).and_then(|state| state.error.clone());
+        assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{error:?}");
+    }
+    world.rules.delete(&Tenant::default(), &["rules.yml".into()]).await.expect("it exists");
+    world.until(45).await;
+    assert_eq!(world.samples("one").await, [(0, Some(1.0)), (10, Some(1.0)), (15, None)]);
+    assert!(!world.cluster.node.state().rules.states.keys().any(|key| key.contains("rules.yml")));
+}
+
+/// Each edge has a service. That of the second one fails all the time, and this edge is cut off for a while.
+async fn run_with_cut(world: &mut World, cut: std::ops::Range<i64>, until_s: i64) {
+    let mut waiting = Vec::new();
+    for end_s in every_ten_seconds(0, until_s) {
+        world.until(end_s + 3).await;
+        world
+            .deliver(1, [Spans { service: "cart", end_s, fast: 10, slow: 0, failed: 0 }], end_s)
+            .await;
+        waiting.push(Spans {
+            service: "pay",
+            end_s,
+            fast: 0,
+            slow: 0,
+            failed: 1 + end_s as u32 % 7,
+        });
+        if !cut.contains(&end_s) {
+            world.deliver(2, waiting.drain(..), end_s).await;
+        }
+    }
+}
+
+fn rules_of_failures() -> String {
+    format!(
+        "{{ name: records, interval: 10s, rules: [{{ record: failures, expr: 'sum(rate({CALLS}{{status_code=\"STATUS_CODE_ERROR\"}}[1m])) > 0' }}] }},
+         {{ name: alerts, interval: 10s, rules: [{{ alert: Failing, expr: failures }}] }},
+         {{ name: samples, interval: 10s, rules: [{{ record: one, expr: 1 }}] }}"
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_edge_resolves_no_alert_and_a_backfill_repairs_the_values() {
+    let mut undisturbed = World::with(&rules_of_failures()).await;
+    run_with_cut(&mut undisturbed, 0..0, 900).await;
+    let expected = Vec::from_iter(undisturbed.samples("failures").await.into_iter().take(80));
+    drop(undisturbed);
+
+    let mut world = World::with(&rules_of_failures()).await;
+    run_with_cut(&mut world, 100..700, 900).await;
+    let late = r#"{late_edges="edge-2"}"#;
+    assert_eq!(
+        world.notified(),
+        ["{}", late, "{}"].map(|annotations| (10, None, annotations.into()))
+    );
+    assert_ne!(world.samples("failures").await.get(..80), Some(&expected[..]));
+    let gaps = world.group("records").state.gaps;
+    assert_eq!(
+        Vec::from_iter(gaps.iter().map(|gap| (seconds(gap.from_ms), seconds(gap.to_ms)))),
+        [(90, 640)]
+    );
+    assert_eq!(world.group("samples").state.gaps, []);
+
+    world
+        .rules
+        .backfill(&Tenant::default(), RuleFilter::default(), START_MS + 10_000, START_MS + 800_000)
+        .await
+        .expect("ordered");
+    world.until(910).await;
+    assert_eq!(world.samples("failures").await[..80], expected);
+    assert_eq!(world.group("records").state.gaps, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_that_stays_away_holds_alerts_for_fifteen_minutes() {
+    let mut world = World::with(&rules_of_failures()).await;
+    run_with_cut(&mut world, 100..i64::MAX, 1100).await;
+    assert_eq!(world.notified().last().map(|(_, ended, _)| *ended), Some(Some(1000)));
+    assert_eq!(
+        world.group("samples").state.evaluated_ms.map(seconds),
+        Some(1100),
+        "this rule group does not wait"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_refuse_the_writes_of_an_earlier_evaluator() {
+    let world = World::with("").await;
+    world.until(5).await;
+    let epoch = world.cluster.node.state().rules.evaluator.epoch;
+    for (epoch, expected) in [(epoch - 1, Ack::ProducerClosed), (epoch, Ack::Applied)] {
+        let write = RuleWrite::Samples(DeltaSet::default().encode().into());
+        assert_eq!(
+            world
+                .cluster
+                .store
+                .propose(ShardId(0), ShardCommand::FromEvaluator { epoch, write })
+                .await,
+            Ok(expected)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
+    let mut world = World::with("").await;
+    let (tenant, month_s) = (Tenant::default(), 30 * 86_400);
+    let objectives =
+        "{ notify: true, services: { mail: { notify: false }, pay: { within: 1200ms } } }";
+    world.rules.apply_objectives(&tenant, objectives.into()).await.expect("valid");
+    let at = |service, end_s, fast, slow, failed| Spans { service, end_s, fast, slow, failed };
+    let history = [
+        at("pay", -month_s, 100, 100, 100),
+        at("pay", 10 - month_s, 900, 7, 3),
+        at("pay", -86_400 * 9, 40, 0, 0),
+        at("pay", 0, 30, 0, 20),
+        at("mail", 0, 30, 0, 20),
+        at("night", 0, 2, 0, 1),
+    ];
+    world.deliver(1, history, 10).await;
+    world.until(10).await;
+
+    let (naming, objectives) = (Naming::default(), world.rules.objectives(&tenant).unwrap());
+    let (budgets, _) =
+        slo::budgets(&world.source, &tenant, &naming, &objectives, START_MS).await.expect("reads");
+    let of_pay = budgets.iter().filter(|budget| budget.service == "pay");
+    assert_eq!(
+        Vec::from_iter(of_pay.map(|budget| (budget.requests, budget.bad, budget.allowed()))),
+        [(1000.0, 23.0, 1.0), (1000.0, 7.0, 10.0)]
+    );
+
+    let firing = |group| {
+        let group = world.group(group);
+        let rules = group.scheduled.group.rules.iter().filter_map(|rule| group.state.of(rule));
+        Vec::from_iter(
+            rules
+                .flat_map(|state| &state.alerts)
+                .filter_map(|alert| Some(alert.labels.get("service_name")?.to_owned())),
+        )
+    };
+    assert_eq!(
+        [firing("alerts"), firing("alerts without notifications")],
+        [["pay"; 2], ["mail"; 2]]
+    );
+    let notified = world.notified();
+    assert!(
+        notified.len() == 1 && notified[0].2.contains("40% of its requests fail"),
+        "{notified:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
+    let mut world =
+        World::with("{ name: g, interval: 10s, rules: [{ alert: A, expr: vector(1) }] }").await;
+    world.until(65).await;
+    world.stop_evaluator();
+    let book = world.cluster.node.state().rules.clone();
+    let change = async |change| {
+        world.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await.unwrap();
+    };
+    let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
+    change(RuleChange::PutStates { evaluator: None, states }).await;
+    let group = world.group("g");
+    assert!(group.state.of(&group.scheduled.group.rules[0]).unwrap().error.is_some());
+
+    assert!(world.rules.unreadable(&Tenant::default()).is_empty());
+    let files = book.files.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
+    change(RuleChange::PutFiles(files)).await;
+    let errors = world.rules.unreadable(&Tenant::default());
+    assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
+}

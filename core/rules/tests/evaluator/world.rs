@@ -1,0 +1,211 @@
+//! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the test proposes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    Delta, DeltaSet, Group, GroupContent, Layout, SpanKind, StatusCode, Tenant, WindowEnd,
+};
+use tributary_proto::testing::TokioClock;
+use tributary_proto::{
+    Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    Shutdown,
+};
+use tributary_query::parse_selector;
+use tributary_query::source::{Selection, SeriesSource};
+use tributary_query::span_series::{self, SpanSeries};
+use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
+use tributary_rules::{
+    EvaluatorService, FileChange, GroupStatus, Notification, Notifier, Role, Rules,
+};
+
+/// A midnight. Times in the tests are seconds after it.
+pub(crate) const START_MS: i64 = 20_000 * 86_400_000;
+
+pub(crate) struct World {
+    pub(crate) rules: Arc<Rules>,
+    pub(crate) source: SpanSeries,
+    pub(crate) cluster: Cluster,
+    pub(crate) clock: Arc<TokioClock>,
+    sent: Arc<Sent>,
+    /// Stops the evaluator when it is dropped.
+    evaluator: Option<watch::Sender<bool>>,
+    last_seqs: BTreeMap<u8, Seq>,
+    _store: watch::Sender<bool>,
+}
+
+/// When each alert that was sent began, when it ended, and its annotations.
+type Notified = Vec<(i64, Option<i64>, String)>;
+
+struct Sent(Mutex<Notified>, Arc<TokioClock>);
+
+impl Notifier for Sent {
+    fn notify(&self, _: &Role, notifications: Vec<Notification>) {
+        for Notification { starts_ms, ends_ms, annotations, .. } in notifications {
+            let ended = (ends_ms <= self.1.now_ms()).then(|| seconds(ends_ms));
+            self.0.lock().expect("no panics").push((
+                seconds(starts_ms),
+                ended,
+                annotations.to_string(),
+            ));
+        }
+    }
+}
+
+/// The spans of a service in one window.
+pub(crate) struct Spans {
+    pub(crate) service: &'static str,
+    pub(crate) end_s: i64,
+    pub(crate) fast: u32,
+    pub(crate) slow: u32,
+    pub(crate) failed: u32,
+}
+
+impl World {
+    /// `groups` are the items of a rule file's list.
+    pub(crate) async fn with(groups: &str) -> Self {
+        let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
+        let (disk, options) =
+            (MemoryDisk::new(), CoreOptions { shards: 1, founds: true, ..Default::default() });
+        let core = LinkedCore::open(Arc::new(disk.clone()), options, None).await.expect("opens");
+        let node = core.join(clock.clone()).await.expect("founds a cluster");
+        let (store, handle) =
+            ReplicatedStore::open(&disk, Default::default(), node).await.expect("opens");
+        let (cluster, (_store, shutdown)) =
+            (Cluster::new(handle.clone(), store.groups().clone()), Shutdown::channel());
+        tokio::spawn(store.run(shutdown));
+        cluster.groups.ready().await;
+        let options = span_series::Options {
+            edge_name: Arc::new(|edge| format!("edge-{}", edge.0[0])),
+            ..Default::default()
+        };
+        let source = SpanSeries::new(handle, options, clock.clone());
+        let rules = Rules::new(cluster.clone(), Default::default(), clock.clone());
+        let no_objectives = "{ availability: off, latency: off }".into();
+        rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
+        let (sent, (evaluator, last_seqs)) =
+            (Arc::new(Sent(Mutex::default(), clock.clone())), Default::default());
+        let mut world = World { rules, source, cluster, clock, sent, evaluator, last_seqs, _store };
+        world.apply(groups).await;
+        world.start_evaluator();
+        world
+    }
+
+    pub(crate) async fn apply(&self, groups: &str) {
+        let file = FileChange { name: "rules.yml".into(), text: format!("groups: [{groups}]") };
+        self.rules.apply(&Tenant::default(), vec![file]).await.expect("valid");
+    }
+
+    pub(crate) fn start_evaluator(&mut self) {
+        let (rules, source, (stop, shutdown)) =
+            (self.rules.clone(), self.source.clone(), Shutdown::channel());
+        tokio::spawn(
+            EvaluatorService {
+                rules,
+                source,
+                notifier: self.sent.clone(),
+                metrics: Arc::default(),
+            }
+            .run(shutdown),
+        );
+        self.evaluator = Some(stop);
+    }
+
+    pub(crate) fn stop_evaluator(&mut self) {
+        self.evaluator.take().expect("it runs").send_replace(true);
+    }
+
+    pub(crate) async fn until(&self, seconds: i64) {
+        tokio::time::sleep(Duration::from_millis(
+            (START_MS + seconds * 1000 - self.clock.now_ms()).max(0) as u64,
+        ))
+        .await;
+    }
+
+    /// Delivers spans of an edge, and its watermark.
+    pub(crate) async fn deliver(
+        &mut self,
+        edge: u8,
+        spans: impl IntoIterator<Item = Spans>,
+        watermark_s: i64,
+    ) {
+        let (tenant, layout, mut set) = (Tenant::default(), Layout::default(), DeltaSet::default());
+        for Spans { service, end_s, fast, slow, failed } in spans {
+            for (count, duration_ms, status) in [
+                (fast, 10, StatusCode::Ok),
+                (slow, 1500, StatusCode::Ok),
+                (failed, 10, StatusCode::Error),
+            ] {
+                let group = Group {
+                    service: service.into(),
+                    kind: SpanKind::Server,
+                    status,
+                    ..Group::default()
+                };
+                for _ in 0..count {
+                    let groups = &mut set.tenant(&tenant).layout(layout.id(), &layout).groups;
+                    let content = groups.entry(group.id(&tenant)).or_insert_with(|| GroupContent {
+                        group: group.clone(),
+                        windows: BTreeMap::new(),
+                    });
+                    let delta = content
+                        .windows
+                        .entry(WindowEnd(START_MS + end_s * 1000))
+                        .or_insert_with(|| Delta::empty(&layout));
+                    delta.observe(&layout, duration_ms * 1_000_000);
+                }
+            }
+        }
+        let seq = self.last_seqs.entry(edge).or_default();
+        *seq = seq.next();
+        let batch = DeltaBatch {
+            producer: ProducerId { edge: EdgeId([edge; 16]), boot: BootId([1; 8]) },
+            shard: ShardId(0),
+            seq: *seq,
+            digest: Digest(set.digest()),
+            watermark_ms: START_MS + watermark_s * 1000,
+            payload: set.encode().into(),
+        };
+        assert_eq!(
+            self.cluster.store.propose(ShardId(0), ProducerMessage::Batch(batch)).await,
+            Ok(Ack::Applied)
+        );
+    }
+
+    /// The samples of the one series that matches, with `None` for a stale marker.
+    pub(crate) async fn samples(&self, selector: &str) -> Vec<(i64, Option<f64>)> {
+        let matchers = parse_selector(selector).expect("valid");
+        let selection =
+            Selection { tenant: Tenant::default(), matchers, start: 0, end: self.clock.now_ms() };
+        let all = self.source.select(&selection).await.expect("reads").series;
+        assert!(all.len() <= 1, "{all:?}");
+        let points = all.iter().flat_map(|series| series.times.iter().zip(&series.values));
+        points
+            .map(|(time_ms, value)| {
+                (seconds(*time_ms), Some(*value).filter(|value| !value.is_nan()))
+            })
+            .collect()
+    }
+
+    pub(crate) fn group(&self, name: &str) -> GroupStatus {
+        self.rules
+            .groups(&Tenant::default())
+            .into_iter()
+            .find(|of| of.scheduled.group.name == name)
+            .expect("it exists")
+    }
+
+    /// The notifications since the last call, without repetitions.
+    pub(crate) fn notified(&self) -> Notified {
+        let mut all = std::mem::take(&mut *self.sent.0.lock().expect("no panics"));
+        all.dedup();
+        all
+    }
+}
+
+pub(crate) fn seconds(time_ms: i64) -> i64 {
+    (time_ms - START_MS) / 1000
+}

@@ -1,0 +1,124 @@
+//! The directory of one process, and the accounts of its tenants.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, RwLock};
+
+use http::HeaderMap;
+use tokio::sync::watch;
+use tributary_model::Tenant;
+use tributary_proto::admin::TenantUse;
+use tributary_proto::{Metric, MetricValue};
+
+use crate::account::Account;
+use crate::authorize::{Caller, Denied, Judge, KeyPolicy, Permission};
+use crate::directory::Directory;
+use crate::fair_slots::Share;
+use crate::secret::{Fingerprint, new_secret};
+
+pub struct Access {
+    directory: watch::Sender<Arc<Directory>>,
+    accounts: RwLock<BTreeMap<Tenant, Arc<Account>>>,
+    /// A random key that only this process knows, and its hash.
+    probe_key: (String, Fingerprint),
+}
+
+impl Default for Access {
+    /// Returns the access of a process that has no directory yet.
+    fn default() -> Self {
+        let probe_key = new_secret();
+        let fingerprint = Fingerprint::of(&probe_key);
+        Access {
+            directory: watch::Sender::default(),
+            accounts: RwLock::default(),
+            probe_key: (probe_key, fingerprint),
+        }
+    }
+}
+
+impl Access {
+    pub fn directory(&self) -> Arc<Directory> {
+        self.directory.borrow().clone()
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Directory>> {
+        self.directory.subscribe()
+    }
+
+    /// Uses a directory from now on, unless the process has a newer one: a revoked key must not come back.
+    pub fn offer(&self, offered: &Arc<Directory>) {
+        self.directory.send_if_modified(|known| {
+            let is_newer = offered.version > known.version;
+            if is_newer {
+                *known = offered.clone();
+            }
+            is_newer
+        });
+    }
+
+    pub fn authorize(
+        &self,
+        policy: KeyPolicy,
+        headers: &HeaderMap,
+        wanted: Permission,
+        now_ms: i64,
+    ) -> Result<Caller, Denied> {
+        let judge =
+            Judge { directory: &self.directory.borrow(), probe_key: self.probe_key.1, now_ms };
+        judge.authorize(policy, headers, wanted)
+    }
+
+    /// The key with which the process checks its own ports. Its requests belong to the tenant `system`.
+    pub fn probe_key(&self) -> &str {
+        &self.probe_key.0
+    }
+
+    /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without others may use everything.
+    pub fn is_shared(&self, tenant: &Tenant) -> bool {
+        !tenant.is_built_in() || !self.directory.borrow().tenants.keys().all(Tenant::is_built_in)
+    }
+
+    /// The part of shared slots that a tenant may hold.
+    pub fn share(&self, tenant: &Tenant) -> Share {
+        if self.is_shared(tenant) { Share::Fair } else { Share::All }
+    }
+
+    pub fn account(&self, tenant: &Tenant) -> Arc<Account> {
+        if let Some(account) =
+            self.accounts.read().expect("nothing panics while it is held").get(tenant)
+        {
+            return account.clone();
+        }
+        let mut accounts = self.accounts.write().expect("nothing panics while it is held");
+        accounts
+            .entry(tenant.clone())
+            .or_insert_with(|| Arc::new(Account::new(tenant.clone())))
+            .clone()
+    }
+
+    /// The use of each tenant that has any, by name.
+    pub fn current_use(&self) -> BTreeMap<String, TenantUse> {
+        let accounts = self.accounts.read().expect("nothing panics while it is held");
+        let all =
+            accounts.iter().map(|(tenant, account)| (tenant.to_string(), account.current_use()));
+        all.filter(|(_, used)| *used != TenantUse::default()).collect()
+    }
+
+    pub fn collect(&self) -> Vec<Metric> {
+        let version = Metric {
+            name: "tributary_directory_version",
+            help: "The version of the tenants and keys that the node uses.",
+            labels: Vec::new(),
+            value: MetricValue::Gauge(self.directory().version as f64),
+        };
+        let accounts = self.accounts.read().expect("nothing panics while it is held");
+        accounts.values().flat_map(|account| account.collect()).chain([version]).collect()
+    }
+}
+
+impl fmt::Debug for Access {
+    /// Leaves the key out.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Access").field("version", &self.directory().version).finish_non_exhaustive()
+    }
+}

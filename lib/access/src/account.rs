@@ -1,0 +1,154 @@
+//! What one tenant uses of one process.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
+use tributary_proto::admin::TenantUse;
+use tributary_proto::{Counter, Gauge, Metric, MetricValue};
+
+use crate::active_series::ActiveSeries;
+use crate::rate::{OverLimit, Rate};
+use crate::rejections::Rejections;
+use crate::tenant::Limits;
+
+/// What a rate counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Volume {
+    Spans,
+    Samples,
+}
+
+#[derive(Debug)]
+pub struct Account {
+    pub tenant: Tenant,
+    /// The rate of each [`Volume`].
+    rates: [Mutex<Rate>; 2],
+    /// Requests that were refused because of a limit or a share.
+    pub refused: Counter,
+    pub running_queries: Gauge,
+    /// The memory that the bodies of the tenant's requests hold, in bytes.
+    pub body_bytes: Arc<AtomicUsize>,
+    active_series: Mutex<ActiveSeries>,
+    rejections: Mutex<Rejections>,
+}
+
+impl Account {
+    pub(crate) fn new(tenant: Tenant) -> Self {
+        Account {
+            tenant,
+            rates: [(); 2].map(|()| Mutex::new(Rate::new(Instant::now()))),
+            refused: Counter::default(),
+            running_queries: Gauge::default(),
+            body_bytes: Arc::default(),
+            active_series: Mutex::new(ActiveSeries::new(Instant::now())),
+            rejections: Mutex::default(),
+        }
+    }
+
+    /// Checks that the tenant is not above its rate.
+    pub fn admit(&self, volume: Volume, limits: Limits) -> Result<(), OverLimit> {
+        let (limit, what) = match volume {
+            Volume::Spans => (limits.spans_per_second, "spans"),
+            Volume::Samples => (limits.samples_per_second, "samples"),
+        };
+        let Some(wait_s) = self.rate(volume).wait_s(limit, Instant::now()) else { return Ok(()) };
+        let limit = limit.unwrap_or_default();
+        Err(self.refuse(&format!("sends more than its limit of {limit} {what} a second"), wait_s))
+    }
+
+    /// Counts a refusal. `what` continues the sentence "the tenant NAME …".
+    pub fn refuse(&self, what: &str, retry_after_s: u64) -> OverLimit {
+        self.refused.add(1);
+        OverLimit { what: format!("the tenant {} {what}", self.tenant), retry_after_s }
+    }
+
+    /// Counts samples, data points or log records that are not stored, and logs each reason once a minute. The client is told too, but
+    /// may not show it.
+    pub fn reject(&self, reason: &'static str, count: u64, message: &str) {
+        if lock(&self.rejections).add(reason, count, Instant::now()) {
+            warn!(tenant = %self.tenant, reason, count, "data was rejected: {message}");
+        }
+    }
+
+    /// Forgets the series that have become idle, and returns the number of active ones. Call it before each request.
+    pub fn count_active_series(&self) -> usize {
+        lock(&self.active_series).advance_to(Instant::now())
+    }
+
+    /// Checks that a series is active, or that the tenant may have one more. Returns whether it is new.
+    pub fn admit_series(&self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
+        lock(&self.active_series).admit(id, limit)
+    }
+
+    /// Takes back the new series of a request of which nothing is stored.
+    pub fn forget_series(&self, ids: impl IntoIterator<Item = SeriesId>) {
+        ids.into_iter().for_each(|id| lock(&self.active_series).forget(id));
+    }
+
+    pub fn add(&self, volume: Volume, amount: u64) {
+        self.rate(volume).add(amount);
+    }
+
+    pub(crate) fn current_use(&self) -> TenantUse {
+        let now = Instant::now();
+        TenantUse {
+            spans_per_second: self.rate(Volume::Spans).per_second(now),
+            samples_per_second: self.rate(Volume::Samples).per_second(now),
+            running_queries: self.running_queries.get(),
+            rejected: lock(&self.rejections).recent(now),
+        }
+    }
+
+    pub(crate) fn collect(&self) -> Vec<Metric> {
+        let labels = [("tenant", self.tenant.as_str())];
+        let total = |volume, name, help| Metric {
+            name,
+            help,
+            labels: vec![("tenant", self.tenant.to_string())],
+            value: MetricValue::Counter(self.rate(volume).total as f64),
+        };
+        let mut all = vec![
+            total(Volume::Spans, "tributary_tenant_spans_total", "Spans that a tenant has sent."),
+            total(
+                Volume::Samples,
+                "tributary_tenant_samples_total",
+                "Samples that a tenant has sent by remote write.",
+            ),
+            self.refused.labelled(
+                "tributary_tenant_requests_refused_total",
+                "Requests that were refused because a tenant was above a limit or its share.",
+                &labels,
+            ),
+            self.running_queries.labelled(
+                "tributary_tenant_running_queries",
+                "Queries of a tenant that are running.",
+                &labels,
+            ),
+        ];
+        let active_series = Some(self.count_active_series()).filter(|count| *count > 0);
+        all.extend(active_series.map(|count| Metric {
+            name: "tributary_tenant_active_series",
+            help: "Series that have had a sample by remote write in the last 20 minutes, of a tenant with a limit of them.",
+            labels: vec![("tenant", self.tenant.to_string())],
+            value: MetricValue::Gauge(count as f64),
+        }));
+        all.extend(lock(&self.rejections).totals().map(|(reason, count)| Metric {
+            name: "tributary_tenant_rejected_total",
+            help: "Samples, OTLP data points and log records of a tenant that were not stored, by reason.",
+            labels: vec![("tenant", self.tenant.to_string()), ("reason", reason.into())],
+            value: MetricValue::Counter(count as f64),
+        }));
+        all
+    }
+
+    fn rate(&self, volume: Volume) -> MutexGuard<'_, Rate> {
+        lock(&self.rates[volume as usize])
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nothing panics while it is held")
+}

@@ -1,0 +1,140 @@
+//! Which requests are allowed under each policy.
+
+use http::{HeaderMap, HeaderName};
+use tributary_model::Tenant;
+
+use crate::KeyPolicy::{Ignored, Optional, Required};
+use crate::Permission::{Data, Observe, Operate};
+use crate::Scope::{Delete, Read, Write};
+use crate::authorize::Judge;
+use crate::{Denied, Directory, Fingerprint, Key, KeyPolicy, Permission, Role, TenantSpec};
+
+/// The tenants `a` and `b`, and keys whose secrets say what they are.
+fn directory() -> Directory {
+    let tenant = |name: &&str| Tenant::new(name).unwrap();
+    let of = |names: &[&str]| Role::Tenants {
+        tenants: names.iter().map(tenant).collect(),
+        scopes: [Write, Read].into(),
+    };
+    let keys = [
+        ("of-a", of(&["a"]), None),
+        ("of-both", of(&["a", "b"]), Some(11)),
+        ("expired", of(&["a"]), Some(10)),
+        ("operator", Role::Operator { is_read_only: false }, None),
+        ("observer", Role::Operator { is_read_only: true }, None),
+    ];
+    let keys = keys.map(|(name, role, expires_ms)| {
+        (Fingerprint::of(name), Key { name: name.into(), role, created_ms: 0, expires_ms })
+    });
+    let tenants = ["a", "b"].iter().map(|name| (tenant(name), TenantSpec::default())).collect();
+    Directory { tenants, keys: keys.into(), ..Directory::first() }
+}
+
+/// `headers` has lines of the form `name: value`. Returns the tenant.
+fn judge(
+    directory: &Directory,
+    policy: KeyPolicy,
+    headers: &str,
+    wanted: Permission,
+) -> Result<String, Denied> {
+    let header = |line: &str| {
+        let (name, value) = line.split_once(": ").unwrap();
+        (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
+    };
+    let headers: HeaderMap = headers.lines().map(header).collect();
+    let judge = Judge { directory, probe_key: Fingerprint::of("probe"), now_ms: 10 };
+    judge.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
+}
+
+fn check(policy: KeyPolicy, cases: &[(&str, Permission, Result<&str, Denied>)]) {
+    for (headers, wanted, expected) in cases {
+        let found = judge(&directory(), policy, headers, *wanted);
+        assert_eq!(found, expected.clone().map(str::to_owned), "{headers} {wanted:?}");
+    }
+}
+
+#[test]
+fn a_key_is_found_in_all_forms_that_clients_send() {
+    let forms = [
+        "X-API-Key: of-a",
+        "Authorization: Bearer of-a",
+        "Authorization: bearer  of-a",
+        "Authorization: Api-Key of-a",
+        "Authorization: Basic dXNlcjpvZi1h",
+        "Authorization: Basic Om9mLWE=",
+    ];
+    check(Required, &forms.map(|form| (form, Data(Write), Ok("a"))));
+    let others = [
+        "",
+        "Authorization: of-a",
+        "Authorization: Digest Om9mLWE=",
+        "Authorization: Basic b2YtYQ==",
+    ];
+    check(Required, &others.map(|form| (form, Data(Write), Err(Denied::NoKey))));
+}
+
+#[test]
+fn a_key_opens_only_its_tenants_and_scopes() {
+    check(
+        Required,
+        &[
+            ("X-API-Key: other", Data(Read), Err(Denied::UnknownKey)),
+            ("X-API-Key: expired", Data(Read), Err(Denied::Expired)),
+            ("X-API-Key: of-a", Data(Delete), Err(Denied::LacksScope(Delete))),
+            ("X-API-Key: of-a\nX-Scope-OrgID: b", Data(Read), Err(Denied::OtherTenant)),
+            ("X-API-Key: of-a", Observe, Err(Denied::NoOperator)),
+            ("X-API-Key: of-both", Data(Read), Err(Denied::TenantNotNamed)),
+            ("X-API-Key: of-both\nX-Tenant-ID: b", Data(Read), Ok("b")),
+            ("X-API-Key: of-both\nX-Scope-OrgID: a|b", Data(Read), Err(Denied::OtherTenant)),
+            ("X-API-Key: operator", Operate, Ok("system")),
+            ("X-API-Key: operator", Data(Write), Err(Denied::OperatorKey)),
+            ("X-API-Key: operator\nX-Scope-OrgID: a", Data(Read), Err(Denied::OperatorKey)),
+            ("X-API-Key: observer", Data(Read), Ok("system")),
+            ("X-API-Key: observer", Operate, Err(Denied::ReadOnly)),
+            ("X-API-Key: probe", Operate, Err(Denied::UnknownKey)),
+        ],
+    );
+}
+
+#[test]
+fn on_loopback_only_what_the_cluster_knows_picks_a_tenant() {
+    check(
+        Optional,
+        &[
+            ("", Operate, Ok("default")),
+            ("X-API-Key: placeholder\nX-Scope-OrgID: other", Data(Write), Ok("default")),
+            ("X-API-Key: of-a", Data(Write), Ok("a")),
+            ("X-Scope-OrgID: b", Data(Write), Ok("b")),
+        ],
+    );
+}
+
+#[test]
+fn behind_a_proxy_the_header_names_any_tenant() {
+    check(
+        Ignored,
+        &[
+            ("X-API-Key: of-a", Data(Write), Ok("default")),
+            ("X-Scope-OrgID: other", Data(Write), Ok("other")),
+            ("X-Scope-OrgID: system", Data(Write), Err(Denied::SystemTenant)),
+            ("X-Scope-OrgID: other", Observe, Err(Denied::NoOperator)),
+            // The client has sent one header, and the proxy has added the other.
+            ("X-Scope-OrgID: a\nX-Tenant-ID: b", Data(Read), Err(Denied::InvalidTenant)),
+        ],
+    );
+}
+
+#[test]
+fn a_node_without_a_directory_lets_clients_try_again() {
+    for policy in [Optional, Ignored, Required] {
+        let denied = judge(&Directory::default(), policy, "X-API-Key: of-a", Data(Write));
+        assert_eq!(denied.unwrap_err().status(), 503);
+    }
+}
+
+#[test]
+fn edges_know_only_read_only_operator_keys() {
+    let of_edges = directory().for_edges();
+    assert_eq!(judge(&of_edges, Required, "X-API-Key: operator", Observe), Err(Denied::UnknownKey));
+    assert!(judge(&of_edges, Required, "X-API-Key: observer", Observe).is_ok());
+}

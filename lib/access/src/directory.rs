@@ -1,0 +1,233 @@
+//! The tenants and keys of a cluster, and the changes to them. Each change is safe to apply twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use tributary_model::Tenant;
+
+use crate::key::{Key, Role, Scope};
+use crate::secret::Fingerprint;
+use crate::tenant::{Limits, TenantSpec};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Directory {
+    /// Zero stands for a node that has not received its cluster's directory yet.
+    pub version: u64,
+    /// The tenants that were applied. `default` and `system` exist without that.
+    pub tenants: BTreeMap<Tenant, TenantSpec>,
+    pub keys: BTreeMap<Fingerprint, Key>,
+    /// The tenants that have reached their limit of groups today.
+    pub full_tenants: BTreeSet<Tenant>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DirectoryChange {
+    /// Adds or changes a tenant. The revision in `spec` must be that which the tenant has now, and zero for a new one.
+    PutTenant {
+        name: Tenant,
+        spec: Box<TenantSpec>,
+    },
+    /// Removes a tenant, also from all keys. Keys without another tenant are removed too.
+    DeleteTenant {
+        name: Tenant,
+    },
+    /// Adds a key. With `replace`, it takes the place of a key with the same name.
+    PutKey {
+        fingerprint: Fingerprint,
+        key: Key,
+        replace: bool,
+    },
+    RevokeKey {
+        fingerprint: Fingerprint,
+    },
+    SetFullTenants {
+        tenants: BTreeSet<Tenant>,
+    },
+}
+
+impl Directory {
+    /// The directory of a new cluster.
+    pub fn first() -> Self {
+        Directory { version: 1, ..Directory::default() }
+    }
+
+    pub fn has_tenant(&self, tenant: &Tenant) -> bool {
+        tenant.is_built_in() || self.tenants.contains_key(tenant)
+    }
+
+    pub fn limits(&self, tenant: &Tenant) -> Limits {
+        self.tenants.get(tenant).map(|spec| spec.limits).unwrap_or_default()
+    }
+
+    pub fn key_named(&self, name: &str) -> Option<Fingerprint> {
+        self.keys.iter().find(|(_, key)| key.name == name).map(|(fingerprint, _)| *fingerprint)
+    }
+
+    /// The part that edges get. It lacks the operator keys that can change the cluster.
+    pub fn for_edges(&self) -> Directory {
+        let mut part = self.clone();
+        part.keys.retain(|_, key| key.role != Role::Operator { is_read_only: false });
+        part
+    }
+
+    /// An error is the reason why the change was refused. The directory is then as it was.
+    pub fn apply(&mut self, change: DirectoryChange) -> Result<(), String> {
+        let has_changed = match change {
+            DirectoryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
+            DirectoryChange::DeleteTenant { name } => self.delete_tenant(&name),
+            DirectoryChange::PutKey { fingerprint, key, replace } => {
+                self.put_key(fingerprint, key, replace)?
+            }
+            DirectoryChange::RevokeKey { fingerprint } => self.keys.remove(&fingerprint).is_some(),
+            DirectoryChange::SetFullTenants { tenants } => {
+                std::mem::replace(&mut self.full_tenants, tenants) != self.full_tenants
+            }
+        };
+        self.version += u64::from(has_changed);
+        Ok(())
+    }
+
+    fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, String> {
+        let known = self.tenants.get(&name);
+        let revision = known.map_or(0, |known| known.revision);
+        if known == Some(&TenantSpec { revision, ..spec.clone() }) {
+            return Ok(false);
+        }
+        if spec.revision != revision {
+            return Err(format!(
+                "the tenant {name} has changed since revision {} was read: read it again with 'tributary ctl tenant get {name}', and \
+                 repeat your change",
+                spec.revision
+            ));
+        }
+        // The cores count again soon. Until then, a limit that was raised should not refuse groups.
+        if known.is_some_and(|known| known.limits.groups != spec.limits.groups) {
+            self.full_tenants.remove(&name);
+        }
+        self.tenants.insert(name, TenantSpec { revision: self.version + 1, ..spec });
+        Ok(true)
+    }
+
+    fn delete_tenant(&mut self, name: &Tenant) -> bool {
+        if self.tenants.remove(name).is_none() {
+            return false;
+        }
+        self.full_tenants.remove(name);
+        self.keys.retain(|_, key| match &mut key.role {
+            Role::Tenants { tenants, .. } => {
+                tenants.remove(name);
+                !tenants.is_empty()
+            }
+            Role::Operator { .. } => true,
+        });
+        true
+    }
+
+    fn put_key(
+        &mut self,
+        fingerprint: Fingerprint,
+        key: Key,
+        replace: bool,
+    ) -> Result<bool, String> {
+        match self.keys.get(&fingerprint) {
+            Some(known) if *known == key => return Ok(false),
+            Some(known) if !(replace && known.name == key.name) => {
+                return Err(format!("the cluster has this key already, as {}", known.name));
+            }
+            Some(_) | None => {}
+        }
+        if let Role::Tenants { tenants, scopes } = &key.role {
+            if let Some(unknown) = tenants.iter().find(|tenant| !self.has_tenant(tenant)) {
+                return Err(format!(
+                    "there is no tenant {unknown}: create it with 'tributary ctl tenant apply'"
+                ));
+            }
+            if tenants.contains(&Tenant::system()) && scopes.iter().ne([&Scope::Read]) {
+                return Err("a key for the tenant system can only read".into());
+            }
+        }
+        if let Some(namesake) = self.key_named(&key.name) {
+            if !replace {
+                return Err(format!(
+                    "there is a key named {} already: choose another name",
+                    key.name
+                ));
+            }
+            self.keys.remove(&namesake);
+        }
+        self.keys.insert(fingerprint, key);
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tenant(name: &str) -> Tenant {
+        Tenant::new(name).unwrap()
+    }
+
+    fn put_tenant(name: &str, revision: u64, groups: u64) -> DirectoryChange {
+        let limits = Limits { groups: Some(groups), ..Limits::default() };
+        let spec = Box::new(TenantSpec { revision, limits, ..TenantSpec::default() });
+        DirectoryChange::PutTenant { name: tenant(name), spec }
+    }
+
+    fn put_key(name: &str, secret: &str, tenants: &[&str]) -> DirectoryChange {
+        let tenants = tenants.iter().copied().map(tenant).collect();
+        let role = Role::Tenants { tenants, scopes: [Scope::Write].into() };
+        let key = Key { name: name.into(), role, created_ms: 0, expires_ms: None };
+        DirectoryChange::PutKey { fingerprint: Fingerprint::of(secret), key, replace: false }
+    }
+
+    /// Applies each change twice, as Raft may.
+    fn after(changes: impl IntoIterator<Item = DirectoryChange>) -> Directory {
+        let mut directory = Directory::first();
+        for change in changes {
+            let version = directory.version;
+            directory.apply(change.clone()).unwrap();
+            directory.apply(change).unwrap();
+            assert_eq!(directory.version, version + 1);
+        }
+        directory
+    }
+
+    #[test]
+    fn a_change_that_is_based_on_an_old_revision_is_refused() {
+        let mut directory = after([put_tenant("a", 0, 1), put_tenant("a", 2, 2)]);
+        for stale in [0, 2] {
+            assert!(
+                directory.apply(put_tenant("a", stale, 3)).unwrap_err().contains("has changed")
+            );
+        }
+        assert_eq!(directory.limits(&tenant("a")).groups, Some(2));
+    }
+
+    #[test]
+    fn the_keys_of_a_deleted_tenant_do_not_open_a_new_one_of_its_name() {
+        let directory = after([
+            put_tenant("a", 0, 1),
+            put_key("own", "1", &["a"]),
+            put_key("shared", "2", &["a", "default"]),
+            DirectoryChange::DeleteTenant { name: tenant("a") },
+            put_tenant("a", 0, 1),
+        ]);
+        let expected = after([put_key("shared", "2", &["default"])]);
+        assert_eq!(directory.keys, expected.keys);
+    }
+
+    #[test]
+    fn keys_need_known_tenants_and_names_and_secrets_of_their_own() {
+        let mut directory = after([put_key("first", "1", &["default"])]);
+        for (change, reason) in [
+            (put_key("second", "2", &["a"]), "no tenant a"),
+            (put_key("second", "2", &["system"]), "only read"),
+            (put_key("first", "2", &["default"]), "another name"),
+            (put_key("second", "1", &["default"]), "as first"),
+        ] {
+            assert!(directory.apply(change).unwrap_err().contains(reason), "{reason}");
+        }
+        assert_eq!((directory.version, directory.keys.len()), (2, 1));
+    }
+}

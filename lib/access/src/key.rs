@@ -1,0 +1,43 @@
+//! What the cluster knows of a key. The key itself is stored nowhere.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use tributary_model::Tenant;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Key {
+    /// The name by which operators list and revoke the key.
+    pub name: String,
+    pub role: Role,
+    pub created_ms: i64,
+    pub expires_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// The key opens the data of these tenants.
+    Tenants { tenants: BTreeSet<Tenant>, scopes: BTreeSet<Scope> },
+    /// The key opens the cluster itself, and of all data only that of the tenant `system`.
+    Operator { is_read_only: bool },
+}
+
+/// What a key may do with the data of its tenants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Scope {
+    Write,
+    Read,
+    Delete,
+}
+
+impl Scope {
+    pub const ALL: [Scope; 3] = [Scope::Write, Scope::Read, Scope::Delete];
+
+    pub fn word(self) -> &'static str {
+        match self {
+            Scope::Write => "write",
+            Scope::Read => "read",
+            Scope::Delete => "delete",
+        }
+    }
+}

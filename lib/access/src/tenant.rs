@@ -1,0 +1,123 @@
+//! The configuration of a tenant. A field that is `None` has the cluster's default.
+
+use serde::{Deserialize, Serialize};
+use tributary_model::{Limit, LimitExceeded, METRIC_NAME, SpanRules, Tenant};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantSpec {
+    /// The version of the directory in which the tenant changed last. It is zero for a tenant that was never applied.
+    pub revision: u64,
+    pub retention: Retention,
+    pub limits: Limits,
+    pub metrics: MetricRules,
+}
+
+/// How long each tier of the tenant's data is kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub raw_ms: Option<u64>,
+    pub minutes_ms: Option<u64>,
+    pub hours_ms: Option<u64>,
+    pub exemplars_ms: Option<u64>,
+}
+
+/// The section `limits` of a tenant's file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Limits {
+    /// The two rates hold at each node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spans_per_second: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub samples_per_second: Option<u64>,
+    /// The number of groups that have spans on one day, in the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups: Option<u64>,
+    /// The number of queries that run at the same time on each core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub running_queries: Option<u64>,
+    /// This and the following fields replace the [`Limit`] of their name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub active_series: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label_name_length: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label_value_length: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels_per_series: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels_per_info_series: Option<u64>,
+}
+
+/// The limits that the series of a tenant's remote write requests have to meet.
+#[derive(Clone, Copy, Debug)]
+pub struct SeriesLimits {
+    /// `None` if the tenant has no such limit.
+    pub active_series: Option<Limit>,
+    name_length: Limit,
+    value_length: Limit,
+    labels: Limit,
+    labels_of_info: Limit,
+}
+
+impl Limits {
+    /// The limits that are set, by their names in the file.
+    pub fn by_name(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        let all = [
+            ("spans_per_second", self.spans_per_second),
+            ("samples_per_second", self.samples_per_second),
+            ("groups", self.groups),
+            ("running_queries", self.running_queries),
+            (Limit::ACTIVE_SERIES.name, self.active_series),
+            (Limit::LABEL_NAME_LENGTH.name, self.label_name_length),
+            (Limit::LABEL_VALUE_LENGTH.name, self.label_value_length),
+            (Limit::LABELS_PER_SERIES.name, self.labels_per_series),
+            (Limit::LABELS_PER_INFO_SERIES.name, self.labels_per_info_series),
+        ];
+        all.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
+    }
+
+    /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets one.
+    pub fn of_series(&self, tenant: &Tenant) -> SeriesLimits {
+        let is_limited = self.active_series.is_some() || !tenant.is_built_in();
+        SeriesLimits {
+            active_series: is_limited.then(|| Limit::ACTIVE_SERIES.set_to(self.active_series)),
+            name_length: Limit::LABEL_NAME_LENGTH.set_to(self.label_name_length),
+            value_length: Limit::LABEL_VALUE_LENGTH.set_to(self.label_value_length),
+            labels: Limit::LABELS_PER_SERIES.set_to(self.labels_per_series),
+            labels_of_info: Limit::LABELS_PER_INFO_SERIES.set_to(self.labels_per_info_series),
+        }
+    }
+}
+
+impl SeriesLimits {
+    /// Checks the labels of a series, which take `encoded_bytes` in a batch.
+    pub fn check(
+        &self,
+        labels: &[(&str, &str)],
+        encoded_bytes: usize,
+    ) -> Result<(), LimitExceeded> {
+        let mut is_info = false;
+        for (name, value) in labels {
+            self.name_length.check(name.len())?;
+            self.value_length.check(value.len())?;
+            is_info |= *name == METRIC_NAME && value.ends_with("_info");
+        }
+        if is_info { self.labels_of_info } else { self.labels }.check(labels.len())?;
+        Limit::SERIES_BYTES.check(encoded_bytes)
+    }
+}
+
+/// How the tenant's spans are counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetricRules {
+    pub dimensions: Option<Vec<String>>,
+    pub histogram: Option<Histogram>,
+    pub spans: SpanRules,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Histogram {
+    BoundsNs(Vec<u64>),
+    BucketsPerDoubling(u64),
+}

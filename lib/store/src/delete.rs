@@ -1,0 +1,140 @@
+//! Deletes: the request, which names data by label matchers, and the command, which names it by id.
+
+use std::fmt;
+
+use thiserror::Error;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{GroupId, Naming, SeriesId, Tenant};
+use tributary_proto::ProposeError;
+
+use crate::matcher::Matcher;
+
+/// Chosen by the client. A repeated request with the same id deletes nothing more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DeleteId(pub u128);
+
+/// A range of event time: `from_ms` is excluded and `to_ms` included, as windows are named by their end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeRange {
+    pub from_ms: i64,
+    pub to_ms: i64,
+}
+
+/// A request to delete data: see [`StoreHandle::delete`](crate::StoreHandle::delete).
+#[derive(Clone, Debug)]
+pub struct DeleteRequest {
+    pub id: DeleteId,
+    pub tenant: Tenant,
+    /// Matchers for groups. They are compared with the labels that `naming` gives a group, which has no metric name.
+    /// `None`: no group is deleted.
+    pub groups: Option<Vec<Matcher>>,
+    pub naming: Naming,
+    /// Matchers for stored series.
+    pub series: Vec<Matcher>,
+    /// Compared with the ends of windows and the timestamps of samples.
+    pub range: TimeRange,
+}
+
+impl DeleteRequest {
+    /// For the shards of another node.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.fixed(self.id.0.to_le_bytes());
+        w.str(self.tenant.as_str());
+        w.u8(u8::from(self.groups.is_some()));
+        for matchers in [self.groups.as_deref().unwrap_or_default(), &self.series] {
+            w.varint(matchers.len() as u64);
+            matchers.iter().for_each(|matcher| matcher.encode(&mut w));
+        }
+        self.naming.encode(&mut w);
+        w.signed(self.range.from_ms);
+        w.signed(self.range.to_ms);
+        w.into_bytes()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let r = &mut Reader::new(bytes);
+        let id = DeleteId(u128::from_le_bytes(r.fixed()?));
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        let has_groups = r.u8()? > 0;
+        let mut matchers =
+            || (0..r.varint()?).map(|_| Matcher::decode(r)).collect::<Result<Vec<_>, _>>();
+        let (groups, series) = (matchers()?, matchers()?);
+        let groups = has_groups.then_some(groups);
+        let naming = Naming::decode(r)?;
+        let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
+        Ok(DeleteRequest { id, tenant, groups, naming, series, range })
+    }
+}
+
+/// A delete as a shard's log holds it: the groups and series that matched when the shard handled the request. It
+/// hides their data in the range that was applied before it, and none that is applied later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeleteCommand {
+    pub id: DeleteId,
+    pub tenant: Tenant,
+    /// Sorted, as `series` is.
+    pub groups: Vec<GroupId>,
+    pub series: Vec<SeriesId>,
+    pub range: TimeRange,
+}
+
+/// Some shards did not confirm a delete; the others have applied it. Repeating the request with the same id is safe:
+/// a shard that has applied it ignores it, whatever data came in since.
+#[derive(Clone, Debug, Error)]
+#[error(
+    "{} of {shards} shards did not confirm the delete, ask again with the same id: {}",
+    errors.len(),
+    list(errors)
+)]
+pub struct PartlyDeleted {
+    pub shards: usize,
+    /// One error for each such shard, which it names.
+    pub errors: Vec<ProposeError>,
+}
+
+fn list(errors: &[ProposeError]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+impl TimeRange {
+    pub fn contains(self, time_ms: i64) -> bool {
+        self.from_ms < time_ms && time_ms <= self.to_ms
+    }
+}
+
+impl fmt::Display for DeleteId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+impl DeleteCommand {
+    pub(crate) fn series_refs(&self) -> usize {
+        self.groups.len() + self.series.len()
+    }
+
+    pub(crate) fn encode(&self, w: &mut Writer) {
+        w.fixed(self.id.0.to_le_bytes());
+        w.str(self.tenant.as_str());
+        w.signed(self.range.from_ms);
+        w.signed(self.range.to_ms);
+        w.varint(self.groups.len() as u64);
+        self.groups.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+        w.varint(self.series.len() as u64);
+        self.series.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let id = DeleteId(u128::from_le_bytes(r.fixed()?));
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
+        let groups = ids(r)?.into_iter().map(GroupId).collect();
+        let series = ids(r)?.into_iter().map(SeriesId).collect();
+        Ok(DeleteCommand { id, tenant, groups, series, range })
+    }
+}
+
+pub(crate) fn ids(r: &mut Reader<'_>) -> Result<Vec<u128>, DecodeError> {
+    (0..r.varint()?).map(|_| Ok(u128::from_le_bytes(r.fixed()?))).collect()
+}

@@ -1,0 +1,324 @@
+//! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts and tombstones. Commands are
+//! judged by it, and a checkpoint writes it in the same batch as the data.
+
+use std::collections::VecDeque;
+
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_model::{Layout, Tenant};
+use tributary_proto::{Digest, ProducerId, Seq};
+
+use super::tombstone::Tombstone;
+use super::{Damaged, RetentionCutoffs};
+use crate::log_position::{Leader, LogPosition};
+
+/// The last checkpoint that the database contains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CheckpointRow {
+    /// Number of the checkpoint, counted from 1.
+    pub(crate) id: u64,
+    /// Number of log entries that the checkpoint contains.
+    pub(crate) applied: u64,
+    /// The leader that proposed the last of them.
+    pub(crate) leader: Leader,
+}
+
+/// What a shard remembers about a producer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ProducerState {
+    pub(crate) last: Seq,
+    pub(crate) watermark_ms: i64,
+    pub(crate) closed: bool,
+    /// Digests of the last batches up to `last`, in order.
+    pub(crate) digests: VecDeque<Digest>,
+}
+
+/// What a shard remembers about the producers that it has removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ExpiredProducers {
+    /// Closed producers whose watermark is not above this time have been removed.
+    pub(crate) until_ms: i64,
+    /// The highest watermark of the removed producers.
+    pub(crate) max_watermark_ms: i64,
+}
+
+impl Default for ExpiredProducers {
+    fn default() -> Self {
+        ExpiredProducers { until_ms: i64::MIN, max_watermark_ms: i64::MIN }
+    }
+}
+
+/// Number of batch digests that are kept for each producer. An older batch that arrives again counts as a conflict.
+/// Edges repeat only unacknowledged batches, and never have so many of them.
+pub(crate) const DIGESTS_KEPT: usize = 128;
+
+const COMMIT_KEY: &[u8] = b"commit";
+const PRODUCER_PREFIX: &[u8] = b"source/";
+/// Followed by the tenant: see [`super::RetentionCutoffs`].
+const CUTOFFS_PREFIX: &[u8] = b"kept/";
+const LAYOUT_PREFIX: &[u8] = b"layout/";
+const LAYOUT_V1: u8 = 1;
+/// Followed by the number of the log entry that made the delete.
+const TOMBSTONE_PREFIX: &[u8] = b"deleted/";
+const CLEARED_KEY: &[u8] = b"cleared";
+const CLEARED_V1: u8 = 1;
+const COMMIT_V2: u8 = 2;
+const PRODUCER_V3: u8 = 3;
+const REPLACED_KEY: &[u8] = b"replaced";
+const REPLACED_V1: u8 = 1;
+const EXPIRED_PRODUCERS_KEY: &[u8] = b"forgotten";
+const EXPIRED_PRODUCERS_V1: u8 = 1;
+const INGESTED_PREFIX: &[u8] = b"taken/";
+const INGESTED_V1: u8 = 1;
+
+/// Number of low bits in a row's version that are free for compaction. Rows that it writes sort after those of the
+/// last checkpoint, and before those of the next.
+const COMPACTION_BITS: u32 = 20;
+
+/// The version of the rows that a checkpoint writes: the last part of their keys.
+pub(crate) fn row_version(commit: u64) -> u64 {
+    commit << COMPACTION_BITS
+}
+
+/// The last checkpoint before a version was written.
+pub(crate) fn checkpoint_of(version: u64) -> u64 {
+    version >> COMPACTION_BITS
+}
+
+impl CheckpointRow {
+    pub(crate) fn position(self) -> LogPosition {
+        LogPosition { entries: self.applied, leader: self.leader }
+    }
+
+    pub(crate) fn value(self) -> Vec<u8> {
+        super::seal(COMMIT_V2, |w| {
+            w.varint(self.id);
+            w.varint(self.applied);
+            w.varint(self.leader.term);
+            w.varint(self.leader.node);
+        })
+    }
+
+    pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
+        super::open(COMMIT_V2, value, |r| {
+            let (id, applied) = (r.varint()?, r.varint()?);
+            let leader = Leader { term: r.varint()?, node: r.varint()? };
+            Ok(CheckpointRow { id, applied, leader })
+        })
+    }
+}
+
+impl ProducerState {
+    pub(crate) fn value(&self) -> Vec<u8> {
+        super::seal(PRODUCER_V3, |w| {
+            w.varint(self.last.0);
+            w.signed(self.watermark_ms);
+            w.u8(self.closed.into());
+            w.varint(self.digests.len() as u64);
+            self.digests.iter().for_each(|digest| w.fixed(digest.0.to_le_bytes()));
+        })
+    }
+
+    pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
+        super::open(PRODUCER_V3, value, |r| {
+            let last = Seq(r.varint()?);
+            let watermark_ms = r.signed()?;
+            let closed = r.u8()? != 0;
+            let mut digests = VecDeque::new();
+            for _ in 0..r.varint()? {
+                digests.push_back(Digest(u128::from_le_bytes(r.fixed()?)));
+            }
+            Ok(ProducerState { last, watermark_ms, closed, digests })
+        })
+    }
+}
+
+/// A row of the family `commit`, which is read in full when a shard opens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum StateRow {
+    Checkpoint(CheckpointRow),
+    Producer(ProducerId, ProducerState),
+    RetentionCutoffs(Tenant, RetentionCutoffs),
+    Layout(Tenant, Layout),
+    Tombstone(Tombstone),
+    /// Compaction has removed all data that the deletes up to this log entry hide.
+    Cleared(u64),
+    /// The shard's data was replaced: see [`ShardCommand::DataReplaced`](crate::ShardCommand::DataReplaced).
+    Replaced,
+    ExpiredProducers(ExpiredProducers),
+    /// Number of samples ingested for a month, which is given by its start.
+    IngestedSamples(Tenant, i64, u64),
+}
+
+impl StateRow {
+    pub(crate) fn key_of_producer(producer: ProducerId) -> Vec<u8> {
+        [PRODUCER_PREFIX, &producer.to_bytes()].concat()
+    }
+
+    pub(crate) fn key(&self) -> Vec<u8> {
+        match self {
+            StateRow::Checkpoint(_) => COMMIT_KEY.to_vec(),
+            StateRow::Producer(producer, _) => StateRow::key_of_producer(*producer),
+            StateRow::RetentionCutoffs(tenant, _) => {
+                [CUTOFFS_PREFIX, tenant.as_str().as_bytes()].concat()
+            }
+            StateRow::Layout(tenant, layout) => {
+                let id = layout.id().0.to_be_bytes();
+                [LAYOUT_PREFIX, &id, tenant.as_str().as_bytes()].concat()
+            }
+            StateRow::Tombstone(deleted) => [TOMBSTONE_PREFIX, &deleted.at.to_be_bytes()].concat(),
+            StateRow::Cleared(_) => CLEARED_KEY.to_vec(),
+            StateRow::Replaced => REPLACED_KEY.to_vec(),
+            StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
+            StateRow::IngestedSamples(tenant, month_ms, _) => {
+                [INGESTED_PREFIX, &month_ms.to_be_bytes(), tenant.as_str().as_bytes()].concat()
+            }
+        }
+    }
+
+    pub(crate) fn value(&self) -> Vec<u8> {
+        match self {
+            StateRow::Checkpoint(row) => row.value(),
+            StateRow::Producer(_, state) => state.value(),
+            StateRow::RetentionCutoffs(_, cutoffs) => cutoffs.value(),
+            StateRow::Layout(_, layout) => super::seal(LAYOUT_V1, |w| layout.encode(w)),
+            StateRow::Tombstone(deleted) => deleted.value(),
+            StateRow::Cleared(at) => super::seal(CLEARED_V1, |w| w.varint(*at)),
+            StateRow::Replaced => super::seal(REPLACED_V1, |_| {}),
+            StateRow::ExpiredProducers(ExpiredProducers { until_ms, max_watermark_ms }) => {
+                super::seal(EXPIRED_PRODUCERS_V1, |w| {
+                    w.signed(*until_ms);
+                    w.signed(*max_watermark_ms);
+                })
+            }
+            StateRow::IngestedSamples(_, _, samples) => {
+                super::seal(INGESTED_V1, |w| w.varint(*samples))
+            }
+        }
+    }
+
+    pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Self, Damaged> {
+        let bad_key = DecodeError::Bad("key");
+        let tenant = |name: &[u8]| {
+            str::from_utf8(name).ok().and_then(|name| Tenant::new(name).ok()).ok_or(bad_key)
+        };
+        if key == COMMIT_KEY {
+            Ok(StateRow::Checkpoint(CheckpointRow::decode(value)?))
+        } else if let Some(producer) = key.strip_prefix(PRODUCER_PREFIX) {
+            let producer = ProducerId::from_bytes(producer).ok_or(bad_key)?;
+            Ok(StateRow::Producer(producer, ProducerState::decode(value)?))
+        } else if let Some(name) = key.strip_prefix(CUTOFFS_PREFIX) {
+            Ok(StateRow::RetentionCutoffs(tenant(name)?, RetentionCutoffs::decode(value)?))
+        } else if let Some((_, name)) =
+            key.strip_prefix(LAYOUT_PREFIX).and_then(|rest| rest.split_first_chunk::<8>())
+        {
+            Ok(StateRow::Layout(tenant(name)?, super::open(LAYOUT_V1, value, Layout::decode)?))
+        } else if let Some(at) = key.strip_prefix(TOMBSTONE_PREFIX) {
+            let at = u64::from_be_bytes(at.try_into().map_err(|_| bad_key)?);
+            Ok(StateRow::Tombstone(Tombstone::decode(at, value)?))
+        } else if key == CLEARED_KEY {
+            Ok(StateRow::Cleared(super::open(CLEARED_V1, value, Reader::varint)?))
+        } else if key == REPLACED_KEY {
+            super::open(REPLACED_V1, value, |_| Ok(StateRow::Replaced))
+        } else if key == EXPIRED_PRODUCERS_KEY {
+            let expired = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
+                Ok(ExpiredProducers { until_ms: r.signed()?, max_watermark_ms: r.signed()? })
+            });
+            Ok(StateRow::ExpiredProducers(expired?))
+        } else if let Some((month_ms, name)) =
+            key.strip_prefix(INGESTED_PREFIX).and_then(|rest| rest.split_first_chunk())
+        {
+            let samples = super::open(INGESTED_V1, value, Reader::varint)?;
+            Ok(StateRow::IngestedSamples(tenant(name)?, i64::from_be_bytes(*month_ms), samples))
+        } else {
+            Err(bad_key.into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::delete::{DeleteCommand, DeleteId, TimeRange};
+    use tributary_model::{GroupId, SeriesId};
+    use tributary_proto::{BootId, EdgeId};
+
+    #[test]
+    fn the_bytes_are_pinned() {
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let state = ProducerState {
+            last: Seq(900),
+            watermark_ms: -5,
+            closed: false,
+            digests: [Digest(1), Digest(u128::MAX)].into(),
+        };
+        let closed = ProducerState { closed: true, digests: VecDeque::new(), ..state.clone() };
+        let tenant = Tenant::new("shop").expect("valid");
+        let shop = tenant.clone();
+        let layout = Layout::explicit(60_000, vec![1_000, 1_000_000]).expect("ascends");
+        let deleted = |is_expired_series, at| {
+            let delete = DeleteCommand {
+                id: DeleteId(7),
+                tenant: shop.clone(),
+                groups: vec![GroupId(1), GroupId(2)],
+                series: vec![SeriesId(3)],
+                range: TimeRange { from_ms: -1, to_ms: 300 },
+            };
+            let delete = Arc::new(delete);
+            let cutoffs = RetentionCutoffs::default();
+            let commit = Some(4);
+            StateRow::Tombstone(Tombstone { delete, is_expired_series, cutoffs, at, commit })
+        };
+        let state_rows = [
+            StateRow::Checkpoint(CheckpointRow {
+                id: 3,
+                applied: 300,
+                leader: Leader { term: 5, node: 6 },
+            }),
+            StateRow::Producer(producer, state),
+            StateRow::Producer(producer, closed),
+            StateRow::RetentionCutoffs(
+                tenant.clone(),
+                RetentionCutoffs { raw_ms: 3, minutes_ms: -1, ..RetentionCutoffs::default() },
+            ),
+            StateRow::Layout(tenant.clone(), layout),
+            deleted(false, 9),
+            deleted(true, 10),
+            StateRow::Cleared(300),
+            StateRow::Replaced,
+            StateRow::ExpiredProducers(ExpiredProducers { until_ms: -1, max_watermark_ms: 300 }),
+            StateRow::IngestedSamples(shop.clone(), -1, 300),
+        ];
+        let hex =
+            |bytes: Vec<u8>| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
+        for row in &state_rows {
+            assert_eq!(StateRow::decode(&row.key(), &row.value()).as_ref(), Ok(row));
+        }
+        let rows = state_rows.map(|row| [hex(row.key()), hex(row.value())]);
+        assert_eq!(rows, PINNED);
+    }
+
+    const PINNED: [[&str; 2]; 11] = [
+        ["636f6d6d6974", "0203ac020506db59872b"],
+        [
+            "736f757263652f010101010101010101010101010101010202020202020202",
+            "03840709000201000000000000000000000000000000ffffffffffffffffffffffffffffffffa6181e0a",
+        ],
+        ["736f757263652f010101010101010101010101010101010202020202020202", "03840709010028f72df8"],
+        ["6b6570742f73686f70", "010601ffffffffffffffffff01ffffffffffffffffff01c26d6aa6"],
+        ["6c61796f75742fd250d350f574c5f073686f70", "0101e0d40302e807d8fc3c90450510"],
+        [
+            "64656c657465642f0000000000000009",
+            "0104ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01070000000000000000000000000000000473686f7001d804020100000000000000000000000000000002000000000000000000000000000000010300000000000000000000000000000002842961",
+        ],
+        [
+            "64656c657465642f000000000000000a",
+            "0204ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01070000000000000000000000000000000473686f7001d80402010000000000000000000000000000000200000000000000000000000000000001030000000000000000000000000000003a2f8163",
+        ],
+        ["636c6561726564", "01ac02ec213f12"],
+        ["7265706c61636564", "011bdf05a5"],
+        ["666f72676f7474656e", "0101d8044059b6d6"],
+        ["74616b656e2fffffffffffffffff73686f70", "01ac02ec213f12"],
+    ];
+}

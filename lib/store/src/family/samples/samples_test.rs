@@ -1,0 +1,167 @@
+use proptest::collection::btree_map;
+use proptest::prelude::*;
+use tributary_model::codec::hex;
+
+use super::*;
+
+const STALE: f64 = f64::from_bits(SampleValue::STALE.0);
+
+fn every(interval_ms: i64, values: impl IntoIterator<Item = f64>) -> Points {
+    let times = (1..).map(|at| 1_765_000_000_000 + at * interval_ms);
+    times.zip(values.into_iter().map(SampleValue::from)).collect()
+}
+
+/// Pseudorandom numbers below `most`, from a fixed sequence.
+fn draws(most: u64) -> impl Iterator<Item = u64> {
+    let next = |state: &u64| {
+        Some(state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407))
+    };
+    std::iter::successors(Some(1), next).skip(1).map(move |state| (state >> 33) % most)
+}
+
+fn sums(draws: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+    draws.scan(0, |sum, draw| {
+        *sum += draw;
+        Some(*sum)
+    })
+}
+
+#[test]
+fn the_bytes_are_pinned() {
+    let values = [
+        vec![],
+        vec![f64::NAN],
+        vec![1.0; 3],
+        vec![12.25, 12.5, STALE, 13.0],
+        vec![0.1, 0.1 + 0.2, 0.5],
+        vec![1.0 / 3.0, 1.0 / 7.0, -1.0 / 3.0],
+    ];
+    let hex = |values: Vec<f64>| -> String {
+        let points = every(10_000, values);
+        let value = encode(&points);
+        let hex = hex(&value);
+        assert_eq!(decode(&value), Ok(points));
+        hex
+    };
+    assert_eq!(values.map(hex), PINNED);
+}
+
+#[test]
+fn a_typical_series_takes_few_bytes_a_sample() {
+    let requests: Vec<f64> = sums(draws(60)).map(|sum| sum as f64).take(2880).collect();
+    let mut stale = requests.clone();
+    stale[4] = STALE;
+    let rare = |draw| if draw < 3 { draw + 1 } else { 0 };
+    let errors = sums(draws(60).map(rare)).map(|sum| sum as f64);
+    let cpu_seconds = sums(draws(90)).map(|sum| (512_345 + sum) as f64 / 100.0);
+    let resident = draws(2000).map(|pages| ((50_000 + pages) * 4096) as f64);
+    // Maximum size of a row with 8, 60 and 2,880 samples, in bytes.
+    for (name, values, most) in [
+        ("up", vec![1.0; 2880], [24, 24, 28]),
+        ("requests", requests, [40, 80, 2600]),
+        ("requests, with a stale marker", stale, [44, 84, 2600]),
+        ("errors", errors.take(2880).collect(), [28, 42, 250]),
+        ("cpu seconds", cpu_seconds.take(2880).collect(), [40, 90, 2900]),
+        ("resident memory", resident.take(2880).collect(), [48, 120, 4400]),
+    ] {
+        for (rows, most) in [8, 60, 2880].into_iter().zip(most) {
+            let bytes = encode(&every(10_000, values[..rows].iter().copied())).len();
+            assert!(bytes <= most, "{name}: {bytes} bytes for {rows} samples");
+        }
+    }
+}
+
+#[test]
+fn every_flipped_bit_is_found() {
+    let value = encode(&every(10_000, [1.0, 2.5, STALE, 1.0 / 3.0]));
+    for at in 0..value.len() * 8 {
+        let mut flipped = value.clone();
+        flipped[at / 8] ^= 1 << (at % 8);
+        assert!(decode(&flipped).is_err(), "bit {at}");
+    }
+}
+
+#[test]
+fn the_earlier_value_stays_and_conflicts_are_counted() {
+    let points = |values: &[(i64, f64)]| -> Points {
+        values.iter().map(|(time_ms, value)| (*time_ms, SampleValue::from(*value))).collect()
+    };
+    let mut sum = points(&[(1, 1.0), (2, f64::NAN), (3, 0.0)]);
+    let later = points(&[(1, 2.0), (2, f64::NAN), (3, -0.0), (4, 3.0)]);
+    assert_eq!(add_later(&mut sum, later.clone()), 2);
+    assert_eq!(sum, points(&[(1, 1.0), (2, f64::NAN), (3, 0.0), (4, 3.0)]));
+    add_later(&mut sum, later);
+    assert_eq!(sum.len(), 4);
+}
+
+fn value() -> impl Strategy<Value = f64> {
+    let any_bits = any::<u64>().prop_map(f64::from_bits);
+    let nan = any::<u64>().prop_map(|payload| f64::from_bits(payload | 0x7ff0_0000_0000_0000));
+    let marks = [STALE, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -0.0];
+    let edges = [0.0, f64::MIN, f64::MAX, f64::MIN_POSITIVE, f64::from_bits(1), 9.3e18, 1e-9];
+    let decimal =
+        (any::<i32>(), 0..12).prop_map(|(whole, places)| f64::from(whole) / 10f64.powi(places));
+    let near = (any::<i32>(), -2000..2000i64).prop_map(|(whole, floats)| {
+        f64::from_bits((f64::from(whole) / 100.0).to_bits().wrapping_add_signed(floats))
+    });
+    prop_oneof![
+        any_bits,
+        nan,
+        proptest::sample::select(marks.to_vec()),
+        proptest::sample::select(edges.to_vec()),
+        any::<i64>().prop_map(|whole| whole as f64),
+        decimal,
+        near,
+    ]
+}
+
+/// Values of one kind, or of all kinds mixed.
+fn values() -> impl Strategy<Value = Vec<f64>> {
+    use proptest::collection::vec;
+    let one_kind =
+        (any::<i32>(), 0..12, vec(0..999i32, 1..70)).prop_map(|(first, places, steps)| {
+            let value = |step| (f64::from(first) + f64::from(step)) / 10f64.powi(places);
+            steps.into_iter().map(value).collect()
+        });
+    prop_oneof![one_kind, vec(value(), 0..20)]
+}
+
+proptest! {
+    #[test]
+    fn samples_round_trip(values in values(), interval_ms in 1..99_999i64) {
+        let points = every(interval_ms, values);
+        prop_assert_eq!(decode(&encode(&points)), Ok(points));
+    }
+
+    #[test]
+    fn long_rows_round_trip(values in proptest::collection::vec(value(), 1..9), rows in 512..900usize) {
+        let points = every(10_000, values.into_iter().cycle().take(rows));
+        prop_assert_eq!(decode(&encode(&points)), Ok(points));
+    }
+
+    #[test]
+    fn samples_at_any_times_round_trip(points in btree_map(any::<i64>(), value(), 0..20)) {
+        let points = points.into_iter().map(|(time_ms, value)| (time_ms, SampleValue::from(value))).collect();
+        prop_assert_eq!(decode(&encode(&points)), Ok(points));
+    }
+
+    #[test]
+    fn any_bytes_are_rejected_or_decoded(rows in 0..99u8, bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        let value = crate::family::seal(SAMPLES_V3, |w| {
+            w.u8(rows);
+            w.raw(&bytes);
+        });
+        if let Ok(points) = decode(&value) {
+            prop_assert_eq!(points.len(), usize::from(rows));
+        }
+    }
+}
+
+const PINNED: [&str; 6] = [
+    "03003c41f46a",
+    "0301a0e496a3de660000000100018280808080808004000000a14edabf",
+    "0303a0e496a3de66904e000000000102001828bb9c",
+    "0304a0e496a3de66904e00000101020002029213190200023400e20548c5",
+    "0303a0e496a3de66904e0000000102020202000224020001020001028015c244",
+    "0303a0e496a3de66904e0000000a03aad5aad5aad5aad57fcfe7f3f9bc9ecf97ff01a592c9a492c9a4c27f020001019615524f",
+];

@@ -1,0 +1,51 @@
+//! Tombstones: deletes that still hide data. Each is a row of the family `commit`, until compaction has removed the
+//! data. Expired series have tombstones as well.
+
+use std::sync::Arc;
+
+use tributary_model::codec::DecodeError;
+
+use super::{Damaged, RetentionCutoffs};
+use crate::delete::DeleteCommand;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Tombstone {
+    pub(crate) delete: Arc<DeleteCommand>,
+    /// The series expired: its counter sums are removed as well.
+    pub(crate) is_expired_series: bool,
+    /// The tenant's retention cutoffs at the time of the delete. They determine the width of windows, and thus which
+    /// windows were in the deleted range.
+    pub(crate) cutoffs: RetentionCutoffs,
+    /// Number of the log entry that made the delete.
+    pub(crate) at: u64,
+    /// The first checkpoint that contains the delete. Rows of earlier checkpoints still contain the deleted data.
+    pub(crate) commit: Option<u64>,
+}
+
+const TOMBSTONE_V1: u8 = 1;
+/// Version of a tombstone of expired series. The encoding is the same.
+const EXPIRED_V1: u8 = 2;
+
+impl Tombstone {
+    pub(crate) fn value(&self) -> Vec<u8> {
+        let version = if self.is_expired_series { EXPIRED_V1 } else { TOMBSTONE_V1 };
+        super::seal(version, |w| {
+            w.varint(self.commit.unwrap_or_default());
+            self.cutoffs.write(w);
+            self.delete.encode(w);
+        })
+    }
+
+    pub(crate) fn decode(at: u64, value: &[u8]) -> Result<Self, Damaged> {
+        let is_expired_series = value.first() == Some(&EXPIRED_V1);
+        let version = if is_expired_series { EXPIRED_V1 } else { TOMBSTONE_V1 };
+        super::open(version, value, |r| {
+            let commit = Some(r.varint()?).filter(|commit| *commit > 0);
+            let cutoffs = RetentionCutoffs::read(r)?;
+            let delete = DeleteCommand::decode(r)?;
+            let is_sorted = delete.groups.is_sorted() && delete.series.is_sorted();
+            is_sorted.then_some(()).ok_or(DecodeError::Bad("delete: order"))?;
+            Ok(Tombstone { delete: Arc::new(delete), is_expired_series, cutoffs, at, commit })
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! Searches one index part, in three steps: see the [module](super).
+
+use std::ops::{Range, RangeInclusive};
+
+use roaring::RoaringBitmap;
+use tributary_model::codec::DecodeError;
+
+use super::directory::{Directory, Field};
+use super::ids::{self, IDS};
+use super::row;
+use super::term::TermRange;
+use super::term_rows::{MAX_TERMS, TermRow};
+use crate::family::Damaged;
+use crate::matcher::Matcher;
+
+/// A matcher, and the test for fields that may carry its label.
+#[derive(Clone, Copy)]
+pub(crate) struct Condition<'a> {
+    pub(crate) matcher: &'a Matcher,
+    pub(crate) carries: &'a dyn Fn(&str) -> bool,
+}
+
+/// A search for the series that meet all conditions.
+///
+/// The result is exact if at most one field may carry the label of a matcher. If several may, this module does not
+/// know which one counts for a series: then the result contains every series that matches with any of them, and all
+/// series if the matcher accepts the empty value.
+pub(crate) struct Search<'a> {
+    series: u32,
+    id_rows: Range<u32>,
+    tests: Vec<Test<'a>>,
+    rows: Vec<u32>,
+}
+
+impl<'a> Search<'a> {
+    /// Returns `None` if no series can match.
+    pub(crate) fn new(directory: &Directory, conditions: &[Condition<'a>]) -> Option<Self> {
+        let mut tests = Vec::new();
+        for Condition { matcher, carries } in conditions {
+            let fields = directory.fields().iter().filter(|field| carries(&field.name));
+            let fields: Vec<&Field> = fields.collect();
+            match (matcher.matches(""), fields.len()) {
+                (false, 0) => return None,
+                (true, 0 | 2..) => {}
+                _ => tests.push(Test::new(directory, matcher, &fields)?),
+            }
+        }
+        tests.sort_by_key(|test| test.estimate);
+        let lookups = tests.iter().flat_map(|test| test.fields.iter().flatten());
+        let mut rows: Vec<u32> = lookups.flat_map(|lookup| lookup.rows.clone()).collect();
+        rows.sort_unstable();
+        rows.dedup();
+        Some(Search { series: directory.series_refs(), id_rows: directory.id_rows(), tests, rows })
+    }
+
+    /// The term rows that [`series_refs`](Self::series_refs) needs, in this order.
+    pub(crate) fn rows(&self) -> &[u32] {
+        &self.rows
+    }
+
+    pub(crate) fn series_refs<R: AsRef<[u8]>>(
+        &self,
+        rows: &[R],
+    ) -> Result<MatchedOrdinals, Damaged> {
+        let rows = row::numbered(self.rows.iter().copied(), rows)?
+            .map(|(number, row)| Ok((number, TermRow::decode(number, row)?)))
+            .collect::<Result<Vec<_>, Damaged>>()?;
+        let mut matching = RoaringBitmap::new();
+        matching.insert_range(0..self.series);
+        for test in &self.tests {
+            matching = test.passing(&matching, &rows)?;
+            if matching.is_empty() {
+                break;
+            }
+        }
+        Ok(MatchedOrdinals::new(matching, self.id_rows.clone()))
+    }
+}
+
+/// A matcher with the fields that may carry its label. A series matches by any of them.
+struct Test<'a> {
+    matcher: &'a Matcher,
+    fields: Vec<Vec<TermLookup>>,
+    /// Estimated number of matching series, if all values are equally frequent.
+    estimate: u64,
+}
+
+/// A range of terms that must be tested with the matcher, and the rows that may contain it.
+struct TermLookup {
+    terms: TermRange,
+    rows: Range<u32>,
+}
+
+impl<'a> Test<'a> {
+    /// Returns `None` if no series can match.
+    fn new(directory: &Directory, matcher: &'a Matcher, fields: &[&Field]) -> Option<Self> {
+        let mut test = Test { matcher, fields: Vec::new(), estimate: 0 };
+        let candidates = matcher.candidates();
+        let series = u64::from(directory.series_refs());
+        for field in fields {
+            let mut lookups = Vec::new();
+            let mut values = 0;
+            for prefix in &candidates.prefixes {
+                let terms = TermRange::of(&field.name, prefix);
+                let rows = directory.rows_in(&terms);
+                values += if prefix.is_exact { 1 } else { rows.len() * MAX_TERMS };
+                lookups.push(TermLookup { terms, rows });
+            }
+            let share = values as u64 * series / u64::from(field.values).max(1);
+            test.estimate += if candidates.others_pass { series } else { share.min(series) };
+            test.fields.push(lookups);
+        }
+        let lookups = test.fields.iter().flatten().any(|lookup| !lookup.rows.is_empty());
+        (candidates.others_pass || lookups).then_some(test)
+    }
+
+    fn passing(
+        &self,
+        among: &RoaringBitmap,
+        rows: &[(u32, TermRow<'_>)],
+    ) -> Result<RoaringBitmap, Damaged> {
+        let others_pass = self.matcher.candidates().others_pass;
+        let mut passing = RoaringBitmap::new();
+        for lookups in &self.fields {
+            let mut unlike_others = RoaringBitmap::new();
+            for lookup in lookups {
+                for (_, row) in rows.iter().filter(|(number, _)| lookup.rows.contains(number)) {
+                    row.each(&lookup.terms, |value, number| {
+                        if self.matcher.matches(value) != others_pass {
+                            row.ordinals(number)?.add_to(&mut unlike_others);
+                        }
+                        Ok(())
+                    })?;
+                }
+            }
+            passing |= if others_pass { among - unlike_others } else { among & unlike_others };
+        }
+        Ok(passing)
+    }
+}
+
+/// The ordinals of the series that a search found.
+pub(crate) struct MatchedOrdinals {
+    matching: RoaringBitmap,
+    first_id_row: u32,
+    rows: Vec<u32>,
+}
+
+impl MatchedOrdinals {
+    fn new(matching: RoaringBitmap, id_rows: Range<u32>) -> Self {
+        let first_id_row = id_rows.start;
+        let wanted = |row: &u32| matching.range_cardinality(ordinals(row - first_id_row)) > 0;
+        let rows = id_rows.filter(wanted).collect();
+        MatchedOrdinals { matching, first_id_row, rows }
+    }
+
+    /// The id rows that [`ids`](Self::ids) needs, in this order.
+    pub(crate) fn rows(&self) -> &[u32] {
+        &self.rows
+    }
+
+    /// Returns the ids of the series, sorted.
+    pub(crate) fn ids<R: AsRef<[u8]>>(&self, rows: &[R]) -> Result<Vec<u128>, Damaged> {
+        let mut found = Vec::with_capacity(self.matching.len() as usize);
+        for (number, row) in row::numbered(self.rows.iter().copied(), rows)? {
+            let ids = ids::decode(number, row)?;
+            for ordinal in self.matching.range(ordinals(number - self.first_id_row)) {
+                let id = ids.get((ordinal % IDS) as usize).ok_or(DecodeError::Truncated)?;
+                found.push(u128::from_be_bytes(*id));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The ordinals in an id row. Rows are counted from 0 here.
+fn ordinals(id_row: u32) -> RangeInclusive<u32> {
+    id_row * IDS..=id_row * IDS + (IDS - 1)
+}

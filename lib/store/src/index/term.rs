@@ -1,0 +1,42 @@
+//! Keys of terms: the field, a byte that never occurs in UTF-8, the value.
+
+use tributary_model::codec::DecodeError;
+
+use crate::family::after_prefix;
+use crate::matcher::ValuePrefix;
+
+const BEHIND_FIELD: u8 = 0xff;
+
+pub(super) fn key(field: &str, value: &[u8]) -> Vec<u8> {
+    [field.as_bytes(), &[BEHIND_FIELD], value].concat()
+}
+
+pub(super) fn split(key: &[u8]) -> Result<(&str, &str), DecodeError> {
+    let end = key.iter().position(|byte| *byte == BEHIND_FIELD);
+    let parts = end.map(|end| (str::from_utf8(&key[..end]), str::from_utf8(&key[end + 1..])));
+    match parts {
+        Some((Ok(field), Ok(value))) => Ok((field, value)),
+        _ => Err(DecodeError::Bad("index: term")),
+    }
+}
+
+/// A range of terms, without `to`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TermRange {
+    pub(super) from: Vec<u8>,
+    pub(super) to: Vec<u8>,
+}
+
+impl TermRange {
+    pub(super) fn of(field: &str, prefix: &ValuePrefix) -> Self {
+        let from = key(field, &prefix.start);
+        let to = if prefix.is_exact { [&from[..], &[0]].concat() } else { after_prefix(&from) };
+        TermRange { from, to }
+    }
+
+    /// All values of a field but the empty one.
+    pub(super) fn of_values(field: &str) -> Self {
+        let from = key(field, b"\0");
+        TermRange { to: after_prefix(&key(field, b"")), from }
+    }
+}

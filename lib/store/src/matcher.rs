@@ -1,0 +1,304 @@
+//! Label matchers: `=`, `!=`, `=~`, `!~`, with Prometheus's meaning.
+//!
+//! A label that is absent has the empty value. Regular expressions are anchored at both ends, and a
+//! dot matches a newline.
+
+use std::fmt;
+
+use regex_automata::meta::Regex;
+use regex_automata::nfa::thompson::WhichCaptures;
+use regex_automata::util::syntax;
+use regex_syntax::hir::Hir;
+use regex_syntax::hir::literal::Extractor;
+use thiserror::Error;
+use tributary_model::Labels;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+
+#[derive(Debug, Error)]
+#[error("invalid regular expression in matcher {name}=~{pattern:?}: {reason}")]
+pub struct InvalidRegex {
+    pub name: String,
+    pub pattern: String,
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MatchOp {
+    Equal,
+    NotEqual,
+    Regex,
+    NotRegex,
+}
+
+/// In the order of their codes.
+const MATCH_OPS: [MatchOp; 4] =
+    [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
+
+#[derive(Clone, Debug)]
+pub struct Matcher {
+    name: String,
+    op: MatchOp,
+    value: String,
+    regex: Option<Regex>,
+    candidates: CandidateValues,
+}
+
+/// Says which label values a matcher must be tested with. All other values give the same result.
+#[derive(Clone, Debug)]
+pub(crate) struct CandidateValues {
+    pub(crate) others_pass: bool,
+    /// May overlap.
+    pub(crate) prefixes: Vec<ValuePrefix>,
+}
+
+/// All values with a common prefix, or a single value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ValuePrefix {
+    /// May end within a character.
+    pub(crate) start: Vec<u8>,
+    pub(crate) is_exact: bool,
+}
+
+/// Limits the size of a pattern's compiled automaton. Larger patterns are rejected.
+pub const REGEX_SIZE_LIMIT_BYTES: usize = 1 << 20;
+/// Limits the values and prefixes that are extracted from one pattern. A dashboard's list of selected values may be
+/// this long; the extraction time grows with the square of the number.
+const MAX_PREFIXES: usize = 1000;
+
+impl Matcher {
+    pub fn encode(&self, w: &mut Writer) {
+        w.str(&self.name);
+        w.u8(MATCH_OPS.iter().position(|op| *op == self.op).expect("the list is complete") as u8);
+        w.str(&self.value);
+    }
+
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let name = r.str()?;
+        let op = r.u8()?;
+        let value = r.str()?;
+        let op = MATCH_OPS.get(usize::from(op)).ok_or(DecodeError::Bad("matcher"))?;
+        Matcher::new(name, *op, value).map_err(|_| DecodeError::Bad("matcher"))
+    }
+
+    pub fn new(
+        name: impl Into<String>,
+        op: MatchOp,
+        value: impl Into<String>,
+    ) -> Result<Self, InvalidRegex> {
+        let (name, value) = (name.into(), value.into());
+        let (regex, mut candidates) = match op {
+            MatchOp::Equal | MatchOp::NotEqual => (None, CandidateValues::of_value(&value)),
+            MatchOp::Regex | MatchOp::NotRegex => {
+                let invalid =
+                    |reason| InvalidRegex { name: name.clone(), pattern: value.clone(), reason };
+                let (regex, pattern) = anchored(&value).map_err(invalid)?;
+                (Some(regex), CandidateValues::of_pattern(&value, &pattern))
+            }
+        };
+        candidates.others_pass ^= matches!(op, MatchOp::NotEqual | MatchOp::NotRegex);
+        Ok(Matcher { name, op, value, regex, candidates })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn op(&self) -> MatchOp {
+        self.op
+    }
+
+    pub fn value(&self) -> &str {
+        &self.value
+    }
+
+    /// The memory of the compiled regular expression, if the matcher has one.
+    pub fn regex_bytes(&self) -> usize {
+        self.regex.as_ref().map_or(0, Regex::memory_usage)
+    }
+
+    pub(crate) fn candidates(&self) -> &CandidateValues {
+        &self.candidates
+    }
+
+    /// Whether a label with this value passes; an absent label has the empty value.
+    pub fn matches(&self, value: &str) -> bool {
+        let by_regex = || self.regex.as_ref().is_some_and(|r| r.is_match(value));
+        match self.op {
+            MatchOp::Equal => value == self.value,
+            MatchOp::NotEqual => value != self.value,
+            MatchOp::Regex => by_regex(),
+            MatchOp::NotRegex => !by_regex(),
+        }
+    }
+
+    /// Whether the labels pass every matcher.
+    pub fn all_match<'a>(matchers: impl IntoIterator<Item = &'a Matcher>, labels: &Labels) -> bool {
+        let value = |matcher: &Matcher| labels.get(matcher.name()).unwrap_or_default();
+        matchers.into_iter().all(|matcher| matcher.matches(value(matcher)))
+    }
+}
+
+/// Candidates of `=` and `=~`. The negated operators have the same ones, and the opposite `others_pass`.
+impl CandidateValues {
+    fn of_value(value: &str) -> Self {
+        let prefixes = vec![ValuePrefix { start: value.into(), is_exact: true }];
+        CandidateValues { others_pass: false, prefixes }
+    }
+
+    fn of_pattern(text: &str, pattern: &Hir) -> Self {
+        match text {
+            ".*" => return CandidateValues { others_pass: true, prefixes: Vec::new() },
+            ".+" => return CandidateValues { others_pass: true, ..CandidateValues::of_value("") },
+            _ => {}
+        }
+        let starts = Extractor::new().limit_total(MAX_PREFIXES).extract(pattern);
+        let prefixes = match starts.literals() {
+            Some(starts) => starts
+                .iter()
+                .map(|start| ValuePrefix {
+                    start: start.as_bytes().into(),
+                    is_exact: start.is_exact(),
+                })
+                .collect(),
+            None => vec![ValuePrefix { start: Vec::new(), is_exact: false }],
+        };
+        CandidateValues { others_pass: false, prefixes }
+    }
+}
+
+fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
+    let config = syntax::Config::new().dot_matches_new_line(true);
+    let pattern =
+        syntax::parse_with(&format!("^(?:{pattern})$"), &config).map_err(|e| e.to_string())?;
+    // Each query compiles its patterns again. The lazy automaton is as quick as a complete one, which takes long to build.
+    // A search with capture groups would take memory for each group in each state.
+    let config = Regex::config().dfa(false).which_captures(WhichCaptures::Implicit);
+    let regex = Regex::builder()
+        .configure(config.nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))
+        .build_from_hir(&pattern)
+        .map_err(|error| match error.size_limit() {
+            Some(bytes) => format!(
+                "it takes more than the {bytes} bytes that one compiled expression may have: repeat less, or write [0-9A-Za-z_] for \\w"
+            ),
+            None => error.to_string(),
+        })?;
+    Ok((regex, pattern))
+}
+
+impl fmt::Display for Matcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let op = match self.op {
+            MatchOp::Equal => "=",
+            MatchOp::NotEqual => "!=",
+            MatchOp::Regex => "=~",
+            MatchOp::NotRegex => "!~",
+        };
+        write!(f, "{}{op}{:?}", self.name, self.value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matcher(op: MatchOp, value: &str) -> Matcher {
+        Matcher::new("a", op, value).expect("valid")
+    }
+
+    #[test]
+    fn regexes_are_anchored() {
+        let m = matcher(MatchOp::Regex, "ab|cd");
+        assert!(m.matches("ab") && m.matches("cd"));
+        assert!(!m.matches("xab") && !m.matches("cdx") && !m.matches(""));
+        assert!(matcher(MatchOp::Regex, ".*").matches("two\nlines"));
+        assert!(matcher(MatchOp::NotRegex, "ab").matches("abc"));
+    }
+
+    #[test]
+    fn broken_regex_names_the_matcher() {
+        let e = Matcher::new("svc", MatchOp::Regex, "(").expect_err("unclosed");
+        assert!(e.to_string().starts_with("invalid regular expression in matcher svc=~\"(\""));
+    }
+
+    #[test]
+    fn candidates_are_the_values_that_a_matcher_treats_unlike_others() {
+        let candidates = |op, value: &str| {
+            let candidates = matcher(op, value).candidates;
+            let prefix = |prefix: ValuePrefix| {
+                let start = String::from_utf8(prefix.start).expect("whole characters");
+                if prefix.is_exact { start } else { start + "…" }
+            };
+            let prefixes: Vec<_> = candidates.prefixes.into_iter().map(prefix).collect();
+            (candidates.others_pass, prefixes.join(" "))
+        };
+        let regex = |value| candidates(MatchOp::Regex, value);
+        assert_eq!(candidates(MatchOp::Equal, "a"), (false, "a".into()));
+        assert_eq!(candidates(MatchOp::NotEqual, "a"), (true, "a".into()));
+        assert_eq!(regex("cart|GET /a|b(c|d)?"), (false, "cart GET /a bc bd b".into()));
+        assert_eq!(candidates(MatchOp::NotRegex, "a|b"), (true, "a b".into()));
+        assert_eq!(regex("GET /.*"), (false, "GET /…".into()));
+        assert_eq!(regex("(?i)ab"), (false, "AB Ab aB ab".into()));
+        assert_eq!(regex(".*x"), (false, "…".into()));
+        assert_eq!(regex(".*"), (true, "".into()));
+        assert_eq!(candidates(MatchOp::NotRegex, ".+"), (false, "".into()));
+        assert_eq!(matcher(MatchOp::Regex, ".+").candidates.prefixes.len(), 1);
+    }
+
+    #[test]
+    fn a_matcher_gives_all_other_values_the_same_result() {
+        let patterns = [
+            "a",
+            "a|b",
+            "^a$",
+            "a$|b^",
+            "(?i)ab|c",
+            "a.*|ab",
+            "[ab]+",
+            "(a|b)c?",
+            "",
+            ".+",
+            ".*",
+            "a{2,}",
+            "é|è",
+            "[à-ü]",
+            r"\bab\b|\Bb",
+            "(?m)a$",
+            "a??b",
+            "(?s-u:a)",
+            r"[^\s\S]",
+            "b|",
+            "(?x) a b ",
+        ];
+        let values = [
+            "", "a", "b", "c", "ab", "AB", "aB", "ac", "bc", "aa", "aab", "abc", "é", "è", "ü",
+            "a\n", "a\nb",
+        ];
+        for pattern in patterns {
+            for op in [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex] {
+                let m = matcher(op, pattern);
+                let asked = |value: &str| {
+                    m.candidates.prefixes.iter().any(|prefix| {
+                        if prefix.is_exact {
+                            value.as_bytes() == prefix.start
+                        } else {
+                            value.as_bytes().starts_with(&prefix.start)
+                        }
+                    })
+                };
+                for value in values.into_iter().filter(|value| !asked(value)) {
+                    assert_eq!(m.matches(value), m.candidates.others_pass, "{m} of {value:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_pattern_with_too_many_values_has_shorter_prefixes() {
+        let values: Vec<String> = (0..=MAX_PREFIXES).map(|n| format!("{n:04}-service")).collect();
+        let few = matcher(MatchOp::Regex, &values[1..].join("|")).candidates.prefixes;
+        assert!(few.len() == MAX_PREFIXES && few.iter().all(|prefix| prefix.is_exact));
+        let many = matcher(MatchOp::Regex, &values.join("|")).candidates.prefixes;
+        let within = |value: &&String| many.iter().any(|s| value.as_bytes().starts_with(&s.start));
+        assert_eq!(values.iter().filter(within).count(), values.len());
+    }
+}

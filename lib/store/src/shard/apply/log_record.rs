@@ -1,0 +1,201 @@
+//! The encoding of commands as records of the shard's log. The messages of edges have the encoding of [`message`], and
+//! the other commands use the kinds that it leaves free.
+
+use bytes::Bytes;
+use tributary_journal::message::{self, RECORD_V1};
+use tributary_model::codec::{DecodeError, Reader, Writer};
+
+use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
+use crate::delete::DeleteCommand;
+use crate::expire_series::ExpireSeries;
+use crate::family::RetentionCutoffs;
+
+const SET_RETENTION: u8 = 4;
+const DELETE: u8 = 5;
+const DATA_REPLACED: u8 = 7;
+const EXPIRE_SERIES: u8 = 8;
+const EXPIRE_PRODUCERS: u8 = 9;
+const RULE_SAMPLES: u8 = 11;
+const RULE_DELETE: u8 = 12;
+
+pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
+    let mut w = Writer::new();
+    w.u8(RECORD_V1);
+    match &command.command {
+        ShardCommand::FromEdge(message) => {
+            return message::encode_received(message, command.received_ms);
+        }
+        ShardCommand::SetRetention(SetRetention { tenant, cutoffs }) => {
+            w.u8(SET_RETENTION);
+            w.str(tenant);
+            cutoffs.write(&mut w);
+        }
+        ShardCommand::DeleteCommand(delete) => {
+            w.u8(DELETE);
+            delete.encode(&mut w);
+        }
+        ShardCommand::DataReplaced => w.u8(DATA_REPLACED),
+        ShardCommand::ExpireSeries(expired) => {
+            w.u8(EXPIRE_SERIES);
+            expired.encode(&mut w);
+        }
+        ShardCommand::ExpireProducers { until_ms } => {
+            w.u8(EXPIRE_PRODUCERS);
+            w.signed(*until_ms);
+        }
+        ShardCommand::FromEvaluator { epoch, write: RuleWrite::Samples(payload) } => {
+            w.u8(RULE_SAMPLES);
+            w.varint(*epoch);
+            w.signed(command.received_ms);
+            message::compress(payload, &mut w);
+        }
+        ShardCommand::FromEvaluator { epoch, write: RuleWrite::Delete(delete) } => {
+            w.u8(RULE_DELETE);
+            w.varint(*epoch);
+            delete.encode(&mut w);
+        }
+    }
+    w.into_bytes().into()
+}
+
+pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> {
+    let mut r = Reader::new(record);
+    match r.u8()? {
+        RECORD_V1 => {}
+        other => return Err(DecodeError::UnknownVersion(other)),
+    }
+    let command = match r.u8()? {
+        SET_RETENTION => {
+            let tenant = r.str()?.to_owned();
+            SetRetention { tenant, cutoffs: RetentionCutoffs::read(&mut r)? }.into()
+        }
+        DELETE => DeleteCommand::decode(&mut r)?.into(),
+        DATA_REPLACED => ShardCommand::DataReplaced,
+        EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
+        EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
+        RULE_SAMPLES => {
+            let (epoch, received_ms) = (r.varint()?, r.signed()?);
+            let write = RuleWrite::Samples(message::decompress(record, &mut r)?);
+            let command = ShardCommand::FromEvaluator { epoch, write };
+            return Ok(TimestampedCommand { command, received_ms });
+        }
+        RULE_DELETE => {
+            let epoch = r.varint()?;
+            let write = RuleWrite::Delete(DeleteCommand::decode(&mut r)?);
+            ShardCommand::FromEvaluator { epoch, write }
+        }
+        _ => {
+            let (message, received_ms) = message::decode_received(record)?;
+            return Ok(TimestampedCommand { command: message.into(), received_ms });
+        }
+    };
+    r.finish()?;
+    Ok(command.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::{GroupId, SeriesId, Tenant, codec};
+    use tributary_proto::{
+        BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    };
+
+    use super::*;
+    use crate::delete::{DeleteId, TimeRange};
+
+    fn timestamped_commands() -> [TimestampedCommand; 9] {
+        let received_ms = 1_700_000_000_000;
+        commands().map(|command| match command {
+            // Only batches store the time at which they were received.
+            ShardCommand::FromEdge(ProducerMessage::Batch(_)) => {
+                TimestampedCommand { command, received_ms }
+            }
+            command => command.into(),
+        })
+    }
+
+    fn commands() -> [ShardCommand; 9] {
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let cutoffs = RetentionCutoffs { raw_ms: 3, minutes_ms: -1, hours_ms: 0, exemplars_ms: 1 };
+        let batch = DeltaBatch {
+            producer,
+            shard: ShardId(3),
+            seq: Seq(300),
+            digest: Digest(5),
+            watermark_ms: 10_000,
+            payload: Bytes::from_static(b"content"),
+        };
+        [
+            ProducerMessage::Watermark { producer, after: Seq(7), watermark_ms: -1 }.into(),
+            ProducerMessage::Batch(batch).into(),
+            ProducerMessage::Close { producer }.into(),
+            ProducerMessage::Exemplars { producer, payload: Bytes::from_static(b"spans") }.into(),
+            SetRetention { tenant: "shop".into(), cutoffs }.into(),
+            DeleteCommand {
+                id: DeleteId(7),
+                tenant: Tenant::new("shop").expect("valid"),
+                groups: vec![GroupId(1)],
+                series: vec![SeriesId(2)],
+                range: TimeRange { from_ms: i64::MIN, to_ms: 3 },
+            }
+            .into(),
+            ShardCommand::DataReplaced,
+            ExpireSeries {
+                tenant: Tenant::new("shop").expect("valid"),
+                groups: vec![GroupId(1)],
+                series: vec![SeriesId(2)],
+                until_ms: 3,
+                after: Some(0),
+            }
+            .into(),
+            ShardCommand::ExpireProducers { until_ms: -1 },
+        ]
+    }
+
+    #[test]
+    fn commands_round_trip() {
+        for entry in timestamped_commands() {
+            assert_eq!(decode(&encode(&entry)), Ok(entry));
+        }
+    }
+
+    #[test]
+    fn a_long_batch_is_compressed_and_round_trips() {
+        let [_, batch, ..] = timestamped_commands();
+        let ShardCommand::FromEdge(ProducerMessage::Batch(short)) = &batch.command else {
+            unreachable!("the second command is a batch")
+        };
+        let payload = Bytes::from("GET /cart, shop, eu-west-1; ".repeat(100));
+        let long = TimestampedCommand {
+            command: ProducerMessage::Batch(DeltaBatch { payload, ..short.clone() }).into(),
+            received_ms: batch.received_ms,
+        };
+        let record = encode(&long);
+        assert!(record.len() < 200, "{}", record.len());
+        assert_eq!(decode(&record), Ok(long));
+        for len in 0..record.len() {
+            assert!(decode(&record.slice(..len)).is_err(), "cut to {len}");
+        }
+    }
+
+    #[test]
+    fn the_bytes_are_pinned() {
+        let producer = format!("{}{}", "01".repeat(16), "02".repeat(8));
+        let hex = |entry: &TimestampedCommand| -> String {
+            codec::hex(&encode(entry)).replace(&producer, " producer ")
+        };
+        assert_eq!(timestamped_commands().each_ref().map(hex), PINNED);
+    }
+
+    const PINNED: [&str; 9] = [
+        "0101 producer 0701",
+        "0102 producer ac0203a09c0180a0abfef9620500000000000000000000000000000000636f6e74656e74",
+        "010a producer ",
+        "0106 producer 7370616e73",
+        "01040473686f7006010002",
+        "0105070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000",
+        "0107",
+        "01080473686f70060101010000000000000000000000000000000102000000000000000000000000000000",
+        "010901",
+    ];
+}

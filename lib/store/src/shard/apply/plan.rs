@@ -1,0 +1,481 @@
+//! The pure half of apply: computes how the commands of an entry change a shard's state, without changing it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tributary_model::{GroupId, Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
+use tributary_proto::{
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
+    ShardId,
+};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
+use crate::delete::{DeleteCommand, DeleteId, TimeRange};
+use crate::expire_series::ExpireSeries;
+use crate::family::commit::{ExpiredProducers, ProducerState};
+use crate::family::tombstone::Tombstone;
+use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::head::HeadBatch;
+use crate::shard::model::producers::{Decision, Producers, decide};
+use crate::shard::model::tombstones::TombstoneSet;
+
+/// The producer whose last number is the epoch of the newest evaluator of rules. It is closed and has no watermark, so no query
+/// waits for it, and it never expires.
+const EVALUATOR: ProducerId = ProducerId { edge: EdgeId([0xff; 16]), boot: BootId([0xff; 8]) };
+
+/// The part of a shard's state that decides what a command does.
+#[derive(Clone, Copy)]
+pub(crate) struct ApplyContext<'a> {
+    pub(crate) shard: ShardId,
+    pub(crate) shards: u16,
+    pub(crate) producers: &'a Producers,
+    pub(crate) cutoffs: &'a CutoffsByTenant,
+    pub(crate) tombstones: &'a TombstoneSet,
+    pub(crate) active_series: &'a ActiveSeriesCache,
+    /// Number of entries applied, including the one of these commands.
+    pub(crate) applied: u64,
+    /// Whether an operator has skipped the entry. Its batches then count as applied, so that edges do not send them again, but
+    /// their content is not read. Its other commands have no effect.
+    pub(crate) is_skipped: bool,
+}
+
+/// How the commands of an entry change a shard's state.
+#[derive(Debug, Default)]
+pub(crate) struct StateChange {
+    /// The reply to each command, in order.
+    pub(crate) answers: Vec<Result<Ack, ProposeError>>,
+    /// The applied batches that are not empty.
+    pub(crate) batches: Vec<HeadBatch>,
+    /// The new state of each producer whose state changed.
+    pub(crate) producers: BTreeMap<ProducerId, ProducerState>,
+    /// Expired producers, whose state is removed. One that has sent a message since is also in `producers`.
+    pub(crate) removed_producers: BTreeSet<ProducerId>,
+    pub(crate) expired_producers: Option<ExpiredProducers>,
+    /// The new cutoffs of each tenant whose cutoffs moved.
+    pub(crate) cutoffs: BTreeMap<Tenant, RetentionCutoffs>,
+    pub(crate) tombstones: Vec<Tombstone>,
+    /// Tenants of which every series without data after this time has expired, so that older sample counts can go.
+    pub(crate) expired_counts: Vec<(Tenant, i64)>,
+    /// Whether the shard's data was replaced, while its producers continue.
+    pub(crate) was_replaced: bool,
+    /// Number of samples that were dropped because their time is before the tenant's cutoff.
+    pub(crate) samples_expired: u64,
+    /// Number of samples that were dropped because their time is too far ahead.
+    pub(crate) samples_ahead: u64,
+    /// Number of samples that were dropped because the labels of their series exceed [`Limit::SERIES_BYTES`].
+    pub(crate) samples_too_large: u64,
+    /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
+    indexed_bytes: usize,
+}
+
+pub(crate) fn plan_apply(
+    context: ApplyContext<'_>,
+    commands: &[TimestampedCommand],
+) -> StateChange {
+    let mut change = StateChange::default();
+    for TimestampedCommand { command, received_ms } in commands {
+        let unavailable = |reason: &str| {
+            Err(ProposeError::Unavailable { shard: context.shard, reason: reason.into() })
+        };
+        let answer = match command {
+            _ if context.is_skipped && command.producer().is_none() => {
+                unavailable("an operator has skipped the entry")
+            }
+            // The proposer cannot see for how many days the labels of a batch count. The command is proposed again.
+            _ if change.indexed_bytes > Limit::INDEXED_BYTES.allowed => {
+                unavailable("the earlier batches of the entry have filled it")
+            }
+            ShardCommand::SetRetention(retention) => change.set_retention(context, retention),
+            ShardCommand::DeleteCommand(delete) => change.delete(context, delete),
+            ShardCommand::FromEdge(message) => change.apply_message(context, message, *received_ms),
+            ShardCommand::DataReplaced => change.data_replaced(context),
+            ShardCommand::ExpireSeries(expired) => change.expire_series(context, expired),
+            ShardCommand::ExpireProducers { until_ms } => {
+                change.expire_producers(context, *until_ms)
+            }
+            ShardCommand::FromEvaluator { epoch, write } => {
+                change.apply_rule_write(context, Seq(*epoch), write, *received_ms)
+            }
+        };
+        change.answers.push(answer);
+    }
+    change
+}
+
+impl StateChange {
+    fn apply_message(
+        &mut self,
+        context: ApplyContext<'_>,
+        message: &ProducerMessage,
+        received_ms: i64,
+    ) -> Result<Ack, ProposeError> {
+        let producer = message.producer();
+        let state = self.producer_state(context, producer);
+        if state.is_none() && self.is_expired(context, message) {
+            return Ok(Ack::ProducerClosed);
+        }
+        let decision = decide(state, self.was_replaced || context.producers.were_replaced, message);
+        let next = match decision {
+            Decision::Ack(ack) => return Ok(ack),
+            Decision::Apply(next) => next,
+        };
+        let read = match message {
+            _ if context.is_skipped => Ok(HeadBatch::default()),
+            ProducerMessage::Batch(batch) => self.read_batch(context, batch, received_ms),
+            ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
+            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => {
+                Ok(HeadBatch::default())
+            }
+        };
+        let shard = context.shard;
+        let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
+        batch.set_until(context.applied);
+        self.batches.extend((!batch.is_empty()).then_some(batch));
+        self.producers.insert(producer, next);
+        Ok(Ack::Applied)
+    }
+
+    fn apply_rule_write(
+        &mut self,
+        context: ApplyContext<'_>,
+        epoch: Seq,
+        write: &RuleWrite,
+        received_ms: i64,
+    ) -> Result<Ack, ProposeError> {
+        let newest = self.producer_state(context, EVALUATOR).map(|state| state.last);
+        if Some(epoch) < newest {
+            return Ok(Ack::ProducerClosed);
+        }
+        if Some(epoch) > newest {
+            let closed =
+                ProducerState { watermark_ms: i64::MIN, closed: true, ..Default::default() };
+            self.producers.insert(EVALUATOR, ProducerState { last: epoch, ..closed });
+        }
+        match write {
+            RuleWrite::Delete(delete) => self.delete(context, delete),
+            RuleWrite::Samples(payload) => {
+                let read = self.read_payload(context, payload, received_ms);
+                let shard = context.shard;
+                let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
+                batch.set_until(context.applied);
+                self.batches.extend((!batch.is_empty()).then_some(batch));
+                Ok(Ack::Applied)
+            }
+        }
+    }
+
+    fn set_retention(
+        &mut self,
+        context: ApplyContext<'_>,
+        retention: &SetRetention,
+    ) -> Result<Ack, ProposeError> {
+        let shard = context.shard;
+        let tenant = Tenant::new(&retention.tenant)
+            .map_err(|error| ProposeError::Malformed { shard, reason: error.to_string() })?;
+        let before = self.cutoffs_of(context, &tenant);
+        let moved = before.moved(retention.cutoffs);
+        if moved == before {
+            return Ok(Ack::Duplicate);
+        }
+        self.cutoffs.insert(tenant, moved);
+        Ok(Ack::Applied)
+    }
+
+    fn delete(
+        &mut self,
+        context: ApplyContext<'_>,
+        delete: &DeleteCommand,
+    ) -> Result<Ack, ProposeError> {
+        let cutoffs = self.cutoffs_of(context, &delete.tenant);
+        let is_known = |tombstone: &Tombstone| {
+            tombstone.is(delete.id)
+                && !tombstone.is_expired(self.cutoffs_of(context, &tombstone.delete.tenant))
+        };
+        if context.tombstones.iter().chain(&self.tombstones).any(is_known) {
+            return Ok(Ack::Duplicate);
+        }
+        let mut delete = delete.clone();
+        delete.groups.sort_unstable();
+        delete.series.sort_unstable();
+        let delete = Arc::new(delete);
+        let at = context.applied;
+        self.tombstones.push(Tombstone {
+            delete,
+            is_expired_series: false,
+            cutoffs,
+            at,
+            commit: None,
+        });
+        Ok(Ack::Applied)
+    }
+
+    fn expire_series(
+        &mut self,
+        context: ApplyContext<'_>,
+        expired: &ExpireSeries,
+    ) -> Result<Ack, ProposeError> {
+        let ExpireSeries { tenant, groups, series, until_ms, after } = expired;
+        // Other entries came between. They may have data of these series.
+        if after.is_some_and(|after| after + 1 != context.applied) {
+            return Ok(Ack::Duplicate);
+        }
+        let cutoffs = self.cutoffs_of(context, tenant);
+        // Counter sums are stored by month, so only whole months expire.
+        let to_ms = cutoffs.month_ms().min(TimePartition::Month.start(until_ms.saturating_add(1)));
+        if expired.series_refs() == 0 {
+            self.expired_counts.push((tenant.clone(), to_ms));
+            return Ok(Ack::Applied);
+        }
+        let (mut groups, mut series) = (groups.clone(), series.clone());
+        groups.sort_unstable();
+        series.sort_unstable();
+        // Tombstones of expired series are never looked up by id.
+        let (id, range) = (DeleteId(0), TimeRange { from_ms: i64::MIN, to_ms });
+        let delete = Arc::new(DeleteCommand { id, tenant: tenant.clone(), groups, series, range });
+        let at = context.applied;
+        self.tombstones.push(Tombstone {
+            delete,
+            is_expired_series: true,
+            cutoffs,
+            at,
+            commit: None,
+        });
+        Ok(Ack::Applied)
+    }
+
+    /// Expires closed producers up to `until_ms`, but never beyond the lowest watermark of a live producer: that edge
+    /// may still deliver batches of its earlier processes.
+    fn expire_producers(
+        &mut self,
+        context: ApplyContext<'_>,
+        until_ms: i64,
+    ) -> Result<Ack, ProposeError> {
+        let known = || {
+            let before = context.producers.iter().map(|(producer, _)| *producer);
+            let all: BTreeSet<_> = before.chain(self.producers.keys().copied()).collect();
+            all.into_iter()
+                .filter_map(|producer| Some((producer, self.producer_state(context, producer)?)))
+        };
+        let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark_ms);
+        let until_ms = live.fold(until_ms, i64::min);
+        let before = self.expired_producers.unwrap_or(context.producers.expired);
+        if until_ms <= before.until_ms {
+            return Ok(Ack::Duplicate);
+        }
+        let has_no_batch = |state: &ProducerState| state.last == Seq(0);
+        let has_watermark_or_no_data =
+            |state: &ProducerState| state.watermark_ms > i64::MIN || has_no_batch(state);
+        let is_expired = |state: &ProducerState| {
+            state.closed && has_watermark_or_no_data(state) && state.watermark_ms <= until_ms
+        };
+        let expired = known().filter(|(_, state)| is_expired(state));
+        let expired: Vec<_> =
+            expired.map(|(producer, state)| (producer, state.watermark_ms)).collect();
+        let watermarks = expired.iter().map(|(_, watermark_ms)| *watermark_ms);
+        let max_watermark_ms = watermarks.fold(before.max_watermark_ms, i64::max);
+        for (producer, _) in expired {
+            self.producers.remove(&producer);
+            self.removed_producers.insert(producer);
+        }
+        self.expired_producers = Some(ExpiredProducers { until_ms, max_watermark_ms });
+        Ok(Ack::Applied)
+    }
+
+    /// Whether a message comes from an expired producer, if the shard has no state for its producer: the message's
+    /// watermark is not above the limit up to which producers have expired.
+    fn is_expired(&self, context: ApplyContext<'_>, message: &ProducerMessage) -> bool {
+        let ExpiredProducers { until_ms, .. } =
+            self.expired_producers.unwrap_or(context.producers.expired);
+        let watermark_ms = match message {
+            ProducerMessage::Batch(batch) => batch.watermark_ms,
+            ProducerMessage::Watermark { watermark_ms, .. } => *watermark_ms,
+            ProducerMessage::Close { .. } | ProducerMessage::Exemplars { .. } => return false,
+        };
+        // A message without a watermark may come from a new producer: batches that an edge recovers after a crash have
+        // none.
+        watermark_ms > i64::MIN && watermark_ms <= until_ms
+    }
+
+    /// The producer's state after the commands planned so far.
+    fn producer_state<'a>(
+        &'a self,
+        context: ApplyContext<'a>,
+        producer: ProducerId,
+    ) -> Option<&'a ProducerState> {
+        let is_removed = self.removed_producers.contains(&producer);
+        let before = || context.producers.get(producer).filter(|_| !is_removed);
+        self.producers.get(&producer).or_else(before)
+    }
+
+    /// Marks every producer closed until its next message.
+    fn data_replaced(&mut self, context: ApplyContext<'_>) -> Result<Ack, ProposeError> {
+        self.was_replaced = true;
+        for (producer, state) in context.producers.iter() {
+            if !self.removed_producers.contains(producer) {
+                self.producers.entry(*producer).or_insert_with(|| state.clone());
+            }
+        }
+        self.producers.values_mut().for_each(|state| state.closed = true);
+        Ok(Ack::Applied)
+    }
+
+    /// The tenant's cutoffs after the commands planned so far.
+    fn cutoffs_of(&self, context: ApplyContext<'_>, tenant: &Tenant) -> RetentionCutoffs {
+        let cutoffs = self.cutoffs.get(tenant).or_else(|| context.cutoffs.get(tenant));
+        cutoffs.copied().unwrap_or_default()
+    }
+
+    fn read_batch(
+        &mut self,
+        context: ApplyContext<'_>,
+        batch: &DeltaBatch,
+        received_ms: i64,
+    ) -> Result<HeadBatch, String> {
+        if batch.shard != context.shard {
+            return Err(format!("the batch is for shard {}", batch.shard));
+        }
+        // Equal deltas always have equal bytes, so the digest of the bytes identifies the content.
+        let digest = Digest(xxh3_128(&batch.payload));
+        if digest != batch.digest {
+            return Err(format!(
+                "the batch states digest {}, but its content has {digest}",
+                batch.digest
+            ));
+        }
+        self.read_payload(context, &batch.payload, received_ms)
+    }
+
+    fn read_payload(
+        &mut self,
+        context: ApplyContext<'_>,
+        payload: &[u8],
+        received_ms: i64,
+    ) -> Result<HeadBatch, String> {
+        // Series are assigned to shards in the same way as groups.
+        let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
+        let mut expired = 0;
+        let (mut ahead, mut too_large) = (0, 0);
+        let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
+        let head_batch =
+            HeadBatch::read(payload, is_home, context.active_series, |tenant, labels, points| {
+                // Only this series is dropped: a refused batch would hold up the data of other tenants.
+                if Limit::SERIES_BYTES.check(labels.len()).is_err() {
+                    too_large += points.len() as u64;
+                    return &[];
+                }
+                let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
+                let first = until(self.cutoffs_of(context, tenant).raw_ms);
+                let end = until(latest_ms).max(first);
+                expired += first as u64;
+                ahead += (points.len() - end) as u64;
+                &points[first..end]
+            });
+        let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
+        self.indexed_bytes += indexed_bytes;
+        self.samples_too_large += too_large;
+        self.samples_expired += expired;
+        self.samples_ahead += ahead;
+        Ok(head_batch)
+    }
+}
+
+fn read_exemplars(context: ApplyContext<'_>, payload: &[u8]) -> Result<HeadBatch, String> {
+    Limit::BATCH_BYTES.check(payload.len()).map_err(|error| error.to_string())?;
+    let exemplars = decode_exemplars(payload).map_err(|error| error.to_string())?;
+    let mut groups = exemplars.values().flat_map(BTreeMap::keys);
+    if groups.any(|id| id.shard(context.shards) != context.shard.0) {
+        return Err("some exemplars belong to groups of another shard".into());
+    }
+    Ok(HeadBatch::of_exemplars(exemplars))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use tributary_model::{
+        Delta, DeltaSet, Group, GroupContent, Labels, Layout, SampleValue, SeriesContent, SeriesId,
+        Tenant, WindowEnd,
+    };
+    use tributary_proto::DAY_MS;
+
+    use super::*;
+
+    /// Proposes a batch with one window to one of two shards: the group's own, or the other.
+    fn propose(end_ms: i64, to_own_shard: bool) -> Result<Ack, ProposeError> {
+        propose_with(Layout::default(), end_ms, to_own_shard)
+    }
+
+    fn propose_with(layout: Layout, end_ms: i64, to_own_shard: bool) -> Result<Ack, ProposeError> {
+        let tenant = Tenant::default();
+        let group = Group { service: "cart".into(), ..Group::default() };
+        let id = group.id(&tenant);
+        let windows = [(WindowEnd(end_ms), Delta::empty(&layout))].into();
+        let mut deltas = DeltaSet::default();
+        let of_layout = deltas.tenant(&tenant).layout(layout.id(), &layout);
+        of_layout.groups.insert(id, GroupContent { group, windows });
+        let shard = ShardId(if to_own_shard { id.shard(2) } else { 1 - id.shard(2) });
+        let mut change = plan(&deltas, shard, 2);
+        assert_eq!(change.batches.is_empty(), change.answers[0].is_err());
+        change.answers.remove(0)
+    }
+
+    fn plan(deltas: &DeltaSet, shard: ShardId, shards: u16) -> StateChange {
+        let message = ProducerMessage::Batch(DeltaBatch {
+            producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
+            shard,
+            seq: Seq(1),
+            digest: Digest(deltas.digest()),
+            watermark_ms: 0,
+            payload: Bytes::from(deltas.encode()),
+        });
+        let context = ApplyContext {
+            shard,
+            shards,
+            producers: &Producers::default(),
+            cutoffs: &CutoffsByTenant::new(),
+            tombstones: &TombstoneSet::default(),
+            active_series: &ActiveSeriesCache::default(),
+            applied: 1,
+            is_skipped: false,
+        };
+        plan_apply(context, &[ShardCommand::from(message).into()])
+    }
+
+    /// Plans a batch whose series have a label of this length, and a sample on each of some days.
+    fn plan_series(series: usize, label_bytes: usize, days: i64) -> StateChange {
+        let (tenant, mut deltas) = (Tenant::default(), DeltaSet::default());
+        for number in 0..series {
+            let labels =
+                Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
+            let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue(0))).collect();
+            let id = SeriesId::of(&tenant, &labels);
+            deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
+        }
+        plan(&deltas, ShardId(0), 1)
+    }
+
+    #[test]
+    fn a_shard_checks_the_sizes_that_a_stolen_edge_may_ignore() {
+        let refusal = |mut change: StateChange| change.answers.remove(0).unwrap_err().to_string();
+        assert_eq!(plan_series(1, 60_000, 366).answers, [Ok(Ack::Applied)]);
+        assert!(refusal(plan_series(8, 60_000, 366)).contains("indexed_bytes"));
+        assert!(refusal(plan_series(1200, 60_000, 1)).contains("batch_bytes"));
+        assert!(refusal(plan_series(1, 1, 40_000)).contains("indexed_bytes"));
+        let too_long = plan_series(2, 2 << 20, 360);
+        assert_eq!(
+            (&too_long.answers[..], too_long.samples_too_large),
+            (&[Ok(Ack::Applied)][..], 720)
+        );
+        assert!(propose_with(Layout::explicit(1, vec![]).unwrap(), 20_000, true).is_err());
+    }
+
+    #[test]
+    fn a_batch_is_applied_as_a_whole_or_rejected_with_the_reason() {
+        assert_eq!(propose(20_000, true), Ok(Ack::Applied));
+        let reason = |answer: Result<Ack, ProposeError>| answer.unwrap_err().to_string();
+        assert!(reason(propose(20_000, false)).contains("of another shard"));
+        assert!(reason(propose(20_001, true)).contains("its layout does not have it"));
+    }
+}

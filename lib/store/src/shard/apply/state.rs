@@ -1,0 +1,275 @@
+//! A shard's state in memory: the view that queries read, and what the next checkpoint has to write.
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use tributary_journal::disk::Snapshot;
+use tributary_model::Tenant;
+use tributary_model::codec::DecodeError;
+use tributary_proto::ProducerId;
+
+use crate::delete::DeleteCommand;
+use crate::family::commit::CheckpointRow;
+use crate::log_position::Leader;
+use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
+use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
+use crate::shard::model::head::{IndexEntry, TenantBatch};
+use crate::shard::model::ingested_samples::remove_counts_until;
+use crate::shard::model::options::ShardOptions;
+use crate::shard::model::view::View;
+
+pub(crate) struct ShardState {
+    pub(crate) view: View,
+    active_series: ActiveSeriesCache,
+    /// Changes since the last checkpoint began.
+    changed: Changed,
+    /// Changes of the checkpoint in progress, and of earlier ones that failed.
+    frozen: Changed,
+    /// Number of entries that the checkpoint in progress contains.
+    frozen_until: u64,
+    /// Number of entries that the last durable checkpoint contains.
+    written_until: u64,
+    /// The leader that proposed the last applied entry.
+    pub(crate) leader: Leader,
+}
+
+/// The outcome of an entry.
+#[derive(Debug)]
+pub(crate) struct Applied {
+    /// The answer to each command.
+    pub(crate) answers: Vec<Answer>,
+    pub(crate) samples_expired: u64,
+    pub(crate) samples_ahead: u64,
+    pub(crate) samples_too_large: u64,
+}
+
+/// Metadata that no durable checkpoint contains yet.
+#[derive(Debug, Default)]
+struct Changed {
+    producers: BTreeSet<ProducerId>,
+    cutoffs: BTreeSet<Tenant>,
+    was_replaced: bool,
+    has_expired_producers: bool,
+}
+
+impl ShardState {
+    pub(crate) fn new(view: View, leader: Leader) -> Self {
+        let (frozen_until, written_until) = (view.applied, view.applied);
+        let (changed, frozen) = (Changed::default(), Changed::default());
+        ShardState {
+            view,
+            active_series: ActiveSeriesCache::default(),
+            changed,
+            frozen,
+            frozen_until,
+            written_until,
+            leader,
+        }
+    }
+
+    pub(crate) fn apply_context(&self, options: &ShardOptions) -> ApplyContext<'_> {
+        let View { producers, cutoffs, deletes: tombstones, .. } = &self.view;
+        let ShardOptions { shard, shards, .. } = *options;
+        let (active_series, applied) = (&self.active_series, self.view.applied + 1);
+        let is_skipped = false;
+        ApplyContext {
+            shard,
+            shards,
+            producers,
+            cutoffs,
+            tombstones,
+            active_series,
+            applied,
+            is_skipped,
+        }
+    }
+
+    /// Applies the next entry of the log. Its outcome depends on this state and the entry only. After an error or a panic, the state
+    /// must not be used any more.
+    pub(crate) fn apply_entry(
+        &mut self,
+        options: &ShardOptions,
+        entry: &LogEntry,
+        is_skipped: bool,
+    ) -> Result<Applied, DecodeError> {
+        let plan = || {
+            let commands = match &entry.content {
+                EntryContent::Commands(commands) => decode_commands(commands)?,
+                EntryContent::Blank | EntryContent::Membership(_) => Vec::new(),
+            };
+            Ok(plan_apply(ApplyContext { is_skipped, ..self.apply_context(options) }, &commands))
+        };
+        let mut change = if is_skipped {
+            // If even the numbers of its batches cannot be applied, the entry has no effect at all.
+            catch_unwind(AssertUnwindSafe(plan)).ok().and_then(Result::ok).unwrap_or_default()
+        } else {
+            plan()?
+        };
+        let answers = std::mem::take(&mut change.answers);
+        let StateChange { samples_expired, samples_ahead, samples_too_large, .. } = change;
+        self.change(change);
+        self.view.applied += 1;
+        self.leader = entry.leader;
+        Ok(Applied { answers, samples_expired, samples_ahead, samples_too_large })
+    }
+
+    fn change(&mut self, change: StateChange) {
+        if change.was_replaced {
+            Arc::make_mut(&mut self.view.producers).were_replaced = true;
+            self.changed.was_replaced = true;
+        }
+        if let Some(expired) = change.expired_producers {
+            let known = Arc::make_mut(&mut self.view.producers);
+            known.expired = expired;
+            self.changed.has_expired_producers = true;
+            for producer in change.removed_producers {
+                known.remove(producer);
+                self.changed.producers.insert(producer);
+            }
+        }
+        if !change.producers.is_empty() {
+            let known = Arc::make_mut(&mut self.view.producers);
+            for (producer, state) in change.producers {
+                known.insert(producer, state);
+                self.changed.producers.insert(producer);
+            }
+        }
+        let mut affected_tenants = BTreeSet::new();
+        if !change.cutoffs.is_empty() {
+            let by_tenant = Arc::make_mut(&mut self.view.cutoffs);
+            for (tenant, cutoffs) in change.cutoffs {
+                by_tenant.insert(tenant.clone(), cutoffs);
+                affected_tenants.insert(tenant.clone());
+                self.changed.cutoffs.insert(tenant);
+            }
+        }
+        for tombstone in change.tombstones {
+            if tombstone.is_expired_series {
+                let DeleteCommand { groups, series, .. } = &*tombstone.delete;
+                let ids = groups.iter().map(|id| id.0).chain(series.iter().map(|id| id.0));
+                ids.for_each(|id| self.active_series.remove(id));
+            }
+            affected_tenants.insert(tombstone.delete.tenant.clone());
+            Arc::make_mut(&mut self.view.deletes).push(tombstone);
+        }
+        for tenant in affected_tenants {
+            let cutoffs = self.view.cutoffs(&tenant);
+            Arc::make_mut(&mut self.view.deletes).remove_expired(&tenant, cutoffs);
+        }
+        for (tenant, until_ms) in change.expired_counts {
+            remove_counts_until(Arc::make_mut(&mut self.view.ingested), &tenant, until_ms);
+            // Marks the tenant as changed, for the next checkpoint.
+            self.changed.cutoffs.insert(tenant);
+        }
+        for batch in change.batches {
+            for (tenant, of_tenant) in batch.tenants() {
+                self.register(tenant, of_tenant);
+            }
+            self.view.head.push(batch, self.frozen_until, &self.view.deletes);
+        }
+    }
+
+    /// Updates the sample counts, the active series and the layouts from a batch.
+    fn register(&mut self, tenant: &Tenant, of_tenant: &TenantBatch) {
+        #[cfg(feature = "testing")]
+        assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
+        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
+        for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
+            self.active_series.insert(series_ref.id(), day);
+        }
+        for of_layout in &of_tenant.layouts {
+            let key = (tenant.clone(), of_layout.id);
+            if !self.view.layouts.contains_key(&key) {
+                Arc::make_mut(&mut self.view.layouts).insert(key, of_layout.layout.clone());
+            }
+        }
+    }
+
+    /// Whether a checkpoint has nothing to write. Entries that changed nothing count too, since the checkpoint row
+    /// records how many were applied.
+    pub(crate) fn is_checkpointed(&self) -> bool {
+        self.written_until == self.view.applied
+    }
+
+    /// Size of the data that no checkpoint contains, not even the one in progress.
+    pub(crate) fn unwritten_bytes(&self) -> usize {
+        self.view.head.bytes_behind(self.frozen_until)
+    }
+
+    /// Whether rows have expired since the last checkpoint. The writer gets the new cutoffs with the next one, and can
+    /// delete the rows then.
+    pub(crate) fn has_expired_rows(&self) -> bool {
+        let View { catalogue, cutoffs, .. } = &self.view;
+        !self.changed.cutoffs.is_empty()
+            && (catalogue.months_gone(cutoffs).next().is_some()
+                || catalogue.months_of_samples_gone(cutoffs).next().is_some()
+                || catalogue.days_of_exemplars_gone(cutoffs).next().is_some())
+    }
+
+    /// Starts a checkpoint: returns all that it has to write.
+    pub(crate) fn freeze(&mut self) -> CheckpointInput {
+        let Changed { mut producers, mut cutoffs, was_replaced, has_expired_producers } =
+            std::mem::take(&mut self.changed);
+        // `frozen` still holds the changes of a checkpoint that failed.
+        self.frozen.producers.append(&mut producers);
+        self.frozen.cutoffs.append(&mut cutoffs);
+        self.frozen.was_replaced |= was_replaced;
+        self.frozen.has_expired_producers |= has_expired_producers;
+        self.frozen_until = self.view.applied;
+        let View { producers: known, cutoffs, .. } = &self.view;
+        let changed = self.frozen.producers.iter();
+        let producers = changed.map(|id| (*id, known.get(*id).cloned())).collect();
+        let moved = self.frozen.cutoffs.iter();
+        let moved = moved.filter_map(|tenant| Some((tenant.clone(), *cutoffs.get(tenant)?)));
+        CheckpointInput {
+            cutoffs: moved.collect(),
+            producers,
+            head: self.view.head.clone(),
+            all_cutoffs: self.view.cutoffs.clone(),
+            deletes: self.view.deletes.clone(),
+            ingested: self.view.ingested.clone(),
+            was_replaced: self.frozen.was_replaced,
+            expired_producers: self
+                .frozen
+                .has_expired_producers
+                .then_some(self.view.producers.expired),
+            applied: self.view.applied,
+            leader: self.leader,
+        }
+    }
+
+    /// Ends a checkpoint that is durable now. `snapshot` contains it.
+    pub(crate) fn checkpoint_written(
+        &mut self,
+        WrittenCheckpoint { row, series_refs, cleared }: WrittenCheckpoint,
+        snapshot: Arc<dyn Snapshot>,
+        catalogue: Arc<Catalogue>,
+    ) {
+        self.drop_written(row);
+        self.frozen = Changed::default();
+        self.active_series.rotate(series_refs);
+        if self.view.deletes.iter().any(|tombstone| tombstone.is_done(cleared)) {
+            Arc::make_mut(&mut self.view.deletes).remove_cleared(cleared);
+        }
+        self.set_snapshot(snapshot, catalogue);
+    }
+
+    /// Drops the entries from the head that a checkpoint has written as rows.
+    pub(crate) fn drop_written(&mut self, row: CheckpointRow) {
+        self.written_until = row.applied;
+        self.view.head.drop_until(row.applied);
+        if self.view.deletes.fresh().next().is_some() {
+            Arc::make_mut(&mut self.view.deletes).written(row);
+        }
+    }
+
+    /// Replaces the snapshot that queries read.
+    pub(crate) fn set_snapshot(&mut self, snapshot: Arc<dyn Snapshot>, catalogue: Arc<Catalogue>) {
+        self.view.snapshot = snapshot;
+        self.view.catalogue = catalogue;
+    }
+}

@@ -1,0 +1,181 @@
+//! A catalogue of where a shard has rows. Queries read nothing else, and the writer finds in it what to compact.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use tributary_journal::disk::{self, FamilyId, Snapshot};
+use tributary_model::Tenant;
+
+use crate::family::blocks::BlockKey;
+use crate::family::commit::checkpoint_of;
+use crate::family::exemplars::ExemplarKey;
+use crate::family::index::{PartKey, SeriesKind};
+use crate::family::recent::RecentRows;
+use crate::family::samples::SampleKey;
+use crate::family::{
+    self, CutoffsByTenant, DAY, Day, KeyReader, Tier, TimePartition, after_key, after_prefix,
+};
+use crate::index::Directory;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Catalogue {
+    pub(crate) recent_rows: BTreeMap<RecentRows, RecentRunCount>,
+    /// Months with blocks, by their start.
+    pub(crate) months: BTreeSet<(Tenant, Tier, i64)>,
+    pub(crate) months_of_samples: BTreeSet<(Tenant, i64)>,
+    pub(crate) days_of_exemplars: BTreeSet<(Tenant, i64)>,
+    /// The parts of the label index, with the number of series in each.
+    pub(crate) parts: BTreeMap<PartKey, u32>,
+}
+
+/// How many rows lie in one set of recent rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RecentRunCount {
+    /// Number of checkpoints that added rows since the rows were last merged.
+    pub(crate) commits: u32,
+    /// The last of these checkpoints.
+    pub(crate) last: u64,
+}
+
+impl Catalogue {
+    /// Reads the catalogue from a snapshot, with one lookup for each partition instead of a scan of all rows.
+    pub(crate) async fn of(snapshot: &dyn Snapshot) -> disk::Result<Self> {
+        let mut catalogue = Catalogue::default();
+        visit_prefixes(snapshot, family::RECENT, |key, _| {
+            let (recent, _, last) = RecentRows::decode(key)?;
+            let prefix = recent.prefix().done();
+            // The number of checkpoints is unknown, so assume that the rows need merging.
+            let run_count = RecentRunCount { commits: u32::MAX, last: checkpoint_of(last) };
+            catalogue.recent_rows.insert(recent, run_count);
+            Some(prefix)
+        })
+        .await?;
+        for family in [family::BLOCKS, family::ROLLUPS] {
+            visit_prefixes(snapshot, family, |key, _| {
+                let (tenant, mut r) = KeyReader::tenant(key)?;
+                let (tier, month_ms) = (Tier::of_tag(r.u8()?)?, r.time()?);
+                let prefix = BlockKey::of_month(&tenant, tier, month_ms).done();
+                catalogue.months.insert((tenant, tier, month_ms));
+                Some(prefix)
+            })
+            .await?;
+        }
+        visit_prefixes(snapshot, family::SAMPLES, |key, _| {
+            let (tenant, mut r) = KeyReader::tenant(key)?;
+            let month_ms = r.time()?;
+            let prefix = SampleKey::of_month(&tenant, month_ms).done();
+            catalogue.months_of_samples.insert((tenant, month_ms));
+            Some(prefix)
+        })
+        .await?;
+        visit_prefixes(snapshot, family::EXEMPLARS, |key, _| {
+            let (tenant, mut r) = KeyReader::tenant(key)?;
+            let day_ms = r.time()?;
+            let prefix = ExemplarKey::of_day(&tenant, day_ms).done();
+            catalogue.days_of_exemplars.insert((tenant, day_ms));
+            Some(prefix)
+        })
+        .await?;
+        visit_prefixes(snapshot, family::INDEX, |key, value| {
+            let part = PartKey::decode(key)?;
+            let prefix = part.prefix().done();
+            // A damaged part is reported when a query searches it.
+            let series_refs =
+                Directory::decode(value).map_or(0, |directory| directory.series_refs());
+            catalogue.parts.insert(part, series_refs);
+            Some(prefix)
+        })
+        .await?;
+        Ok(catalogue)
+    }
+
+    /// Months whose rows have expired in a tier, but still exist.
+    pub(crate) fn months_gone<'a>(
+        &'a self,
+        cutoffs: &'a CutoffsByTenant,
+    ) -> impl Iterator<Item = &'a (Tenant, Tier, i64)> {
+        self.months.iter().filter(|(tenant, tier, month_ms)| {
+            let cutoffs = cutoffs.get(tenant);
+            cutoffs.is_some_and(|cutoffs| {
+                TimePartition::Month.end(*month_ms) <= cutoffs.gone_ms(*tier)
+            })
+        })
+    }
+
+    pub(crate) fn months_of_samples_gone<'a>(
+        &'a self,
+        cutoffs: &'a CutoffsByTenant,
+    ) -> impl Iterator<Item = &'a (Tenant, i64)> {
+        self.months_of_samples.iter().filter(|(tenant, month_ms)| {
+            let cutoffs = cutoffs.get(tenant);
+            cutoffs.is_some_and(|cutoffs| TimePartition::Month.end(*month_ms) <= cutoffs.raw_ms)
+        })
+    }
+
+    pub(crate) fn days_of_exemplars_gone<'a>(
+        &'a self,
+        cutoffs: &'a CutoffsByTenant,
+    ) -> impl Iterator<Item = &'a (Tenant, i64)> {
+        self.days_of_exemplars.iter().filter(|(tenant, day_ms)| {
+            cutoffs.get(tenant).is_some_and(|cutoffs| DAY.end(*day_ms) <= cutoffs.exemplars_ms)
+        })
+    }
+
+    /// The parts of the label index for a range of days.
+    pub(crate) fn parts_of(
+        &self,
+        tenant: &Tenant,
+        of: SeriesKind,
+        days: RangeInclusive<Day>,
+    ) -> impl Iterator<Item = PartKey> {
+        let part = |day: &Day, commit| PartKey { tenant: tenant.clone(), of, day: *day, commit };
+        let parts = self.parts.range(part(days.start(), 0)..=part(days.end(), u64::MAX));
+        parts.map(|(part, _)| part.clone())
+    }
+
+    /// The last checkpoint that wrote a part of the tenant's label index.
+    pub(crate) fn last_part_of(&self, tenant: &Tenant) -> u64 {
+        let of_tenant = self.parts.keys().filter(|part| part.tenant == *tenant);
+        of_tenant.map(|part| part.commit).max().unwrap_or_default()
+    }
+
+    /// A catalogue of only those parts of a tenant's label index that were written after checkpoint `commit`.
+    pub(crate) fn index_behind(&self, tenant: &Tenant, commit: u64) -> Self {
+        let is_later = |part: &PartKey| part.tenant == *tenant && part.commit > commit;
+        let parts = self.parts.iter().filter(|(part, _)| is_later(part));
+        Catalogue {
+            parts: parts.map(|(part, series_refs)| (part.clone(), *series_refs)).collect(),
+            ..Catalogue::default()
+        }
+    }
+
+    /// A tenant's recent rows of partitions that begin before `before_ms`.
+    pub(crate) fn recent_rows_before(
+        &self,
+        tenant: &Tenant,
+        before_ms: i64,
+    ) -> impl Iterator<Item = &RecentRows> {
+        let of_tenant = self.recent_rows.keys().filter(move |recent| recent.tenant == *tenant);
+        of_tenant.filter(move |recent| recent.partition_ms < before_ms)
+    }
+}
+
+/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search continues behind
+/// all keys with that prefix. `None` means that the key cannot be read: it is skipped here, and reported by the query
+/// that needs it.
+async fn visit_prefixes(
+    snapshot: &dyn Snapshot,
+    family: FamilyId,
+    mut note: impl FnMut(&[u8], &[u8]) -> Option<Vec<u8>>,
+) -> disk::Result<()> {
+    let mut from = Vec::new();
+    loop {
+        // Tenant names are UTF-8, so no key begins with 0xff.
+        let page = snapshot.page(family, (from, vec![0xff]), 1).await?;
+        let Some((key, value)) = page.first() else { return Ok(()) };
+        from = match note(key, value) {
+            Some(prefix) => after_prefix(&prefix),
+            None => after_key(key),
+        };
+    }
+}

@@ -1,0 +1,43 @@
+//! What the writer gets for a checkpoint, and what it returns.
+
+use std::sync::Arc;
+
+use tributary_model::Tenant;
+use tributary_proto::ProducerId;
+
+use crate::family::commit::{CheckpointRow, ExpiredProducers, ProducerState};
+use crate::family::{CutoffsByTenant, RetentionCutoffs};
+use crate::log_position::Leader;
+use crate::shard::model::head::Head;
+use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::tombstones::TombstoneSet;
+
+/// The state that a checkpoint writes. Entries that are applied meanwhile do not change it.
+#[derive(Clone)]
+pub(crate) struct CheckpointInput {
+    pub(crate) head: Head,
+    /// The producers that have changed. `None`: the producer has been removed.
+    pub(crate) producers: Vec<(ProducerId, Option<ProducerState>)>,
+    /// What remains of removed producers. `None`: none have been removed.
+    pub(crate) expired_producers: Option<ExpiredProducers>,
+    /// The retention cutoffs that have changed.
+    pub(crate) cutoffs: Vec<(Tenant, RetentionCutoffs)>,
+    pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
+    pub(crate) deletes: Arc<TombstoneSet>,
+    pub(crate) ingested: Arc<IngestedSamples>,
+    /// Whether an export has replaced the shard's data.
+    pub(crate) was_replaced: bool,
+    /// Number of log entries that the checkpoint contains, and the leader that proposed the last one.
+    pub(crate) applied: u64,
+    pub(crate) leader: Leader,
+}
+
+/// The result of a checkpoint that is durable.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WrittenCheckpoint {
+    pub(crate) row: CheckpointRow,
+    /// Number of groups and series that it wrote.
+    pub(crate) series_refs: usize,
+    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
+    pub(crate) cleared: u64,
+}

@@ -1,0 +1,358 @@
+//! One applied batch in the head, as it was encoded.
+//!
+//! A group takes the bytes of its deltas, 16 for its id and 4 for the end of its deltas. Queries find a group by
+//! binary search; a checkpoint reads all of them in order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use thiserror::Error;
+use tributary_model::codec::DecodeError;
+use tributary_model::{
+    Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Limit, LimitExceeded, Point,
+    Section, Tenant, sections,
+};
+
+use super::pending_index::PendingIndex;
+use super::samples::SampleBatch;
+use crate::family::Day;
+use crate::family::blocks::Block;
+use crate::family::dictionary::SeriesRef;
+use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HeadBatch {
+    /// Number of entries applied, up to and including this batch.
+    until: u64,
+    /// Sorted by tenant.
+    tenants: Vec<(Tenant, TenantBatch)>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TenantBatch {
+    /// Sorted by id.
+    pub(crate) layouts: Vec<LayoutBatch>,
+    pub(crate) samples: SampleBatch,
+    pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
+    /// Number of samples that were dropped, since another value already existed for their time.
+    pub(crate) conflicts: u64,
+    pub(crate) pending_index: PendingIndex,
+    pub(crate) ingested: SamplesByDay,
+    /// The memory that a checkpoint needs for the largest group. It has a value for each bucket of each window, which the batch has not.
+    columns_bytes: usize,
+}
+
+/// Why a shard refuses the content of a batch.
+#[derive(Debug, Error)]
+pub(crate) enum InvalidBatch {
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error(transparent)]
+    Limit(#[from] LimitExceeded),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct LayoutBatch {
+    pub(crate) id: LayoutId,
+    pub(crate) layout: Arc<Layout>,
+    /// In ascending order.
+    groups: Vec<GroupId>,
+    /// For each group, where its part of `deltas` ends.
+    ends: Vec<u32>,
+    deltas: Vec<u8>,
+}
+
+/// Approximate memory of a map entry, in bytes, without what it points to.
+const NODE_BYTES: usize = 64;
+/// What each day of a tenant counts in [`Limit::INDEXED_BYTES`], since it gets a part of the index. All days since 1970 still fit.
+const DAY_BYTES: usize = 2 << 10;
+
+impl HeadBatch {
+    /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions and days need not be
+    /// stored again. `wanted` gets the encoded labels and the samples of each series, and returns those that are to be stored.
+    /// Also returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
+    pub(crate) fn read(
+        payload: &[u8],
+        is_home: impl Fn(u128) -> bool,
+        active_series: &ActiveSeriesCache,
+        mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
+    ) -> Result<(Self, usize), InvalidBatch> {
+        Limit::BATCH_BYTES.check(payload.len())?;
+        let mut batch = HeadBatch::default();
+        let (mut has_strays, mut largest_group) = (false, 0);
+        // It does not depend on `active_series`, which differs between replicas.
+        let mut indexed_bytes = payload.len();
+        sections(payload, |section| {
+            if let Section::Tenant(tenant) = section {
+                batch.tenants.push((tenant, TenantBatch::default()));
+                return Ok(());
+            }
+            let (tenant, of_tenant) =
+                batch.tenants.last_mut().expect("a tenant section precedes all others");
+            match section {
+                Section::Tenant(_) => {}
+                Section::Layout(_, layout) if layout.window_ms() < Layout::MIN_WINDOW_MS => {
+                    return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
+                }
+                Section::Layout(id, layout) => of_tenant.layouts.push(LayoutBatch::new(id, layout)),
+                Section::Group { id, definition, deltas } => {
+                    has_strays |= !is_home(id.0);
+                    let of_layout =
+                        of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
+                    let (days, windows) =
+                        days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
+                    let columns_bytes = windows * of_layout.layout.buckets() * size_of::<u64>();
+                    of_tenant.columns_bytes = of_tenant.columns_bytes.max(columns_bytes);
+                    largest_group = largest_group.max(definition.len());
+                    indexed_bytes += days.len().saturating_sub(1) * definition.len();
+                    let group = SeriesRef::Group(id);
+                    of_tenant.pending_index.insert(group, days, active_series, definition);
+                    of_layout.push(id, deltas.bytes());
+                }
+                Section::Series { id, labels, points } => {
+                    has_strays |= !is_home(id.0);
+                    let points = wanted(tenant, labels, points);
+                    if points.is_empty() {
+                        return Ok(());
+                    }
+                    let mut days: Vec<_> =
+                        points.iter().map(|(time_ms, _)| Day::of(*time_ms)).collect();
+                    days.iter().for_each(|day| of_tenant.ingested.add(*day, 1));
+                    days.dedup();
+                    indexed_bytes += (days.len() - 1) * labels.len();
+                    let series = SeriesRef::Series(id);
+                    of_tenant.pending_index.insert(series, days, active_series, labels);
+                    of_tenant.samples.push(id, points);
+                }
+            }
+            Ok(())
+        })?;
+        if has_strays {
+            Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
+        }
+        for (_, of_tenant) in &batch.tenants {
+            indexed_bytes += of_tenant.columns_bytes + of_tenant.ingested.days() * DAY_BYTES;
+        }
+        Limit::SERIES_BYTES.check(largest_group)?;
+        Limit::INDEXED_BYTES.check(indexed_bytes)?;
+        batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
+        batch.tenants.iter_mut().for_each(|(_, of_tenant)| of_tenant.shrink());
+        batch.measure();
+        Ok((batch, indexed_bytes))
+    }
+
+    pub(crate) fn of_exemplars(by_group: ExemplarsByGroup) -> Self {
+        let of_tenant =
+            |(tenant, exemplars)| (tenant, TenantBatch { exemplars, ..Default::default() });
+        let mut batch = HeadBatch {
+            tenants: by_group.into_iter().map(of_tenant).collect(),
+            ..Default::default()
+        };
+        batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
+        batch.measure();
+        batch
+    }
+
+    /// Merges two batches. `later` was applied after this one.
+    pub(crate) fn merged(&self, later: &HeadBatch) -> Self {
+        let mut tenants: BTreeMap<_, _> = self.tenants.iter().cloned().collect();
+        for (tenant, theirs) in &later.tenants {
+            tenants.entry(tenant.clone()).or_default().add(theirs);
+        }
+        let tenants = tenants.into_iter().collect();
+        let mut merged = HeadBatch { until: later.until, tenants, bytes: 0 };
+        merged.measure();
+        merged
+    }
+
+    fn measure(&mut self) {
+        self.bytes = self.tenants.iter().map(|(_, of_tenant)| of_tenant.bytes()).sum();
+    }
+
+    pub(crate) fn until(&self) -> u64 {
+        self.until
+    }
+
+    pub(crate) fn set_until(&mut self, until: u64) {
+        self.until = until;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tenants.is_empty()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn tenant(&self, tenant: &Tenant) -> Option<&TenantBatch> {
+        let at = self.tenants.binary_search_by(|(name, _)| name.cmp(tenant)).ok()?;
+        Some(&self.tenants[at].1)
+    }
+
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = (&Tenant, &TenantBatch)> {
+        self.tenants.iter().map(|(tenant, of_tenant)| (tenant, of_tenant))
+    }
+}
+
+/// The days of a group's deltas (mostly one), and the number of its windows. Adds the number of samples to `ingested`.
+fn days_of(
+    deltas: Deltas<'_>,
+    layout: &Layout,
+    ingested: &mut SamplesByDay,
+) -> Result<(Vec<Day>, usize), DecodeError> {
+    let (mut days, mut windows, samples) = (Vec::with_capacity(1), 0, samples_of(layout));
+    deltas.ends(|end| {
+        let day = Day::of(end.0);
+        ingested.add(day, samples);
+        windows += 1;
+        if days.last() != Some(&day) {
+            days.push(day);
+        }
+    })?;
+    Ok((days, windows))
+}
+
+impl TenantBatch {
+    fn is_empty(&self) -> bool {
+        self.samples.is_empty()
+            && self.exemplars.is_empty()
+            && self.layouts.iter().all(|of_layout| of_layout.groups.is_empty())
+    }
+
+    pub(crate) fn has(&self, series_ref: SeriesRef) -> bool {
+        match series_ref {
+            SeriesRef::Group(id) => {
+                let has = |of_layout: &LayoutBatch| of_layout.groups.binary_search(&id).is_ok();
+                self.exemplars.contains_key(&id) || self.layouts.iter().any(has)
+            }
+            SeriesRef::Series(id) => self.samples.get(id).is_some(),
+        }
+    }
+
+    fn add(&mut self, later: &TenantBatch) {
+        for theirs in &later.layouts {
+            match self.layouts.binary_search_by_key(&theirs.id, |mine| mine.id) {
+                Ok(at) => self.layouts[at] = self.layouts[at].merged(theirs),
+                Err(at) => self.layouts.insert(at, theirs.clone()),
+            }
+        }
+        self.conflicts += self.samples.add(&later.samples);
+        for (id, exemplars) in &later.exemplars {
+            self.exemplars.entry(*id).or_default().merge(exemplars);
+        }
+        self.conflicts += later.conflicts;
+        self.columns_bytes += later.columns_bytes;
+        self.pending_index.add(&later.pending_index);
+    }
+
+    fn shrink(&mut self) {
+        self.samples.shrink();
+        for of_layout in &mut self.layouts {
+            of_layout.groups.shrink_to_fit();
+            of_layout.ends.shrink_to_fit();
+            of_layout.deltas.shrink_to_fit();
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let exemplars = self.exemplars.values().map(|all| NODE_BYTES * (1 + all.len()));
+        let deltas = self.layouts.iter().map(LayoutBatch::bytes);
+        NODE_BYTES
+            + deltas.chain(exemplars).sum::<usize>()
+            + self.columns_bytes
+            + self.samples.bytes()
+            + self.pending_index.bytes()
+    }
+}
+
+/// Finds the deltas of groups. It is fast if the groups are asked for in ascending order.
+pub(crate) struct BatchCursor<'a> {
+    batch: &'a LayoutBatch,
+    /// The index of the first group that is not below the latest one.
+    at: usize,
+}
+
+impl<'a> BatchCursor<'a> {
+    pub(crate) fn batch(&self) -> &'a LayoutBatch {
+        self.batch
+    }
+
+    pub(crate) fn find(&mut self, id: GroupId) -> Option<Deltas<'a>> {
+        let groups = &self.batch.groups;
+        if self.at > 0 && groups[self.at - 1] >= id {
+            self.at = 0;
+        }
+        // Look at the next groups first, at distances that double.
+        let mut distance = 1;
+        while groups.get(self.at + distance - 1).is_some_and(|group| *group < id) {
+            self.at += distance;
+            distance *= 2;
+        }
+        let end = groups.len().min(self.at + distance);
+        self.at += groups[self.at..end].partition_point(|group| *group < id);
+        (groups.get(self.at) == Some(&id)).then(|| self.batch.deltas(self.at))
+    }
+}
+
+impl LayoutBatch {
+    fn new(id: LayoutId, layout: Layout) -> Self {
+        let layout = Arc::new(layout);
+        LayoutBatch { id, layout, groups: Vec::new(), ends: Vec::new(), deltas: Vec::new() }
+    }
+
+    fn push(&mut self, group: GroupId, deltas: &[u8]) {
+        self.groups.push(group);
+        self.deltas.extend_from_slice(deltas);
+        self.ends
+            .push(u32::try_from(self.deltas.len()).expect("a batch is far smaller than 4 GiB"));
+    }
+
+    fn merged(&self, later: &LayoutBatch) -> Self {
+        let mut merged = LayoutBatch::new(self.id, (*self.layout).clone());
+        merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());
+        let (mut mine, mut theirs) = (self.groups().peekable(), later.groups().peekable());
+        while let Some(id) = mine.peek().into_iter().chain(theirs.peek()).map(|(id, _)| *id).min() {
+            let first = mine.next_if(|(mine, _)| *mine == id);
+            let second = theirs.next_if(|(theirs, _)| *theirs == id);
+            for (_, deltas) in first.iter().chain(&second) {
+                merged.deltas.extend_from_slice(deltas.bytes());
+            }
+            merged.push(id, &[]);
+        }
+        merged
+    }
+
+    /// The deltas of one group.
+    pub(crate) fn block(&self, id: GroupId) -> Option<Block> {
+        let mut block = Block::new(self.layout.buckets());
+        let deltas = self.deltas(self.groups.binary_search(&id).ok()?);
+        let read = deltas.each(&self.layout, |end, delta| block.visible.add_delta(end, delta));
+        read.expect("the deltas were checked when the batch was read");
+        Some(block)
+    }
+
+    pub(crate) fn cursor(&self) -> BatchCursor<'_> {
+        BatchCursor { batch: self, at: 0 }
+    }
+
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (GroupId, Deltas<'_>)> {
+        self.groups.iter().enumerate().map(|(at, id)| (*id, self.deltas(at)))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    fn deltas(&self, at: usize) -> Deltas<'_> {
+        let begin = at.checked_sub(1).map_or(0, |before| self.ends[before] as usize);
+        Deltas::new(&self.deltas[begin..self.ends[at] as usize])
+    }
+
+    fn bytes(&self) -> usize {
+        let each = size_of::<GroupId>() + size_of::<u32>();
+        NODE_BYTES + self.groups.len() * each + self.deltas.len()
+    }
+}

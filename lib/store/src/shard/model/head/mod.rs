@@ -1,0 +1,152 @@
+//! The head: the data that was applied since the last checkpoint, in memory.
+//!
+//! It is a list of immutable batches, so a query keeps its own version of the list. Each batch knows up to which
+//! entry it reaches, so the batches that a checkpoint has written can be told from later ones. Queries look into
+//! every batch, so neighbours of similar size are merged. The number of batches, and how often data is copied, both grow with the
+//! logarithm of the head's size.
+
+use std::sync::Arc;
+
+use tributary_model::{Deltas, GroupId, LayoutId, SeriesId, Tenant};
+
+use crate::family::dictionary::SeriesRef;
+use crate::shard::model::tombstones::TombstoneSet;
+
+mod batch;
+mod pending_index;
+mod samples;
+
+pub(crate) use batch::{HeadBatch, LayoutBatch, TenantBatch};
+pub(crate) use pending_index::IndexEntry;
+pub(crate) use samples::HeadPoints;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Head {
+    batches: Arc<Vec<Arc<HeadBatch>>>,
+    bytes: usize,
+}
+
+/// Number of batches above which neighbours are merged.
+const FEW_BATCHES: usize = 8;
+
+impl Head {
+    /// Adds a batch. `written`: number of entries that the checkpoint in progress contains. Batches are not merged
+    /// across that number, nor across a delete.
+    pub(crate) fn push(&mut self, batch: HeadBatch, written: u64, deletes: &TombstoneSet) {
+        let batches = Arc::make_mut(&mut self.batches);
+        batches.push(Arc::new(batch));
+        let first = batches.partition_point(|batch| batch.until() <= written);
+        while batches.len() - first > FEW_BATCHES {
+            let may_merge = |pair: &[Arc<HeadBatch>]| {
+                pair[0].bytes() <= 2 * pair[1].bytes()
+                    && !deletes.separates(pair[0].until(), pair[1].until())
+            };
+            let Some(at) = batches[first..].windows(2).rposition(may_merge) else { break };
+            let at = first + at;
+            let merged = batches[at].merged(&batches[at + 1]);
+            batches.splice(at..at + 2, [Arc::new(merged)]);
+        }
+        self.measure();
+    }
+
+    /// Drops the batches that are stored as rows now: those of the first `applied` entries.
+    pub(crate) fn drop_until(&mut self, applied: u64) {
+        Arc::make_mut(&mut self.batches).retain(|batch| batch.until() > applied);
+        self.measure();
+    }
+
+    fn measure(&mut self) {
+        self.bytes = self.batches.iter().map(|batch| batch.bytes()).sum();
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Size of the batches that were applied after the first `applied` entries.
+    pub(crate) fn bytes_behind(&self, applied: u64) -> usize {
+        let behind = self.batches.iter().filter(|batch| batch.until() > applied);
+        behind.map(|batch| batch.bytes()).sum()
+    }
+
+    pub(crate) fn has(&self, tenant: &Tenant, series_ref: SeriesRef) -> bool {
+        self.of_tenant(tenant).any(|of_tenant| of_tenant.has(series_ref))
+    }
+
+    /// A tenant's part of each batch, in the order in which they were applied.
+    pub(crate) fn of_tenant(&self, tenant: &Tenant) -> impl Iterator<Item = &TenantBatch> {
+        self.batches.iter().filter_map(|batch| batch.tenant(tenant))
+    }
+
+    /// The same, each with the number of entries applied up to it.
+    pub(crate) fn by_entry(&self, tenant: &Tenant) -> impl Iterator<Item = (u64, &TenantBatch)> {
+        self.batches.iter().filter_map(|batch| Some((batch.until(), batch.tenant(tenant)?)))
+    }
+
+    pub(crate) fn tenants(&self) -> Vec<&Tenant> {
+        let all = self.batches.iter().flat_map(|batch| batch.tenants());
+        let mut tenants: Vec<_> = all.map(|(tenant, _)| tenant).collect();
+        tenants.sort_unstable();
+        tenants.dedup();
+        tenants
+    }
+
+    /// A tenant's deltas of one layout, sorted by group. Those of one group are in the order in which they were
+    /// applied.
+    pub(crate) fn by_group(&self, tenant: &Tenant, id: LayoutId) -> Vec<(GroupId, Deltas<'_>)> {
+        let layouts = self.of_tenant(tenant).flat_map(|of_tenant| &of_tenant.layouts);
+        let runs: Vec<&LayoutBatch> = layouts.filter(|of_layout| of_layout.id == id).collect();
+        let mut all = Vec::with_capacity(runs.iter().map(|run| run.len()).sum());
+        runs.iter().for_each(|run| all.extend(run.groups()));
+        // The sort must be stable. It is fast, since the input consists of sorted runs.
+        all.sort_by_key(|(group, _)| *group);
+        all
+    }
+
+    /// The same for a tenant's samples, each part with the number of entries applied up to it.
+    pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, HeadPoints<'_>)> {
+        let runs = self.by_entry(tenant).map(|(entry, batch)| {
+            batch.samples.iter().map(move |(id, points)| (id, entry, points))
+        });
+        let mut all = Vec::from_iter(runs.flatten());
+        all.sort_by_key(|(series, ..)| *series);
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::{Exemplar, Exemplars, SpanIds};
+
+    use super::*;
+
+    /// A batch that was applied as entry number `until`, with an exemplar of its own group.
+    fn batch(until: u64) -> HeadBatch {
+        let mut exemplars = Exemplars::default();
+        let ids = SpanIds { trace: [1; 16], span: [1; 8] };
+        exemplars.add(Exemplar { duration_ns: 1, end_ms: 1, ids });
+        let by_group = [(GroupId(until.into()), exemplars)].into();
+        let mut batch = HeadBatch::of_exemplars([(Tenant::default(), by_group)].into());
+        batch.set_until(until);
+        batch
+    }
+
+    #[test]
+    fn batches_of_a_checkpoint_are_never_merged_with_later_ones() {
+        for written in [1, 7, 40, 99] {
+            let mut head = Head::default();
+            for until in 1..=written {
+                head.push(batch(until), 0, &TombstoneSet::default());
+            }
+            for until in written + 1..=written + 100 {
+                head.push(batch(until), written, &TombstoneSet::default());
+            }
+            head.drop_until(written);
+            assert!(head.batches.len() <= FEW_BATCHES + 1);
+            let tenant = Tenant::default();
+            let groups = head.of_tenant(&tenant).flat_map(|of_tenant| of_tenant.exemplars.keys());
+            let groups: Vec<_> = groups.map(|id| id.0 as u64).collect();
+            assert_eq!(groups, (written + 1..=written + 100).collect::<Vec<_>>());
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Counts of ingested samples, by tenant and month, as reported to clients.
+//!
+//! The count of a month is kept until a scan has expired every series without later data.
+//!
+//! A window of a group counts as the samples that Prometheus would hold for it: its buckets, sum and count.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Layout, Tenant};
+
+use crate::family::{DAY_MS, Day, TimePartition};
+
+/// The number of samples, by tenant and start of the month.
+pub(crate) type IngestedSamples = BTreeMap<(Tenant, i64), u64>;
+
+/// The number of samples in a batch, by day. Most batches have one day only.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
+
+pub(crate) fn samples_of(layout: &Layout) -> u64 {
+    layout.buckets() as u64 + 2
+}
+
+impl SamplesByDay {
+    pub(crate) fn add(&mut self, day: Day, samples: u64) {
+        *self.0.entry(day).or_default() += samples;
+    }
+
+    pub(crate) fn days(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn add_to(&self, tenant: &Tenant, ingested: &mut IngestedSamples) {
+        for (day, samples) in &self.0 {
+            let month_ms = TimePartition::Month.start(i64::from(day.0) * DAY_MS + 1);
+            *ingested.entry((tenant.clone(), month_ms)).or_default() += samples;
+        }
+    }
+}
+
+/// Removes a tenant's months that ended by `until_ms`.
+pub(crate) fn remove_counts_until(ingested: &mut IngestedSamples, tenant: &Tenant, until_ms: i64) {
+    ingested.retain(|(name, month_ms), _| {
+        name != tenant || TimePartition::Month.end(*month_ms) > until_ms
+    });
+}

@@ -1,0 +1,254 @@
+//! The deletes of a shard, as queries and compaction apply them.
+//!
+//! A delete hides the data that was applied before it. For data in the head, the number of applied entries shows what
+//! came first; for rows, the checkpoint that wrote them does. The checkpoint that contains the delete leaves the
+//! deleted data out of its own rows, and compaction leaves it out of the rows that it moves. So only rows of earlier
+//! checkpoints have to be filtered.
+//!
+//! ```text
+//! head   until < at            hidden          rows of checkpoints before the delete's   hidden
+//! ───────────────── delete ─▶ ───────          ──── the delete's checkpoint ─▶ ─────────────────
+//! head   until > at            visible         rows of that checkpoint and later ones    visible
+//! ```
+//!
+//! Deleted windows become **silent**: they give no samples any more, but counters still include them, so that no
+//! counter falls. The silent windows of an hour are merged into one. It counts from the start of the hour, or of the
+//! deleted range if that is later.
+//!
+//! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters do not include it any
+//! more. None of it is retained, so the tombstone itself is removed once no row contains such data.
+
+use tributary_model::{Exemplars, Layout, Point, Tenant, WindowEnd};
+
+use crate::delete::{DeleteId, TimeRange};
+use crate::family::blocks::Block;
+use crate::family::commit::{CheckpointRow, checkpoint_of};
+use crate::family::delta_columns::DeltaColumns;
+use crate::family::dictionary::SeriesRef;
+use crate::family::samples::Points;
+use crate::family::tombstone::Tombstone;
+use crate::family::{HOUR, RetentionCutoffs, Tier, TimePartition};
+
+/// All deletes of a shard, in the order in which they were applied.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TombstoneSet {
+    all: Vec<Tombstone>,
+    /// Indexes into `all` of the deletes that match a series of this shard. Most deletes match none here.
+    matching: Vec<usize>,
+}
+
+/// When data was written, compared with a delete.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WriteVersion {
+    /// The data is in the head: it was applied with this number of entries.
+    Entry(u64),
+    /// The data is in a row whose key ends in this version.
+    Row(u64),
+}
+
+/// The deletes that match one group or series.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SeriesTombstones<'a> {
+    tombstones: Vec<&'a Tombstone>,
+}
+
+impl TombstoneSet {
+    pub(crate) fn push(&mut self, tombstone: Tombstone) {
+        if !tombstone.delete.groups.is_empty() || !tombstone.delete.series.is_empty() {
+            self.matching.push(self.all.len());
+        }
+        self.all.push(tombstone);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Tombstone> {
+        self.all.iter()
+    }
+
+    pub(crate) fn contains_id(&self, id: DeleteId) -> bool {
+        self.all.iter().any(|tombstone| tombstone.is(id))
+    }
+
+    /// Removes the deletes of a tenant whose whole range has expired.
+    pub(crate) fn remove_expired(&mut self, tenant: &Tenant, cutoffs: RetentionCutoffs) {
+        self.retain(|tombstone| {
+            tombstone.delete.tenant != *tenant || !tombstone.is_expired(cutoffs)
+        });
+    }
+
+    /// Removes the tombstones of expired series up to entry `cleared`: no row contains their data any more.
+    pub(crate) fn remove_cleared(&mut self, cleared: u64) {
+        self.retain(|tombstone| !tombstone.is_done(cleared));
+    }
+
+    fn retain(&mut self, stays: impl Fn(&Tombstone) -> bool) {
+        if !self.all.iter().all(&stays) {
+            let all = std::mem::take(self).all;
+            all.into_iter().filter(stays).for_each(|tombstone| self.push(tombstone));
+        }
+    }
+
+    /// The deletes that no checkpoint contains yet.
+    pub(crate) fn fresh(&self) -> impl Iterator<Item = &Tombstone> {
+        self.all.iter().filter(|tombstone| tombstone.commit.is_none())
+    }
+
+    /// Notes which deletes a durable checkpoint contains.
+    pub(crate) fn written(&mut self, row: CheckpointRow) {
+        for tombstone in &mut self.all {
+            if tombstone.commit.is_none() && tombstone.at <= row.applied {
+                tombstone.commit = Some(row.id);
+            }
+        }
+    }
+
+    /// Whether a delete was applied after the first `first` entries and within the first `second`.
+    pub(crate) fn separates(&self, first: u64, second: u64) -> bool {
+        self.all.iter().rev().any(|tombstone| first < tombstone.at && tombstone.at <= second)
+    }
+
+    pub(crate) fn of(&self, tenant: &Tenant, series_ref: SeriesRef) -> SeriesTombstones<'_> {
+        let matching = self.matching.iter().map(|index| &self.all[*index]);
+        let of_tenant = matching.filter(|tombstone| tombstone.delete.tenant == *tenant);
+        let tombstones = of_tenant.filter(|tombstone| match series_ref {
+            SeriesRef::Group(id) => tombstone.delete.groups.binary_search(&id).is_ok(),
+            SeriesRef::Series(id) => tombstone.delete.series.binary_search(&id).is_ok(),
+        });
+        SeriesTombstones { tombstones: tombstones.collect() }
+    }
+}
+
+impl WriteVersion {
+    /// `key`: the key of a row, which ends in its version.
+    pub(crate) fn in_row(key: &[u8]) -> Self {
+        WriteVersion::Row(key.last_chunk().map_or(0, |version| u64::from_be_bytes(*version)))
+    }
+}
+
+impl SeriesTombstones<'_> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tombstones.is_empty()
+    }
+
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = TimeRange> {
+        let deletes = self.tombstones.iter().filter(|tombstone| !tombstone.is_expired_series);
+        deletes.map(|tombstone| tombstone.delete.range)
+    }
+
+    /// The time before which stored counter sums must be ignored: the series has expired, and no checkpoint has
+    /// removed its sums yet.
+    pub(crate) fn sums_from_ms(&self) -> Option<i64> {
+        let unwritten = self.tombstones.iter().filter(|tombstone| tombstone.commit.is_none());
+        unwritten
+            .filter(|tombstone| tombstone.is_expired_series)
+            .map(|tombstone| tombstone.delete.range.to_ms)
+            .max()
+    }
+
+    /// Hides the deleted windows of a block. Returns whether there were any.
+    pub(crate) fn hide(&self, version: WriteVersion, block: &mut Block, layout: &Layout) -> bool {
+        let hiding = self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version));
+        hiding.fold(false, |has_hidden, tombstone| tombstone.hide(block, layout) | has_hidden)
+    }
+
+    /// Removes the deleted samples. Returns whether there were any.
+    pub(crate) fn hide_points(&self, version: WriteVersion, points: &mut Points) -> bool {
+        let before = points.len();
+        for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
+            points.retain(|time_ms, _| !tombstone.delete.range.contains(*time_ms));
+        }
+        points.len() < before
+    }
+
+    /// The samples that are not deleted.
+    pub(crate) fn visible_points(
+        &self,
+        version: WriteVersion,
+        points: impl Iterator<Item = Point>,
+    ) -> impl Iterator<Item = Point> {
+        let hides = move |tombstone: &Tombstone, time_ms| {
+            tombstone.applies_to(version) && tombstone.delete.range.contains(time_ms)
+        };
+        points.filter(move |(time_ms, _)| {
+            !self.tombstones.iter().any(|tombstone| hides(tombstone, *time_ms))
+        })
+    }
+
+    /// Removes the exemplars of deleted minutes, as there is one for each minute. Returns whether there were any.
+    pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) -> bool {
+        let before = exemplars.len();
+        for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
+            exemplars.retain(|minute_ms| !tombstone.delete.range.contains(minute_ms));
+        }
+        exemplars.len() < before
+    }
+}
+
+impl Tombstone {
+    /// Whether the delete was applied after the data of that version.
+    fn applies_to(&self, version: WriteVersion) -> bool {
+        match version {
+            WriteVersion::Entry(entries) => entries < self.at,
+            WriteVersion::Row(version) => {
+                self.commit.is_none_or(|commit| checkpoint_of(version) < commit)
+            }
+        }
+    }
+
+    /// Whether a client requested this delete under that id.
+    pub(crate) fn is(&self, id: DeleteId) -> bool {
+        !self.is_expired_series && self.delete.id == id
+    }
+
+    /// Whether the whole range has expired, so that there is nothing left to hide.
+    pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
+        !self.is_expired_series
+            && self.delete.range.to_ms <= cutoffs.hours_ms.min(cutoffs.exemplars_ms)
+    }
+
+    /// Whether the series has expired and no row contains its data any more.
+    pub(crate) fn is_done(&self, cleared: u64) -> bool {
+        self.is_expired_series && self.commit.is_some() && self.at <= cleared
+    }
+
+    fn hide(&self, block: &mut Block, layout: &Layout) -> bool {
+        if self.is_expired_series {
+            return self.remove_expired_windows(block);
+        }
+        let ends = block.visible.ends();
+        // Downsampling moves the ends of windows to later times, but keeps their order.
+        let until = |time_ms| ends.partition_point(|end| self.cutoffs.window(*end).0 <= time_ms);
+        let rows = until(self.delete.range.from_ms)..until(self.delete.range.to_ms);
+        if rows.is_empty() {
+            return false;
+        }
+        let mut hidden = DeltaColumns::new(layout.buckets());
+        for row in rows.clone() {
+            hidden.add_delta(self.silent_end(ends[row], layout), &block.visible.delta(row));
+        }
+        block.hidden.add(hidden);
+        block.visible = std::mem::take(&mut block.visible).without(rows);
+        true
+    }
+
+    fn remove_expired_windows(&self, block: &mut Block) -> bool {
+        let mut has_removed = false;
+        for windows in [&mut block.visible, &mut block.hidden] {
+            let expired = windows.until(self.delete.range.to_ms);
+            if expired > 0 {
+                *windows = std::mem::take(windows).without(0..expired);
+                has_removed = true;
+            }
+        }
+        has_removed
+    }
+
+    /// The time from which a hidden window counts: the start of its hour, but not before its time partition or the
+    /// deleted range. A window that is downsampled already keeps its end.
+    fn silent_end(&self, end: WindowEnd, layout: &Layout) -> WindowEnd {
+        if self.cutoffs.tier(end) != Some(Tier::Raw) {
+            return end;
+        }
+        let start_ms = HOUR.start(end.0).max(TimePartition::of(layout).start(end.0));
+        WindowEnd(start_ms.max(self.delete.range.from_ms) + 1)
+    }
+}

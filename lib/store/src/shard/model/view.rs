@@ -1,0 +1,166 @@
+//! A consistent view of a shard. Entries that are applied later, checkpoints and compaction do not change it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tributary_journal::disk::{self, DiskError, ErrorKind, FamilyId, Snapshot};
+use tributary_model::codec::hex;
+use tributary_model::{GroupId, Layout, LayoutId, Tenant};
+use tributary_proto::{ProducerMessage, ShardId};
+
+use crate::family::dictionary::SeriesRef;
+use crate::family::{
+    self, CutoffsByTenant, DAY_MS, Damaged, Day, KeyWriter, RetentionCutoffs, all_of,
+};
+use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::damage::Damage;
+use crate::shard::model::head::Head;
+use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::producers::{Completeness, Producers};
+use crate::shard::model::tombstones::TombstoneSet;
+
+pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
+
+/// The state of a shard at one point of its log.
+#[derive(Clone)]
+pub struct View {
+    /// The database, as the last checkpoint or compaction left it.
+    pub(crate) snapshot: Arc<dyn Snapshot>,
+    /// The partitions, months and days for which the snapshot has rows.
+    pub(crate) catalogue: Arc<Catalogue>,
+    /// Data that is not in the snapshot yet.
+    pub(crate) head: Head,
+    pub(crate) layouts: Arc<Layouts>,
+    pub(crate) cutoffs: Arc<CutoffsByTenant>,
+    pub(crate) deletes: Arc<TombstoneSet>,
+    pub(crate) producers: Arc<Producers>,
+    pub(crate) ingested: Arc<IngestedSamples>,
+    /// Number of log entries applied so far.
+    pub(crate) applied: u64,
+    pub(crate) shard: ShardId,
+    /// The folder of the shard's database.
+    pub(crate) dir: Arc<str>,
+    pub(crate) damage: Damage,
+    pub(crate) budget: Option<ReadBudget>,
+}
+
+/// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason why the read has to end.
+pub type ReadBudget = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
+
+/// The range of a tenant's months in [`IngestedSamples`], from `from_ms` on.
+fn months_from(tenant: &Tenant, from_ms: i64) -> std::ops::RangeInclusive<(Tenant, i64)> {
+    (tenant.clone(), from_ms)..=(tenant.clone(), i64::MAX)
+}
+
+impl View {
+    pub fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    /// Limits the memory of this view's reads. Beyond the budget they fail with [`ErrorKind::OverBudget`].
+    pub fn set_budget(&mut self, budget: ReadBudget) {
+        self.budget = Some(budget);
+    }
+
+    pub(crate) fn charge(&self, bytes: usize) -> disk::Result<()> {
+        let charged = self.budget.as_ref().map_or(Ok(()), |budget| budget(bytes));
+        charged
+            .map_err(|reason| DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
+    }
+
+    /// The number of log entries that the shard had applied.
+    pub fn entries(&self) -> u64 {
+        self.applied
+    }
+
+    pub fn completeness(&self) -> Completeness {
+        self.producers.completeness()
+    }
+
+    /// Returns a `Close` message for each live producer, for a caller that knows that none of them will send any more
+    /// data.
+    pub fn close_messages(&self) -> Vec<ProducerMessage> {
+        let live = self.producers.iter().filter(|(_, state)| !state.closed);
+        live.map(|(producer, _)| ProducerMessage::Close { producer: *producer }).collect()
+    }
+
+    /// The times before which the tenant's data has expired.
+    pub fn cutoffs(&self, tenant: &Tenant) -> RetentionCutoffs {
+        self.cutoffs.get(tenant).copied().unwrap_or_default()
+    }
+
+    /// Whether a delete affects the group, so that it may have no visible data left.
+    pub fn has_deleted(&self, tenant: &Tenant, group: GroupId) -> bool {
+        self.deletes.of(tenant, SeriesRef::Group(group)).ranges().next().is_some()
+    }
+
+    /// All layouts that the tenant's groups have ever used.
+    pub fn layouts(&self, tenant: &Tenant) -> impl Iterator<Item = (LayoutId, &Arc<Layout>)> {
+        let of_tenant = (tenant.clone(), LayoutId(0))..=(tenant.clone(), LayoutId(u64::MAX));
+        self.layouts.range(of_tenant).map(|((_, id), layout)| (*id, layout))
+    }
+
+    /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.
+    pub fn latest_before(&self, time_ms: i64) -> Option<i64> {
+        let written = self.catalogue.parts.keys().map(|part| part.day);
+        let head_batches =
+            self.head.tenants().into_iter().flat_map(|tenant| self.head.of_tenant(tenant));
+        let in_head = head_batches
+            .flat_map(|of_tenant| of_tenant.pending_index.iter().map(|entry| entry.day));
+        let before = written.chain(in_head).filter(|day| *day < Day::of(time_ms));
+        before.max().map(|day| (i64::from(day.0) + 1) * DAY_MS)
+    }
+
+    /// The number of samples that were ingested for a tenant, in the months that are still retained. Each window of a
+    /// group counts as the samples that Prometheus would store for it: its buckets, sum and count.
+    pub fn samples_ingested(&self, tenant: &Tenant) -> u64 {
+        let first_ms = self.cutoffs(tenant).month_ms();
+        self.ingested.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
+    }
+
+    /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series have retained data.
+    pub(crate) fn has_expired_months(&self, tenant: &Tenant) -> bool {
+        let first = self.ingested.range(months_from(tenant, i64::MIN)).next();
+        first.is_some_and(|((_, month_ms), _)| *month_ms < self.cutoffs(tenant).month_ms())
+    }
+
+    /// The approximate size of a tenant's rows, in bytes.
+    pub async fn bytes(&self, tenant: &Tenant) -> disk::Result<u64> {
+        let mut bytes = 0;
+        for family in family::COMMIT + 1..family::NAMES.len() {
+            let all = all_of(KeyWriter::tenant(tenant).done());
+            bytes += self.snapshot.bytes(family, all).await?;
+        }
+        Ok(bytes)
+    }
+
+    /// The approximate size of the rows of all tenants and of the head, in bytes.
+    pub async fn total_bytes(&self) -> disk::Result<u64> {
+        let mut bytes = self.head.bytes() as u64;
+        for tenant in self.tenants() {
+            bytes += self.bytes(&tenant).await?;
+        }
+        Ok(bytes)
+    }
+
+    /// All tenants with data in this shard.
+    pub fn tenants(&self) -> Vec<Tenant> {
+        let mut tenants: Vec<_> = self.layouts.keys().map(|(tenant, _)| tenant.clone()).collect();
+        tenants.extend(self.catalogue.months_of_samples.iter().map(|(tenant, _)| tenant.clone()));
+        tenants.extend(self.catalogue.recent_rows.keys().map(|recent| recent.tenant.clone()));
+        tenants.extend(self.head.tenants().into_iter().cloned());
+        tenants.sort_unstable();
+        tenants.dedup();
+        tenants
+    }
+
+    pub(crate) fn damaged(&self, family: FamilyId, key: &[u8], damage: Damaged) -> DiskError {
+        self.damage.note(damaged_row(&self.dir, family, key, damage))
+    }
+}
+
+pub(crate) fn damaged_row(dir: &str, family: FamilyId, key: &[u8], damage: Damaged) -> DiskError {
+    let name = family::NAMES[family];
+    let reason = format!("row {}: {damage}", hex(key));
+    DiskError::new(ErrorKind::Corrupt, format!("{dir}/{name}"), "reading", reason)
+}

@@ -1,0 +1,94 @@
+//! Reads the dictionary: all groups and series of a tenant, or those that have no retained data.
+
+use std::collections::BTreeMap;
+
+use tributary_journal::disk;
+use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
+
+use crate::family::dictionary::{Definition, SeriesRef};
+use crate::family::{self, after_key, all_of};
+use crate::shard::model::presence::DataPresence;
+use crate::shard::model::view::View;
+
+/// Number of dictionary rows that are read together.
+const PAGE_ROWS: usize = 4096;
+
+/// Number of groups and series that one step of the search for expired ones checks.
+const EXPIRY_PAGE_ROWS: usize = 1024;
+
+impl View {
+    /// Returns all groups of a tenant.
+    pub async fn groups(&self, tenant: &Tenant) -> disk::Result<BTreeMap<GroupId, Group>> {
+        let mut groups = BTreeMap::new();
+        self.definitions(tenant, |definition| {
+            if let Definition::Group(id, group) = definition {
+                groups.insert(id, group);
+            }
+        })
+        .await?;
+        Ok(groups)
+    }
+
+    /// Returns all series of samples of a tenant.
+    pub async fn series(&self, tenant: &Tenant) -> disk::Result<BTreeMap<SeriesId, Labels>> {
+        let mut series = BTreeMap::new();
+        self.definitions(tenant, |definition| {
+            if let Definition::Series(id, labels) = definition {
+                series.insert(id, labels);
+            }
+        })
+        .await?;
+        Ok(series)
+    }
+
+    /// Calls `take` with the definition of each group and series of a tenant, of some more than once.
+    pub(crate) async fn definitions(
+        &self,
+        tenant: &Tenant,
+        mut take: impl FnMut(Definition),
+    ) -> disk::Result<()> {
+        let (mut from, to) = all_of(Definition::of_tenant(tenant).done());
+        loop {
+            let page =
+                self.snapshot.page(family::DICTIONARY, (from, to.clone()), PAGE_ROWS).await?;
+            let Some((last, _)) = page.last() else { break };
+            from = after_key(last);
+            for (key, value) in &page {
+                let (_, definition) = Definition::decode(key, value)
+                    .map_err(|damage| self.damaged(family::DICTIONARY, key, damage))?;
+                take(definition);
+            }
+        }
+        for entry in
+            self.head.of_tenant(tenant).flat_map(|of_tenant| of_tenant.pending_index.iter())
+        {
+            take(entry.definition());
+        }
+        Ok(())
+    }
+
+    /// Reads one page of the dictionary, from the key `from` on. Returns the groups and series in it that have no
+    /// retained data, and the key at which the next page begins; `None` at the end.
+    pub(crate) async fn expired_page(
+        &self,
+        tenant: &Tenant,
+        from: Vec<u8>,
+    ) -> disk::Result<(Vec<SeriesRef>, Option<Vec<u8>>)> {
+        let (first, to) = all_of(Definition::of_tenant(tenant).done());
+        let page =
+            self.snapshot.page(family::DICTIONARY, (from.max(first), to), EXPIRY_PAGE_ROWS).await?;
+        let series_refs = page.iter().filter_map(|(key, _)| SeriesRef::of_key(key)).collect();
+        let expired = self.without_data(tenant, series_refs).await?;
+        Ok((expired, page.last().map(|(last, _)| after_key(last))))
+    }
+
+    /// Returns those of `series_refs` that have no retained data.
+    pub(crate) async fn without_data(
+        &self,
+        tenant: &Tenant,
+        series_refs: Vec<SeriesRef>,
+    ) -> disk::Result<Vec<SeriesRef>> {
+        let presence = DataPresence::new(&*self.snapshot, &self.catalogue, &self.head);
+        presence.without_data(tenant, self.cutoffs(tenant), series_refs).await
+    }
+}

@@ -1,0 +1,96 @@
+//! Everything that a shard holds, in canonical form, for tests. Two shards that received the same data have the same
+//! content, however it was divided into batches and checkpoints, and however far it has been compacted.
+
+use std::collections::BTreeSet;
+
+use tributary_journal::disk;
+use tributary_model::codec::Writer;
+use tributary_model::{DeltaSet, GroupContent, SeriesContent, Tenant};
+use tributary_proto::Digest;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::family::delta_columns::Projection;
+use crate::shard::model::view::View;
+
+impl View {
+    /// Returns all deltas and samples at the resolution in which they are retained, without the state of producers.
+    /// The whole result is held in memory.
+    pub async fn content(&self) -> disk::Result<DeltaSet> {
+        let mut content = DeltaSet::default();
+        for tenant in self.tenants() {
+            self.dump_groups(&tenant, &mut content).await?;
+            self.dump_samples(&tenant, &mut content).await?;
+        }
+        Ok(content)
+    }
+
+    async fn dump_groups(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
+        let groups = self.groups(tenant).await?;
+        let ids: Vec<_> = groups.keys().copied().collect();
+        let histories =
+            self.group_histories(tenant, &ids, (i64::MIN, i64::MAX), Projection::Sums).await?;
+        for ((id, group), history) in groups.into_iter().zip(histories) {
+            let layouts = history.layouts.into_iter().filter(|(_, of)| !of.windows.is_empty());
+            for (layout_id, of_layout) in layouts {
+                let windows = of_layout.windows.deltas().collect();
+                let of_group = GroupContent { group: group.clone(), windows };
+                let dumped = content.tenant(tenant).layout(layout_id, &of_layout.layout);
+                dumped.groups.insert(id, of_group);
+            }
+        }
+        Ok(())
+    }
+
+    /// A digest of the deltas and samples alone: equal for all shards that received the same data.
+    pub async fn content_digest(&self) -> disk::Result<Digest> {
+        Ok(Digest(self.content().await?.digest()))
+    }
+
+    /// A digest of the content and of the replicated state, such as producers, retention cutoffs and deletes: equal for
+    /// replicas that applied the same entries.
+    pub async fn replica_digest(&self) -> disk::Result<Digest> {
+        let content = self.content().await?;
+        let mut bytes = content.encode();
+        for (tenant, of_tenant) in &content.tenants {
+            // Groups without content are left out, since a replica may have removed them already.
+            let groups = of_tenant.layouts.values().flat_map(|of| of.groups.keys().copied());
+            let groups: Vec<_> = groups.collect::<BTreeSet<_>>().into_iter().collect();
+            for (id, history) in
+                groups.iter().zip(self.exemplars(tenant, &groups, i64::MIN, i64::MAX).await?)
+            {
+                let mut w = Writer::new();
+                w.fixed(id.0.to_le_bytes());
+                history.encode(&mut w);
+                bytes.extend_from_slice(&w.into_bytes());
+            }
+        }
+        for (producer, state) in self.producers.iter() {
+            bytes.extend_from_slice(&producer.to_bytes());
+            bytes.extend_from_slice(&state.value());
+        }
+        for (tenant, cutoffs) in &*self.cutoffs {
+            bytes.extend_from_slice(tenant.as_str().as_bytes());
+            bytes.extend_from_slice(&cutoffs.value());
+        }
+        bytes.extend_from_slice(&self.producers.expired.until_ms.to_be_bytes());
+        for tombstone in self.deletes.iter().filter(|tombstone| !tombstone.is_expired_series) {
+            let mut w = Writer::new();
+            tombstone.delete.encode(&mut w);
+            bytes.extend_from_slice(&w.into_bytes());
+        }
+        Ok(Digest(xxh3_128(&bytes)))
+    }
+
+    async fn dump_samples(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
+        let series = self.series(tenant).await?;
+        let ids: Vec<_> = series.keys().copied().collect();
+        let histories = self.samples(tenant, &ids, i64::MIN, i64::MAX).await?;
+        for ((id, labels), points) in series.into_iter().zip(histories) {
+            if !points.is_empty() {
+                let of_series = SeriesContent { labels, points: points.into_iter().collect() };
+                content.tenant(tenant).samples.insert(id, of_series);
+            }
+        }
+        Ok(())
+    }
+}

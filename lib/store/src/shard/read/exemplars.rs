@@ -1,0 +1,59 @@
+//! Reads the exemplars of groups.
+
+use tributary_journal::disk;
+use tributary_model::{Exemplars, GroupId, Tenant};
+
+use crate::family::dictionary::SeriesRef;
+use crate::family::exemplars::{self, ExemplarKey};
+use crate::family::{self, DAY, HOUR};
+use crate::shard::model::tombstones::WriteVersion;
+use crate::shard::model::view::View;
+
+impl View {
+    /// Returns the exemplars of each group, in the order of `groups`, of minutes with `from_ms < end <= to_ms`.
+    pub async fn exemplars(
+        &self,
+        tenant: &Tenant,
+        groups: &[GroupId],
+        from_ms: i64,
+        to_ms: i64,
+    ) -> disk::Result<Vec<Exemplars>> {
+        let mut histories = vec![Exemplars::default(); groups.len()];
+        let from_ms = from_ms.max(self.cutoffs(tenant).exemplars_ms);
+        if from_ms >= to_ms {
+            return Ok(histories);
+        }
+        let tombstones = groups.iter().map(|id| self.deletes.of(tenant, SeriesRef::Group(*id)));
+        let tombstones: Vec<_> = tombstones.collect();
+        let first_ms = HOUR.start(from_ms.saturating_add(1));
+        let days =
+            self.catalogue.days_of_exemplars.iter().filter(|(of, day_ms)| {
+                of == tenant && *day_ms < to_ms && DAY.end(*day_ms) > from_ms
+            });
+        for (_, day_ms) in days {
+            let of_group = |id: &GroupId| ExemplarKey::of_day(tenant, *day_ms).u128(id.0);
+            let hours = groups
+                .iter()
+                .map(|id| (of_group(id).time(first_ms).done(), of_group(id).time(to_ms).done()));
+            let scanned = self.snapshot.scan(family::EXEMPLARS, hours.collect()).await?;
+            for ((history, tombstones), rows) in histories.iter_mut().zip(&tombstones).zip(&scanned)
+            {
+                for (key, value) in rows {
+                    let mut more = exemplars::decode(value)
+                        .map_err(|damage| self.damaged(family::EXEMPLARS, key, damage))?;
+                    tombstones.hide_exemplars(WriteVersion::in_row(key), &mut more);
+                    history.merge(&more);
+                }
+            }
+        }
+        for ((history, id), tombstones) in histories.iter_mut().zip(groups).zip(&tombstones) {
+            for (entry, head_batch) in self.head.by_entry(tenant) {
+                let Some(mut more) = head_batch.exemplars.get(id).cloned() else { continue };
+                tombstones.hide_exemplars(WriteVersion::Entry(entry), &mut more);
+                history.merge(&more);
+            }
+            history.retain(|minute_ms| from_ms < minute_ms && minute_ms <= to_ms);
+        }
+        Ok(histories)
+    }
+}

@@ -1,0 +1,334 @@
+//! Finds the groups and series that match label matchers: through the index of each day in the range, and through the
+//! index entries in the head, which no checkpoint has written yet.
+//!
+//! The result may contain groups without data in the range, and groups that do not match: which field an `exported_…`
+//! label stands for depends on the group's other labels. A caller that needs exact matches checks the labels itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
+use tributary_model::{Field, Group, GroupId, Labels, Naming, SeriesId, Tenant};
+
+use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
+use crate::family::dictionary::{Definition, SeriesRef};
+use crate::family::index::{PartKey, SeriesKind};
+use crate::family::{self, DAY_MS, Day, one};
+use crate::index::{Condition, Search};
+use crate::matcher::{MatchOp, Matcher};
+use crate::shard::model::view::View;
+
+/// Number of index parts whose ids are read into memory together.
+const PARTS_PER_READ: usize = 32;
+/// Number of definitions that are read from the dictionary together: at first, and at most. In between, as many are read as probably
+/// have `DEFINITION_BYTES_PER_READ`.
+const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
+const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
+
+/// The groups and series that match a delete request, as found in an earlier view of the shard.
+pub(crate) struct DeleteCandidates {
+    found: DeleteCommand,
+    /// The shard's folder in that view.
+    dir: Arc<str>,
+    /// The last checkpoint from which that view had an index part of the tenant.
+    last_checkpoint: u64,
+}
+
+impl View {
+    /// Returns the groups that may match and may have windows that end in the range. `naming` maps label names to the
+    /// fields of a group.
+    pub async fn find_groups(
+        &self,
+        tenant: &Tenant,
+        matchers: &[&Matcher],
+        naming: &Naming,
+        from_ms: i64,
+        to_ms: i64,
+    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+        // Whether a group has an `exported_…` label depends on its other labels. So a matcher on such a label that also
+        // accepts a missing one excludes no group here.
+        let is_usable =
+            |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
+        let matchers: Vec<_> = matchers.iter().copied().filter(is_usable).collect();
+        let carries = |matcher: &Matcher, field: &str| {
+            Field::of_name(field).is_some_and(|field| naming.carries(matcher.name(), field))
+        };
+        let is_service = |matcher: &&&Matcher| {
+            matcher.name() == naming.service && matcher.op() == MatchOp::Equal
+        };
+        let service = matchers.iter().find(is_service).map_or("", |matcher| matcher.value());
+        let found = self
+            .find(tenant, SeriesKind::Groups, &matchers, service, carries, (from_ms, to_ms))
+            .await?;
+        let groups = found.into_iter().filter_map(|definition| match definition {
+            Definition::Group(id, group) => Some((id, group)),
+            Definition::Series(..) => None,
+        });
+        Ok(groups.collect())
+    }
+
+    /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint has written yet is
+    /// not counted.
+    pub fn days(&self, tenant: &Tenant, from_ms: i64, to_ms: i64) -> usize {
+        if from_ms >= to_ms {
+            return 0;
+        }
+        let days = Day::of(from_ms.saturating_add(1))..=Day::of(to_ms);
+        let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, days);
+        parts.map(|part| part.day).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Returns the series of samples that match and may have samples in the range.
+    pub async fn find_series(
+        &self,
+        tenant: &Tenant,
+        matchers: &[&Matcher],
+        from_ms: i64,
+        to_ms: i64,
+    ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
+        let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
+        let found =
+            self.find(tenant, SeriesKind::Series, matchers, "", carries, (from_ms, to_ms)).await?;
+        let series = found.into_iter().filter_map(|definition| match definition {
+            Definition::Series(id, labels) => Some((id, labels)),
+            Definition::Group(..) => None,
+        });
+        let matches =
+            |(_, labels): &(_, Labels)| Matcher::all_match(matchers.iter().copied(), labels);
+        Ok(series.filter(matches).collect())
+    }
+
+    /// Searches for the groups and series that a delete request matches, without holding up the shard. There may be a
+    /// million of them; `find_to_delete` then only has to search what was added since.
+    pub(crate) async fn find_delete_candidates(
+        &self,
+        deletion: &DeleteRequest,
+    ) -> disk::Result<DeleteCandidates> {
+        let found = self.matching(deletion).await?;
+        let last_checkpoint = self.catalogue.last_part_of(&deletion.tenant);
+        Ok(DeleteCandidates { found, dir: self.dir.clone(), last_checkpoint })
+    }
+
+    /// Returns the groups and series that a delete request matches exactly and that may have data in the range.
+    /// `looked` is the result of an earlier search: then only index parts that were written since are searched.
+    pub(crate) async fn find_to_delete(
+        &self,
+        deletion: &DeleteRequest,
+        candidates: Option<DeleteCandidates>,
+    ) -> disk::Result<DeleteCommand> {
+        // If the shard's data was replaced in the meantime, the earlier result is useless.
+        let Some(candidates) = candidates.filter(|candidates| candidates.dir == self.dir) else {
+            return self.matching(deletion).await;
+        };
+        let later = self.catalogue.index_behind(&deletion.tenant, candidates.last_checkpoint);
+        let mut found =
+            View { catalogue: Arc::new(later), ..self.clone() }.matching(deletion).await?;
+        merge_ids(&mut found.groups, candidates.found.groups);
+        merge_ids(&mut found.series, candidates.found.series);
+        Ok(found)
+    }
+
+    async fn matching(&self, deletion: &DeleteRequest) -> disk::Result<DeleteCommand> {
+        let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
+        let TimeRange { from_ms, to_ms } = *range;
+        let mut of_groups = Vec::new();
+        if let Some(matchers) = groups {
+            let matchers: Vec<_> = matchers.iter().collect();
+            // A group without data since the day before may still have samples in the range.
+            let day_before_ms = from_ms.saturating_sub(DAY_MS);
+            let found = self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
+            let matches =
+                |group: &Group| Matcher::all_match(matchers.iter().copied(), &naming.labels(group));
+            of_groups.extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
+        }
+        let matchers: Vec<_> = series.iter().collect();
+        let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
+        let series = series.into_keys().collect();
+        Ok(DeleteCommand {
+            id: *id,
+            tenant: tenant.clone(),
+            groups: of_groups,
+            series,
+            range: *range,
+        })
+    }
+
+    /// `service` is a text that all wanted groups have.
+    async fn find(
+        &self,
+        tenant: &Tenant,
+        of: SeriesKind,
+        matchers: &[&Matcher],
+        service: &str,
+        carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
+        (from_ms, to_ms): (i64, i64),
+    ) -> disk::Result<Vec<Definition>> {
+        // Index parts of expired days may still exist, and contain series that have been removed.
+        let cutoffs = self.cutoffs(tenant);
+        let expired_ms = if of == SeriesKind::Groups { cutoffs.hours_ms } else { cutoffs.raw_ms };
+        let from_ms = from_ms.max(expired_ms);
+        if from_ms >= to_ms {
+            return Ok(Vec::new());
+        }
+        let (first, last) = (Day::of(from_ms.saturating_add(1)), Day::of(to_ms));
+        let days = first..=last;
+        let mut found = Vec::new();
+        let (mut in_head, mut labels) = (Vec::new(), Labels::default());
+        let (mut previous, mut head_bytes) = (None, 0);
+        for entry in
+            self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter())
+        {
+            if !days.contains(&entry.day) || !of.includes(entry.series_ref) {
+                continue;
+            }
+            // The entries for several days of a series follow each other.
+            if previous.replace(entry.series_ref) == Some(entry.series_ref) {
+                continue;
+            }
+            found.push(match entry.series_ref {
+                SeriesRef::Group(_) if entry.contains(service) => entry.definition(),
+                SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
+                    Definition::Series(id, labels.clone())
+                }
+                SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
+            });
+            in_head.push(entry.series_ref.id());
+            head_bytes += entry.definition.len();
+        }
+        self.charge(head_bytes)?;
+        in_head.sort_unstable();
+        let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;
+        ids.retain(|id| in_head.binary_search(id).is_err());
+        let (mut left, mut at_once) = (&ids[..], *DEFINITIONS_PER_READ.start());
+        while let Some(ids) =
+            left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
+        {
+            let key = |id: &u128| one(of.series_ref(*id).key(tenant));
+            let rows =
+                self.snapshot.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
+            let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
+            self.charge(bytes)?;
+            at_once = (DEFINITION_BYTES_PER_READ * ids.len() / bytes.max(1))
+                .clamp(1, *DEFINITIONS_PER_READ.end());
+            for rows in rows {
+                // A series without a definition has expired.
+                let Some((key, value)) = rows.first() else { continue };
+                let (_, definition) = Definition::decode(key, value)
+                    .map_err(|damage| self.damaged(family::DICTIONARY, key, damage))?;
+                found.push(definition);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Searches the index parts of some days, and returns the ids that may match. It reads first the directories of all
+    /// parts, then the rows for the matchers' values, and last the ids, `PARTS_PER_READ` parts at a time.
+    async fn search_index(
+        &self,
+        tenant: &Tenant,
+        of: SeriesKind,
+        matchers: &[&Matcher],
+        carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
+        days: RangeInclusive<Day>,
+    ) -> disk::Result<Vec<u128>> {
+        let parts: Vec<PartKey> = self.catalogue.parts_of(tenant, of, days).collect();
+        let first = parts.iter().map(|part| one(part.row(0))).collect();
+        let directories = self.index_rows(first).await?;
+        let carries = &carries;
+        let carried: Vec<_> =
+            matchers.iter().map(|matcher| move |field: &str| carries(matcher, field)).collect();
+        let mut searches = Vec::new();
+        for (part, rows) in parts.iter().zip(&directories) {
+            let directory = self.index_row(part, rows, crate::index::Directory::decode)?;
+            let conditions: Vec<_> = matchers
+                .iter()
+                .zip(&carried)
+                .map(|(matcher, carries)| Condition { matcher, carries })
+                .collect();
+            searches.extend(Search::new(&directory, &conditions).map(|search| (part, search)));
+        }
+        let wanted = searches.iter().flat_map(|(part, search)| rows_of(part, search.rows()));
+        let rows = self.index_rows(wanted.collect()).await?;
+        let mut rows = rows.as_slice();
+        let mut found = Vec::new();
+        for (part, search) in &searches {
+            let (own_rows, rest) = rows.split_at(search.rows().len());
+            rows = rest;
+            let series_refs = search.series_refs(&values(own_rows));
+            found.push((*part, series_refs.map_err(|damage| self.damaged_part(part, damage))?));
+        }
+        let mut ids = Vec::new();
+        for found in found.chunks(PARTS_PER_READ) {
+            let wanted = found.iter().flat_map(|(part, found)| rows_of(part, found.rows()));
+            let rows = self.index_rows(wanted.collect()).await?;
+            let mut rows = rows.as_slice();
+            for (part, found) in found {
+                let (own_rows, rest) = rows.split_at(found.rows().len());
+                rows = rest;
+                ids.extend(
+                    found
+                        .ids(&values(own_rows))
+                        .map_err(|damage| self.damaged_part(part, damage))?,
+                );
+            }
+            // Most series occur on every day.
+            ids.sort_unstable();
+            ids.dedup();
+        }
+        Ok(ids)
+    }
+
+    async fn index_rows(&self, ranges: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
+        if ranges.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.snapshot.scan(family::INDEX, ranges).await
+    }
+
+    fn index_row<T>(
+        &self,
+        part: &PartKey,
+        rows: &[KeyValue],
+        read: impl Fn(&[u8]) -> Result<T, family::Damaged>,
+    ) -> disk::Result<T> {
+        let value = rows.first().map_or(&[][..], |(_, value)| value);
+        read(value).map_err(|damage| self.damaged_part(part, damage))
+    }
+
+    fn damaged_part(&self, part: &PartKey, damage: family::Damaged) -> DiskError {
+        self.damaged(family::INDEX, &part.row(0), damage)
+    }
+}
+
+/// Adds `others` to `found`. The result is sorted and has no duplicates.
+fn merge_ids<T: Ord>(found: &mut Vec<T>, others: Vec<T>) {
+    found.extend(others);
+    found.sort_unstable();
+    found.dedup();
+}
+
+fn rows_of<'a>(part: &'a PartKey, rows: &'a [u32]) -> impl Iterator<Item = KeyRange> + 'a {
+    rows.iter().map(|row| one(part.row(*row)))
+}
+
+/// Returns the value of each row. A missing row has an empty value, which then fails its checksum.
+fn values(rows: &[Vec<KeyValue>]) -> Vec<&[u8]> {
+    rows.iter().map(|rows| rows.first().map_or(&[][..], |(_, value)| value)).collect()
+}
+
+impl SeriesKind {
+    fn includes(self, series_ref: SeriesRef) -> bool {
+        matches!(
+            (self, series_ref),
+            (SeriesKind::Groups, SeriesRef::Group(_)) | (SeriesKind::Series, SeriesRef::Series(_))
+        )
+    }
+
+    pub(crate) fn series_ref(self, id: u128) -> SeriesRef {
+        match self {
+            SeriesKind::Groups => SeriesRef::Group(GroupId(id)),
+            SeriesKind::Series => SeriesRef::Series(SeriesId(id)),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Chooses the coarsest summaries that give a query the same answer as the blocks.
+
+use tributary_model::Layout;
+
+use crate::family::TimePartition;
+use crate::family::blocks::summary::Resolution;
+
+/// What a reader needs to know exactly. Apart from that, it accepts windows that were added to later ones.
+#[derive(Clone, Debug)]
+pub struct Precision {
+    /// The times at which the reader needs the counters, in ascending order.
+    pub cuts_ms: Vec<i64>,
+    /// The reader needs both ends of each longer pause between two windows.
+    pub pause_ms: i64,
+}
+
+/// Consecutive partitions that are read in the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PartitionRun {
+    /// The starts of the partitions are in `from_ms..until_ms`.
+    pub(super) from_ms: i64,
+    pub(super) until_ms: i64,
+    /// `None` if the blocks themselves are read.
+    pub(super) resolution: Option<Resolution>,
+}
+
+impl Precision {
+    /// Divides the raw partitions from that which starts at `from_ms` up to `until_ms`, all within one month. They must all have
+    /// windows as wide as those of `layout`.
+    pub(super) fn runs(&self, layout: &Layout, from_ms: i64, until_ms: i64) -> Vec<PartitionRun> {
+        let (partition, width_ms) = (TimePartition::of(layout), i64::from(layout.window_ms()));
+        let (mut runs, mut start_ms) = (Vec::<PartitionRun>::new(), from_ms);
+        while start_ms < until_ms {
+            let end_ms = partition.end(start_ms);
+            let later = &self.cuts_ms[self.cuts_ms.partition_point(|cut| *cut <= start_ms)..];
+            let inside = &later[..later.partition_point(|cut| *cut < end_ms)];
+            let resolution = Resolution::ALL.into_iter().find(|resolution| {
+                resolution.interval_ms() <= self.pause_ms
+                    && inside.iter().all(|cut| resolution.next_cut(*cut, width_ms) == *cut)
+            });
+            match runs.last_mut() {
+                Some(run) if run.resolution == resolution => run.until_ms = end_ms,
+                _ => runs.push(PartitionRun { from_ms: start_ms, until_ms: end_ms, resolution }),
+            }
+            start_ms = end_ms;
+        }
+        runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn each_partition_gets_the_coarsest_resolution_that_has_its_cuts() {
+        let cuts_ms = vec![
+            HOUR + 20_000,
+            9 * HOUR + 600_000,
+            17 * HOUR - 290_000,
+            17 * HOUR,
+            33 * HOUR + 10_000,
+        ];
+        let runs = |pause_ms| {
+            let runs = Precision { cuts_ms: cuts_ms.clone(), pause_ms }.runs(
+                &Layout::default(),
+                0,
+                35 * HOUR,
+            );
+            Vec::from_iter(runs.into_iter().map(|run| (run.until_ms / HOUR, run.resolution)))
+        };
+        assert_eq!(
+            runs(HOUR),
+            [(8, None), (16, Some(Resolution::FiveMinutes)), (40, Some(Resolution::Hour))]
+        );
+        assert_eq!(runs(HOUR - 1), [(8, None), (40, Some(Resolution::FiveMinutes))]);
+    }
+}

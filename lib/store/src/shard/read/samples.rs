@@ -1,0 +1,92 @@
+//! Reads the samples of stored series.
+
+use std::ops::RangeInclusive;
+
+use tributary_journal::disk::{self, FamilyId, KeyRange};
+use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
+
+use crate::family::dictionary::SeriesRef;
+use crate::family::recent::{Kind, RecentRows};
+use crate::family::samples::{self, SampleKey};
+use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
+use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::model::view::View;
+
+impl View {
+    /// Returns the samples of each series, in the order of `series`, with `from_ms < time <= to_ms`. Their times ascend.
+    pub async fn samples(
+        &self,
+        tenant: &Tenant,
+        series: &[SeriesId],
+        from_ms: i64,
+        to_ms: i64,
+    ) -> disk::Result<Vec<Vec<Point>>> {
+        let mut histories = vec![Vec::new(); series.len()];
+        let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
+        let tombstones: Vec<_> = tombstones.collect();
+        let from_ms = from_ms.max(self.cutoffs(tenant).raw_ms);
+        if from_ms >= to_ms {
+            return Ok(histories);
+        }
+        let times = from_ms + 1..=to_ms;
+        let first = OF_SAMPLES.start(*times.start());
+        let months = self.catalogue.months_of_samples.iter().filter(|(of, month_ms)| {
+            of == tenant && *month_ms < to_ms && TimePartition::Month.end(*month_ms) > from_ms
+        });
+        for (_, month_ms) in months {
+            let of_series = |id: SeriesId| SampleKey::of_month(tenant, *month_ms).u128(id.0);
+            let inside = series
+                .iter()
+                .map(|id| (of_series(*id).time(first).done(), of_series(*id).time(to_ms).done()));
+            self.add_samples(
+                family::SAMPLES,
+                inside.collect(),
+                &times,
+                &tombstones,
+                &mut histories,
+            )
+            .await?;
+        }
+        let all_recent = self.catalogue.recent_rows_before(tenant, to_ms);
+        let is_wanted =
+            |recent: &&RecentRows| recent.kind == Kind::Samples && recent.partition_ms >= first;
+        for recent in all_recent.filter(is_wanted) {
+            let rows = series.iter().map(|id| all_of(recent.of_series_ref(id.0).done()));
+            self.add_samples(family::RECENT, rows.collect(), &times, &tombstones, &mut histories)
+                .await?;
+        }
+        for (entry, head_batch) in self.head.by_entry(tenant) {
+            for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
+                let Some(later) = head_batch.samples.get(*id) else { continue };
+                history.extend(tombstones.visible_points(WriteVersion::Entry(entry), later));
+            }
+        }
+        for history in &mut histories {
+            history.retain(|(time_ms, _)| from_ms < *time_ms && *time_ms <= to_ms);
+            keep_first_values(history);
+        }
+        Ok(histories)
+    }
+
+    async fn add_samples(
+        &self,
+        family: FamilyId,
+        ranges: Vec<KeyRange>,
+        times: &RangeInclusive<i64>,
+        tombstones: &[SeriesTombstones<'_>],
+        histories: &mut [Vec<Point>],
+    ) -> disk::Result<()> {
+        let scanned = self.snapshot.scan(family, ranges).await?;
+        for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
+            for (key, value) in rows {
+                let mut later =
+                    samples::decode(value).map_err(|damage| self.damaged(family, key, damage))?;
+                tombstones.hide_points(WriteVersion::in_row(key), &mut later);
+                let before = history.len();
+                history.extend(later.into_iter().filter(|(time_ms, _)| times.contains(time_ms)));
+                self.charge(size_of_val(&history[before..]))?;
+            }
+        }
+        Ok(())
+    }
+}

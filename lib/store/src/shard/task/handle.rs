@@ -1,0 +1,143 @@
+//! Access to a shard from other tasks: a request queue, limited by the bytes of the commands in it, and the current
+//! view. If the queue is full, callers wait.
+
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tributary_model::Tenant;
+use tributary_proto::{Ack, ProposeError, ShardId};
+
+use crate::command::TimestampedCommand;
+use crate::delete::DeleteRequest;
+use crate::export::ExportError;
+use crate::family::commit::CheckpointRow;
+use crate::family::dictionary::SeriesRef;
+use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
+use crate::shard::model::view::View;
+use crate::shard::task::context::{PublishedView, ShardFailure};
+use crate::shard::task::request::{
+    ExportRequest, ImportSource, MAX_REQUESTS, Proposal, ProposerRequest, ReplaceMode,
+    ReplaceShard, ShardRequest, ask, payload_bytes, stopped,
+};
+
+/// Most memory that queued commands of one shard may take, in bytes. A larger command is queued alone.
+const MAX_QUEUE_BYTES: usize = 16 << 20;
+/// Memory of a queued command without its payload, in bytes.
+const COMMAND_BYTES: usize = 256;
+#[derive(Clone)]
+pub struct ShardHandle {
+    shard: ShardId,
+    proposals: mpsc::Sender<ProposerRequest>,
+    requests: mpsc::Sender<ShardRequest>,
+    queue_bytes: Arc<Semaphore>,
+    published: watch::Receiver<PublishedView>,
+}
+
+impl ShardHandle {
+    pub(crate) fn new(
+        shard: ShardId,
+        published: watch::Receiver<PublishedView>,
+    ) -> (Self, mpsc::Receiver<ProposerRequest>, mpsc::Receiver<ShardRequest>) {
+        let (proposals, proposed) = mpsc::channel(MAX_REQUESTS);
+        let (requests, received) = mpsc::channel(MAX_REQUESTS);
+        let queue_bytes = Arc::new(Semaphore::new(MAX_QUEUE_BYTES));
+        (ShardHandle { shard, proposals, requests, queue_bytes, published }, proposed, received)
+    }
+
+    pub(crate) fn published(&self) -> &watch::Receiver<PublishedView> {
+        &self.published
+    }
+
+    /// Whether the node has a replica of the shard.
+    pub(crate) fn is_here(&self) -> bool {
+        self.published.borrow().is_some()
+    }
+
+    pub(crate) fn requests(&self) -> &mpsc::Sender<ShardRequest> {
+        &self.requests
+    }
+
+    /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not withdraw the command.
+    pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
+        let bytes = COMMAND_BYTES + payload_bytes(&command.command);
+        let permits = bytes.min(MAX_QUEUE_BYTES) as u32;
+        let _queue_permit = self
+            .queue_bytes
+            .clone()
+            .acquire_many_owned(permits)
+            .await
+            .map_err(|_| stopped(self.shard))?;
+        self.ask(|answer| ProposerRequest::Proposal(Proposal { command, answer, _queue_permit }))
+            .await?
+    }
+
+    /// Writes everything as rows that was proposed before this call.
+    pub async fn checkpoint(&self) -> Result<(), ProposeError> {
+        self.ask_task(ShardRequest::Checkpoint).await?
+    }
+
+    /// Deletes matching data that was proposed before this call. Returns `Duplicate` if the delete was applied under
+    /// this id.
+    pub async fn delete(&self, deletion: Arc<DeleteRequest>) -> Result<Ack, ProposeError> {
+        // If this fails, the proposer searches itself and returns the error.
+        let candidates = match self.view() {
+            Some(Ok(view)) => view.find_delete_candidates(&deletion).await.ok(),
+            Some(Err(_)) | None => None,
+        };
+        self.ask(|answer| ProposerRequest::Delete(deletion, candidates, answer)).await?
+    }
+
+    /// Expires those of the given series of which no data is retained.
+    pub(crate) async fn expire_series(
+        &self,
+        tenant: Tenant,
+        series_refs: Vec<SeriesRef>,
+    ) -> Result<Ack, ProposeError> {
+        self.ask(|answer| ProposerRequest::ExpireSeries(tenant, series_refs, answer)).await?
+    }
+
+    /// Checks a page of rows for damage, once the writer has no more urgent work.
+    pub(crate) async fn scrub(&self, cursor: ScrubCursor) -> Result<ScrubPage, ProposeError> {
+        self.ask_task(|answer| ShardRequest::Scrub(cursor, answer)).await?
+    }
+
+    /// Writes an export into the new folder `dir`. It contains at least everything acknowledged before this call.
+    /// Returns the checkpoint that it contains.
+    pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {
+        self.ask_task(|answer| ShardRequest::Export(ExportRequest { dir, answer })).await?
+    }
+
+    /// Replaces all data of the shard. Dropping the future does not withdraw the request.
+    pub(crate) async fn replace_data(
+        &self,
+        import: Option<ImportSource>,
+        mode: ReplaceMode,
+    ) -> Result<(), ExportError> {
+        self.ask_task(|answer| ShardRequest::Replace(ReplaceShard { import, mode, answer })).await?
+    }
+
+    /// Has the shard's task handle a request after everything that was proposed before.
+    async fn ask_task<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> ShardRequest,
+    ) -> Result<T, ProposeError> {
+        self.ask(|answer| ProposerRequest::Forward(request(answer))).await
+    }
+
+    async fn ask<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> ProposerRequest,
+    ) -> Result<T, ProposeError> {
+        ask(self.shard, &self.proposals, request).await
+    }
+
+    /// The current view. It contains at least everything acknowledged before this call. `None` if the node has no replica
+    /// of the shard.
+    pub fn view(&self) -> Option<Result<View, ShardFailure>> {
+        self.published.borrow().clone()
+    }
+
+    pub(crate) fn unavailable(&self, reason: impl ToString) -> ProposeError {
+        ProposeError::Unavailable { shard: self.shard, reason: reason.to_string() }
+    }
+}

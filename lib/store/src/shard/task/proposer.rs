@@ -1,0 +1,294 @@
+//! Brings a shard's commands into its log: those that wait go together as one entry, which shares one sync.
+//!
+//! One entry is proposed after the other. So nothing is applied between the search for the data of a delete and the
+//! delete itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+use tributary_model::codec::Writer;
+use tributary_model::{Limit, Tenant};
+use tributary_proto::{
+    Ack, ProducerMessage, ProposeError, ShardId, Shutdown, off_runtime_if_large, poll_off_runtime,
+};
+
+use crate::command::{ShardCommand, TimestampedCommand};
+use crate::delete::DeleteRequest;
+use crate::expire_series::ExpireSeries;
+use crate::family::dictionary::SeriesRef;
+use crate::family::tombstone::Tombstone;
+use crate::log_position::EntryId;
+use crate::metrics::StoreMetrics;
+use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
+use crate::shard::model::view::View;
+use crate::shard::read::find::DeleteCandidates;
+use crate::shard::task::context::PublishedView;
+use crate::shard::task::request::{
+    NOT_HERE, Proposal, ProposerRequest, ShardRequest, payload_bytes,
+};
+
+/// How often a search for expired series is repeated because of other nodes' entries.
+const EXPIRE_ATTEMPTS: usize = 8;
+
+/// Puts entries into the logs of shards, in an order on which their replicas agree.
+#[async_trait]
+pub trait Consensus: Send + Sync + 'static {
+    /// Proposes an entry with these encoded commands, and waits until this node has applied it. Returns the answer to
+    /// each command. After an error, the commands may or may not be applied.
+    async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError>;
+
+    /// Waits until this node has applied all entries that were acknowledged before. Returns false if it has no replica that
+    /// could.
+    async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError>;
+
+    /// Deletes data of a shard that this node cannot read.
+    async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer;
+
+    /// Whether the cluster has other nodes, from which lost data can be copied.
+    fn has_peers(&self) -> bool;
+
+    /// Whether the shard's disks have room for batches. Other commands always pass, since they are small or free space.
+    fn has_room(&self, shard: ShardId) -> bool;
+
+    /// Whether an operator has decided that all replicas discard the data of an entry, which none of them could apply.
+    fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool;
+
+    /// Waits until an operator has decided that.
+    async fn await_skipped(&self, shard: ShardId, entry: EntryId);
+
+    /// How long watermarks wait for more commands with which they can share an entry.
+    fn watermark_delay(&self) -> Duration;
+}
+
+pub(crate) struct Proposer {
+    pub(crate) shard: ShardId,
+    pub(crate) requests: mpsc::Receiver<ProposerRequest>,
+    pub(crate) shard_task: mpsc::Sender<ShardRequest>,
+    pub(crate) published: watch::Receiver<PublishedView>,
+    pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) metrics: Arc<StoreMetrics>,
+    /// Time of the next warning that commands are rejected.
+    pub(crate) next_warning: Instant,
+}
+
+/// An entry ends with the command that reaches this size in bytes before compression, so that it can be sent to replicas quickly.
+const ENTRY_BYTES: usize = 512 << 10;
+const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
+/// Most commands in an entry.
+const ENTRY_COMMANDS: usize = 256;
+/// Least time between two warnings that commands are rejected. Edges propose them again every few seconds.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Proposer {
+    /// Runs until `shutdown` is requested or every handle is dropped.
+    pub(crate) async fn run(mut self, shutdown: Shutdown) {
+        tokio::select! {
+            () = shutdown.requested() => {}
+            () = self.serve() => {}
+        }
+    }
+
+    async fn serve(&mut self) {
+        let mut next = None;
+        loop {
+            let request = match next.take() {
+                Some(request) => request,
+                None => match self.requests.recv().await {
+                    Some(request) => request,
+                    None => return,
+                },
+            };
+            // A caller may have gone away; it will propose its command again.
+            match request {
+                ProposerRequest::Proposal(proposal) if self.lacks_room_for(&proposal) => {
+                    let _ = proposal.answer.send(Err(self.unavailable(&NO_ROOM)));
+                }
+                ProposerRequest::Proposal(first) => next = self.propose_waiting(first).await,
+                ProposerRequest::Delete(deletion, candidates, waiter) => {
+                    let _ = waiter.send(self.delete(&deletion, candidates).await);
+                }
+                ProposerRequest::ExpireSeries(tenant, series_refs, waiter) => {
+                    let _ = waiter.send(self.expire_series(tenant, series_refs).await);
+                }
+                ProposerRequest::Forward(request) => drop(self.shard_task.send(request).await),
+            }
+        }
+    }
+
+    /// Proposes a command together with others that wait. Returns a request that does not fit into the entry.
+    async fn propose_waiting(&mut self, first: Proposal) -> Option<ProposerRequest> {
+        let mut w = Writer::new();
+        let mut waiting = Vec::new();
+        let mut next = None;
+        let mut is_full = is_alone(&first.command.command);
+        let delay = self.consensus.watermark_delay();
+        let mut deadline =
+            (is_watermark(&first) && !delay.is_zero()).then(|| Instant::now() + delay);
+        let mut bytes = payload_bytes(&first.command.command);
+        is_full |= bytes >= ENTRY_BYTES;
+        off_runtime_if_large(bytes, || push_command(&first.command, &mut w));
+        waiting.push((first.answer, first._queue_permit));
+        while !is_full && let Some(request) = self.next_request(deadline).await {
+            match request {
+                ProposerRequest::Proposal(proposal)
+                    if !is_alone(&proposal.command.command)
+                        && payload_bytes(&proposal.command.command) < ENTRY_BYTES
+                        && !self.lacks_room_for(&proposal) =>
+                {
+                    deadline = deadline.filter(|_| is_watermark(&proposal));
+                    bytes += payload_bytes(&proposal.command.command);
+                    push_command(&proposal.command, &mut w);
+                    waiting.push((proposal.answer, proposal._queue_permit));
+                }
+                other => {
+                    next = Some(other);
+                    break;
+                }
+            }
+            is_full = bytes >= ENTRY_BYTES || waiting.len() >= ENTRY_COMMANDS;
+        }
+        let answers = self.propose(w, waiting.len()).await;
+        for ((waiter, _queue_permit), answer) in waiting.into_iter().zip(answers) {
+            self.metrics.count(&answer);
+            let _ = waiter.send(answer);
+        }
+        next
+    }
+
+    /// Returns a request that is in the queue, or arrives before `deadline`.
+    async fn next_request(&mut self, deadline: Option<Instant>) -> Option<ProposerRequest> {
+        let Some(deadline) = deadline else { return self.requests.try_recv().ok() };
+        tokio::select! {
+            biased;
+            request = self.requests.recv() => request,
+            () = sleep_until(deadline) => None,
+        }
+    }
+
+    fn lacks_room_for(&self, proposal: &Proposal) -> bool {
+        matches!(
+            proposal.command.command,
+            ShardCommand::FromEdge(ProducerMessage::Batch(_)) | ShardCommand::FromEvaluator { .. }
+        ) && !self.consensus.has_room(self.shard)
+    }
+
+    /// Proposes an entry, and returns the answer to each of its commands.
+    async fn propose(&mut self, commands: Writer, count: usize) -> Vec<Answer> {
+        match self.consensus.propose(self.shard, commands.into_bytes().into()).await {
+            Ok(answers) if answers.len() == count => answers,
+            Ok(_) => vec![Err(self.unavailable(&"an operator has skipped the entry")); count],
+            Err(error) => {
+                let failure = self.published.borrow().clone().and_then(Result::err);
+                // The reason why the shard has failed says what to do.
+                let error = failure.map_or(error, |failure| self.unavailable(&failure));
+                let now = Instant::now();
+                if error.is_retryable() && now >= self.next_warning {
+                    self.next_warning = now + WARNING_INTERVAL;
+                    warn!(shard = self.shard.0, %error, "commands are rejected; edges will propose them again");
+                }
+                vec![Err(error); count]
+            }
+        }
+    }
+
+    async fn propose_one(&mut self, command: TimestampedCommand) -> Answer {
+        let mut w = Writer::new();
+        push_command(&command, &mut w);
+        self.propose(w, 1).await.remove(0)
+    }
+
+    fn view(&self) -> Result<View, ProposeError> {
+        let published =
+            self.published.borrow().clone().ok_or_else(|| self.unavailable(&NOT_HERE))?;
+        published.map_err(|failure| self.unavailable(&failure))
+    }
+
+    fn unavailable(&self, reason: &impl ToString) -> ProposeError {
+        ProposeError::Unavailable { shard: self.shard, reason: reason.to_string() }
+    }
+
+    async fn delete(
+        &mut self,
+        deletion: &DeleteRequest,
+        candidates: Option<DeleteCandidates>,
+    ) -> Answer {
+        if self.view().is_err() || !self.consensus.caught_up(self.shard).await? {
+            return self.consensus.delete_elsewhere(self.shard, deletion).await;
+        }
+        let view = self.view()?;
+        if view.deletes.contains_id(deletion.id) {
+            return Ok(Ack::Duplicate);
+        }
+        let found = poll_off_runtime(Box::pin(view.find_to_delete(deletion, candidates))).await;
+        let delete = found.map_err(|error| self.unavailable(&error))?;
+        // A tombstone stays until its range has expired, and every read looks at it.
+        if delete.series_refs() == 0 {
+            return Ok(Ack::Applied);
+        }
+        // A delete without matchers is that of a whole tenant, by an operator.
+        if !deletion.series.is_empty() {
+            let is_own = |tombstone: &&Tombstone| {
+                !tombstone.is_expired_series && tombstone.delete.tenant == deletion.tenant
+            };
+            let fits = Limit::DELETES.check(view.deletes.iter().filter(is_own).count() + 1);
+            let shard = self.shard;
+            fits.map_err(|error| ProposeError::Malformed { shard, reason: error.to_string() })?;
+        }
+        drop(view);
+        self.propose_one(ShardCommand::from(delete).into()).await
+    }
+
+    /// Searches again for series without retained data, since some may have got new data after the caller's search. It does so
+    /// several times if other nodes propose entries meanwhile. What remains expires in the next round.
+    async fn expire_series(&mut self, tenant: Tenant, series_refs: Vec<SeriesRef>) -> Answer {
+        for _ in 0..EXPIRE_ATTEMPTS {
+            if self.try_to_expire(&tenant, series_refs.clone()).await? {
+                return Ok(Ack::Applied);
+            }
+        }
+        Ok(Ack::Duplicate)
+    }
+
+    /// Returns false if another node's entry came between the search and the command.
+    async fn try_to_expire(
+        &mut self,
+        tenant: &Tenant,
+        series_refs: Vec<SeriesRef>,
+    ) -> Result<bool, ProposeError> {
+        if !self.consensus.caught_up(self.shard).await? {
+            // The others do it.
+            return Ok(true);
+        }
+        let view = self.view()?;
+        let expired = view.without_data(tenant, series_refs).await;
+        let expired = expired.map_err(|error| self.unavailable(&error))?;
+        if expired.is_empty() {
+            return Ok(true);
+        }
+        let until_ms = view.cutoffs(tenant).month_ms();
+        let after = Some(view.entries());
+        drop(view);
+        let (groups, series) = (Vec::new(), Vec::new());
+        let mut command = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after };
+        for series_ref in expired {
+            match series_ref {
+                SeriesRef::Group(id) => command.groups.push(id),
+                SeriesRef::Series(id) => command.series.push(id),
+            }
+        }
+        let count = command.series_refs() as u64;
+        let is_applied =
+            self.propose_one(ShardCommand::from(command).into()).await? == Ack::Applied;
+        self.metrics.series_expired.add(if is_applied { count } else { 0 });
+        Ok(is_applied)
+    }
+}
+
+fn is_watermark(proposal: &Proposal) -> bool {
+    matches!(proposal.command.command, ShardCommand::FromEdge(ProducerMessage::Watermark { .. }))
+}

@@ -1,0 +1,126 @@
+//! The requests to a shard's proposer and to its task.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{MetadataKey, StreamId};
+use tributary_model::Tenant;
+use tributary_proto::{Ack, ProposeError, ShardId};
+
+use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
+use crate::delete::DeleteRequest;
+use crate::export::{ExportError, Part, ReadExported};
+use crate::family::commit::CheckpointRow;
+use crate::family::dictionary::SeriesRef;
+use crate::shard::apply::log_entry::Answer;
+use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
+use crate::shard::read::find::DeleteCandidates;
+
+pub(crate) enum ProposerRequest {
+    Proposal(Proposal),
+    Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
+    ExpireSeries(Tenant, Vec<SeriesRef>, oneshot::Sender<Answer>),
+    /// For the shard's task, which gets it after everything that was proposed before.
+    Forward(ShardRequest),
+}
+
+pub(crate) struct Proposal {
+    pub(crate) command: TimestampedCommand,
+    pub(crate) answer: oneshot::Sender<Result<Ack, ProposeError>>,
+    pub(crate) _queue_permit: OwnedSemaphorePermit,
+}
+
+pub(crate) enum ShardRequest {
+    Apply(ApplyRequest),
+    /// A checkpoint is due, since the log has no room.
+    LogIsFull,
+    /// The shard fails, since entries that it has not applied cannot be read.
+    LogIsDamaged(String),
+    Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
+    Scrub(ScrubCursor, ScrubReply),
+    Export(ExportRequest),
+    Replace(ReplaceShard),
+    /// The shard deletes its data, since other nodes hold all its replicas now.
+    Discard,
+}
+
+/// Entries that the shard's task is to apply.
+pub(crate) struct ApplyRequest {
+    pub(crate) stream: StreamId,
+    pub(crate) until: Index,
+    pub(crate) answer: oneshot::Sender<Result<Vec<Vec<Answer>>, ProposeError>>,
+}
+
+/// Copies the shard's files into a folder, after a checkpoint.
+pub(crate) struct ExportRequest {
+    pub(crate) dir: String,
+    pub(crate) answer: oneshot::Sender<Result<CheckpointRow, ProposeError>>,
+}
+
+/// Replaces all data of the shard by an export, or by nothing.
+pub(crate) struct ReplaceShard {
+    pub(crate) import: Option<ImportSource>,
+    pub(crate) mode: ReplaceMode,
+    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplaceMode {
+    /// Start without known producers. An export can only be imported into an empty shard.
+    Fresh,
+    /// Close all producers of the export, since their edges no longer exist.
+    CloseProducers,
+    /// Become like the replica that the export is from, whatever the shard holds.
+    AsReplica,
+    /// Keep the producers: each continues with its next batch.
+    KeepProducers,
+    /// As `KeepProducers`, but only if the shard has failed because of damaged data.
+    OnlyIfFailed,
+}
+
+pub(crate) struct ImportSource {
+    pub(crate) read: ReadExported,
+    pub(crate) part: Part,
+    /// The metadata of the new log.
+    pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
+}
+
+pub(crate) type ScrubReply = oneshot::Sender<Result<ScrubPage, ProposeError>>;
+
+/// Why a node cannot read a shard of which only others have replicas.
+pub(crate) const NOT_HERE: &str = "this core has no replica of the shard";
+
+/// Most requests in the queue.
+pub(crate) const MAX_REQUESTS: usize = 256;
+
+pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
+    match command {
+        ShardCommand::FromEdge(message) => message.payload_bytes(),
+        ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
+        ShardCommand::DeleteCommand(delete)
+        | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => {
+            delete.series_refs() * size_of::<u128>()
+        }
+        ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
+        ShardCommand::SetRetention(_)
+        | ShardCommand::DataReplaced
+        | ShardCommand::ExpireProducers { .. } => 0,
+    }
+}
+
+/// Sends a request with a channel for its answer, and waits for the answer.
+pub(crate) async fn ask<R, T>(
+    shard: ShardId,
+    queue: &mpsc::Sender<R>,
+    request: impl FnOnce(oneshot::Sender<T>) -> R,
+) -> Result<T, ProposeError> {
+    let (answer, answered) = oneshot::channel();
+    queue.send(request(answer)).await.map_err(|_| stopped(shard))?;
+    answered.await.map_err(|_| stopped(shard))
+}
+
+pub(crate) fn stopped(shard: ShardId) -> ProposeError {
+    ProposeError::Unavailable { shard, reason: "the store has stopped".into() }
+}

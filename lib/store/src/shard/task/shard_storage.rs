@@ -1,0 +1,209 @@
+//! Where a shard stores its data: the disk, the log, the current folder, and earlier folders that queries still read.
+
+use std::sync::Arc;
+
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::StreamsHandle;
+use tributary_model::codec::Writer;
+use tributary_proto::ShardId;
+
+use crate::command::ShardCommand;
+use crate::export::{self, ExportError, Part};
+use crate::family::commit::CheckpointRow;
+use crate::shard::apply::log_entry::{EntryContent, LogEntry, push_command};
+use crate::shard::apply::state::ShardState;
+use crate::shard::storage::database::Database;
+use crate::shard::storage::load::load;
+use crate::shard::storage::place::Place;
+use crate::shard::storage::shard_log::ShardLog;
+use crate::shard::task::request::{ImportSource, ReplaceMode};
+use crate::shard::writer::Writer as RowWriter;
+
+pub(crate) struct ShardStorage {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) streams: StreamsHandle,
+    pub(crate) place: Place,
+    /// Whether the next start may use the next folder, since an attempt to switch failed. Until this is settled,
+    /// nothing may be acknowledged.
+    is_uncertain: bool,
+    /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
+    pub(crate) may_create: bool,
+    old: Vec<OldFolder>,
+}
+
+/// A folder that held the shard's data before it was replaced.
+struct OldFolder {
+    place: Place,
+    /// Shared with the views that read this folder.
+    dir: Arc<str>,
+}
+
+/// A shard's opened data.
+pub(crate) struct OpenShard {
+    pub(crate) writer: Box<RowWriter>,
+    pub(crate) state: ShardState,
+    pub(crate) log: ShardLog,
+}
+
+impl ShardStorage {
+    /// Starts with the first folder; `find` looks for the current one.
+    pub(crate) fn new(disk: Arc<dyn Disk>, streams: StreamsHandle, shard: ShardId) -> Self {
+        let place = Place::first(shard);
+        ShardStorage {
+            disk,
+            streams,
+            place,
+            is_uncertain: false,
+            may_create: false,
+            old: Vec::new(),
+        }
+    }
+
+    /// Opens the shard's current data, as of its last checkpoint. Returns `None` if the shard is absent.
+    pub(crate) async fn find(&mut self) -> disk::Result<Option<OpenShard>> {
+        let place = Place::find(&*self.disk, self.place.shard()).await?;
+        self.place = place;
+        // An earlier attempt to switch folders may have failed with an unknown result.
+        self.confirm_current().await?;
+        let is_here = self.may_create || Place::all(&*self.disk).await?.contains(&place);
+        let opened = if is_here { Some(self.open(place).await?) } else { None };
+        // Only after the data could be opened: until then, other folders may help to repair the shard by hand.
+        place.remove_others(&*self.disk, &self.streams).await;
+        Ok(opened)
+    }
+
+    async fn open(&self, place: Place) -> disk::Result<OpenShard> {
+        let dir: Arc<str> = place.dir().into();
+        let database = Database::open(self.disk.clone(), dir.clone()).await?;
+        let loaded = load(&database, place.shard(), dir, None).await?;
+        let log =
+            ShardLog::open(self.streams.reader().clone(), place, Index(loaded.written.applied))?;
+        let writer = Box::new(RowWriter::new(database, &loaded));
+        Ok(OpenShard { writer, state: ShardState::new(loaded.view, loaded.written.leader), log })
+    }
+
+    /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of the old data.
+    /// After an error the old data is unchanged.
+    pub(crate) async fn replace(
+        &mut self,
+        import: Option<ImportSource>,
+        mode: ReplaceMode,
+        dir: Arc<str>,
+    ) -> Result<OpenShard, ExportError> {
+        if mode == ReplaceMode::AsReplica {
+            // Without this file, the next start would take half a copy for the only folder of an absent shard.
+            self.place.make_current(&*self.disk).await?;
+        }
+        let next = self.next_unused().await?;
+        self.streams.drop_stream(next.stream()).await?;
+        let written = self.write_new(next, import, mode).await;
+        if written.is_err() {
+            next.remove(&*self.disk).await;
+        }
+        let (opened, before) = (written?, self.place);
+        self.switch_to(next, dir).await?;
+        // An error does no harm: the next start drops the stream as well.
+        let _ = self.streams.drop_lazily(before.stream()).await;
+        Ok(opened)
+    }
+
+    /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the views of the old data.
+    pub(crate) async fn discard(&mut self, dir: Arc<str>) -> disk::Result<()> {
+        let (before, next) = (self.place, self.next_unused().await?);
+        self.may_create = false;
+        self.switch_to(next, dir).await?;
+        // An error does no harm: the next start drops the stream as well.
+        let _ = self.streams.drop_lazily(before.stream()).await;
+        self.remove_old_folders().await;
+        Ok(())
+    }
+
+    pub(crate) fn has_old_folders(&self) -> bool {
+        !self.old.is_empty()
+    }
+
+    /// Writes the new data completely into an unused folder and stream.
+    async fn write_new(
+        &self,
+        next: Place,
+        import: Option<ImportSource>,
+        mode: ReplaceMode,
+    ) -> Result<OpenShard, ExportError> {
+        let (row, metadata) = match import {
+            None => (CheckpointRow::default(), Vec::new()),
+            Some(ImportSource { read, part, metadata }) => {
+                export::copy(&read, &part, &*self.disk, &next.dir()).await?;
+                let Part { commit, entries, leader, .. } = part;
+                (CheckpointRow { id: commit, applied: entries, leader }, metadata)
+            }
+        };
+        let (stream, first) = (next.stream(), Index(row.applied));
+        self.streams.restart(stream, first).await?;
+        for (key, value) in metadata {
+            self.streams.put_metadata(stream, key, value).await?;
+        }
+        let opened = self.open(next).await?;
+        let written = opened.writer.written;
+        if written != row {
+            let reason = format!("the last checkpoint is {written:?}, not {row:?}");
+            return Err(DiskError::new(ErrorKind::Corrupt, next.dir(), "import", reason).into());
+        }
+        let commands = match mode {
+            ReplaceMode::Fresh | ReplaceMode::AsReplica => return Ok(opened),
+            ReplaceMode::KeepProducers | ReplaceMode::OnlyIfFailed => {
+                vec![ShardCommand::DataReplaced]
+            }
+            ReplaceMode::CloseProducers => {
+                opened.state.view.close_messages().into_iter().map(ShardCommand::from).collect()
+            }
+        };
+        // The new log begins with this entry. The shard's Raft group has it applied when it starts.
+        let mut w = Writer::new();
+        commands.into_iter().for_each(|command| push_command(&command.into(), &mut w));
+        let content = EntryContent::Commands(w.into_bytes().into());
+        let entry = LogEntry { leader: row.leader, content };
+        self.streams.append(stream, first, vec![entry.encode()]).await?;
+        Ok(opened)
+    }
+
+    /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start: if the file that
+    /// states the current folder is lost, one of them may be the shard's.
+    async fn next_unused(&self) -> disk::Result<Place> {
+        let used = Place::all(&*self.disk).await?;
+        let mut next = self.place.next();
+        while used.contains(&next) {
+            next = next.next();
+        }
+        Ok(next)
+    }
+
+    async fn switch_to(&mut self, next: Place, dir: Arc<str>) -> disk::Result<()> {
+        self.is_uncertain = true;
+        next.make_current(&*self.disk).await?;
+        self.is_uncertain = false;
+        let place = std::mem::replace(&mut self.place, next);
+        self.old.push(OldFolder { place, dir });
+        Ok(())
+    }
+
+    /// Makes sure that the next start uses the current folder, after a failed attempt to switch.
+    pub(crate) async fn confirm_current(&mut self) -> disk::Result<()> {
+        if self.is_uncertain {
+            self.place.make_current(&*self.disk).await?;
+            self.is_uncertain = false;
+        }
+        Ok(())
+    }
+
+    /// Deletes old folders that no query reads any more.
+    pub(crate) async fn remove_old_folders(&mut self) {
+        let (held, free) = std::mem::take(&mut self.old)
+            .into_iter()
+            .partition(|old| Arc::strong_count(&old.dir) > 1);
+        self.old = held;
+        for OldFolder { place, .. } in free {
+            place.remove(&*self.disk).await;
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! What the shard's task gives its writer to do, and how it handles the result.
+//!
+//! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. If a checkpoint fails, the
+//! data stays in the head and in the log, and the checkpoint is tried again after a pause.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_journal::disk::{DiskError, ErrorKind};
+use tributary_journal::log::Index;
+use tributary_proto::{ProposeError, ShardId, poll_off_runtime};
+
+use crate::shard::model::error::ShardError;
+use crate::shard::model::scrub_page::ScrubPage;
+use crate::shard::model::view::View;
+use crate::shard::storage::load::load;
+use crate::shard::task::request::ExportRequest;
+use crate::shard::task::service::ShardService;
+use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_PAUSE, WriterResult, WriterSlot};
+use crate::shard::writer::Writer;
+use crate::shard::writer::job::CompactionEffort;
+
+/// Number of commits after which a checkpoint is due, however small the head is: four hours of windows. Fewer and
+/// longer rows take less space and less compaction.
+const MAX_HEAD_COMMITS: u32 = 1440;
+/// Longest pause, after repeated failures. Each attempt encodes the whole head before it fails.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
+
+impl ShardService {
+    fn is_checkpoint_due(&self) -> bool {
+        let is_large = self.state.unwritten_bytes() > self.options.head_bytes;
+        let is_old = self.commits >= MAX_HEAD_COMMITS;
+        let is_long = self.is_log_full || self.log_bytes > self.options.log_bytes;
+        is_large || is_old || is_long || self.state.has_expired_rows()
+    }
+
+    /// Gives the writer its next work, if it is idle.
+    pub(crate) async fn begin_work(&mut self) {
+        self.storage.remove_old_folders().await;
+        let is_idle = matches!(self.writer, WriterSlot::Idle(_));
+        if is_idle
+            && (!self.next_waiting.is_empty() || (self.retry.is_none() && self.is_checkpoint_due()))
+        {
+            self.begin_checkpoint().await;
+        }
+        // The checkpoint may have had nothing to write, so the writer can still be idle.
+        if self.retry.is_some() || !matches!(self.writer, WriterSlot::Idle(_)) {
+            return;
+        }
+        if let Some((cursor, waiter)) = self.scrub.take() {
+            let log = self.log.clone();
+            // Only one page for each request, so that compaction is not delayed.
+            self.send_writer(|mut writer| async move {
+                let page = if cursor.is_of_log() {
+                    let checked = log.scrub(Index(writer.written.applied)).await;
+                    checked.map(|rows| ScrubPage { rows, next: None }).map_err(ShardError::from)
+                } else {
+                    isolated(writer.scrub(cursor)).await
+                };
+                (writer, WriterResult::Scrubbed(page, waiter))
+            });
+        } else if self.writer.has_compaction_work(CompactionEffort::Required) {
+            self.begin_compaction(CompactionEffort::Required);
+        }
+    }
+
+    pub(crate) fn begin_compaction(&mut self, effort: CompactionEffort) {
+        let permits = self.permits.clone();
+        self.send_writer(|mut writer| async move {
+            // RocksDB reclaims space in its own thread, so no permit is needed.
+            let _permit =
+                if writer.is_reclaiming(effort) { None } else { Some(permits.acquire().await) };
+            let done = isolated(writer.compact(effort)).await;
+            (writer, WriterResult::Compacted(done))
+        });
+    }
+
+    pub(crate) async fn begin_checkpoint(&mut self) {
+        (self.retry, self.is_log_full) = (None, false);
+        self.waiting.append(&mut self.next_waiting);
+        if let Err(error) = self.try_begin_checkpoint().await {
+            self.checkpoint_failed(&error);
+        }
+    }
+
+    async fn try_begin_checkpoint(&mut self) -> Result<(), ShardError> {
+        if matches!(&self.writer, WriterSlot::Idle(writer) if writer.database.has_failed()) {
+            self.reopen().await?;
+        }
+        if self.state.is_checkpointed() {
+            self.answer_waiting(&Ok(()));
+            return Ok(());
+        }
+        self.commits = 0;
+        self.log_bytes = 0;
+        let input = self.state.freeze();
+        let permits = self.permits.clone();
+        self.send_writer(|mut writer| async move {
+            // Encoded rows take several times the memory of the head, and all shards have checkpoints at the same
+            // time.
+            let _permit = permits.acquire().await;
+            let done = isolated(writer.checkpoint(input)).await;
+            (writer, WriterResult::Checkpoint(done))
+        });
+        Ok(())
+    }
+
+    fn send_writer<W>(&mut self, work: impl FnOnce(Box<Writer>) -> W)
+    where
+        W: Future<Output = (Box<Writer>, WriterResult)> + Send + 'static,
+    {
+        self.writer = match std::mem::replace(&mut self.writer, WriterSlot::Gone) {
+            WriterSlot::Idle(writer) => WriterSlot::Busy(tokio::spawn(work(writer))),
+            busy => busy,
+        };
+    }
+
+    pub(crate) async fn end_work(&mut self, mut writer: Box<Writer>, done: WriterResult) {
+        if let Some(error) = done.error() {
+            self.note_damage(error);
+        }
+        let (snapshot, catalogue) = (writer.snapshot(), writer.catalogue());
+        self.metrics.samples_in_conflict.add(std::mem::take(&mut writer.conflicts));
+        if writer.waits_for_readers() {
+            self.idle_from = self.idle_from.max(Instant::now() + RETRY_PAUSE);
+        }
+        self.writer = WriterSlot::Idle(writer);
+        match done {
+            WriterResult::Checkpoint(Ok(written)) => {
+                let row = written.row;
+                self.checkpoint = row.position();
+                self.state.checkpoint_written(written, snapshot, catalogue);
+                self.publish();
+                self.metrics.checkpoints.add(1);
+                self.pause = RETRY_PAUSE;
+                self.answer_waiting(&Ok(()));
+            }
+            WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
+            WriterResult::Exported => {}
+            WriterResult::Compacted(Ok(has_written)) => {
+                self.metrics.compactions.add(has_written.into());
+                self.state.set_snapshot(snapshot, catalogue);
+                self.publish();
+            }
+            WriterResult::Scrubbed(page, waiter) => {
+                if let Err(error) = &page {
+                    warn!(shard = self.options.shard.0, %error, "rows could not be checked for damage");
+                    self.retry = Some(Instant::now() + RETRY_PAUSE);
+                }
+                self.state.set_snapshot(snapshot, catalogue);
+                self.publish();
+                self.metrics.scrubbed_rows.add(page.as_ref().map_or(0, |page| page.rows));
+                // The caller may have gone away.
+                let _ = waiter.send(page.map_err(|error| self.unavailable(&error)));
+            }
+            WriterResult::Compacted(Err(error)) => {
+                warn!(shard = self.options.shard.0, %error, "compaction failed");
+                // The next attempt shows whether the disk works again.
+                self.retry = Some(Instant::now() + RETRY_PAUSE);
+            }
+        }
+    }
+
+    /// Waits until the writer is idle.
+    pub(crate) async fn wait_for_writer(&mut self) {
+        while matches!(self.writer, WriterSlot::Busy(_)) {
+            let (writer, done) = self.writer.ended().await;
+            self.end_work(writer, done).await;
+        }
+    }
+
+    /// Marks the shard failed if the error reports damaged data.
+    pub(crate) fn note_damage(&self, error: &ShardError) {
+        let View { dir, damage, .. } = &self.state.view;
+        error.damage(dir).map(|error| damage.note(error));
+    }
+
+    fn checkpoint_failed(&mut self, error: &ShardError) {
+        let shard = self.options.shard.0;
+        warn!(shard, %error, "a checkpoint failed and is tried again; the log still has its data");
+        self.metrics.checkpoints_failed.add(1);
+        self.retry = Some(Instant::now() + self.pause);
+        self.note_damage(error);
+        self.pause = (2 * self.pause).min(MAX_RETRY_PAUSE);
+        self.answer_waiting(&Err(self.unavailable(error)));
+    }
+
+    /// Answers the callers that waited for a checkpoint. Exports follow at once, before the writer changes any file.
+    pub(crate) fn answer_waiting(&mut self, done: &Result<(), ProposeError>) {
+        let mut exports = Vec::new();
+        for waiter in self.waiting.drain(..) {
+            // The caller may have gone away.
+            match (waiter, done) {
+                (CheckpointWaiter::Checkpoint(waiter), _) => drop(waiter.send(done.clone())),
+                (CheckpointWaiter::Export(export), Ok(())) => exports.push(export),
+                (CheckpointWaiter::Export(export), Err(error)) => {
+                    drop(export.answer.send(Err(error.clone())));
+                }
+            }
+        }
+        if !exports.is_empty() {
+            let shard = self.options.shard;
+            self.send_writer(move |mut writer| async move {
+                export_to(shard, &mut writer, exports).await;
+                (writer, WriterResult::Exported)
+            });
+        }
+    }
+
+    /// Closes the database and opens it again after a disk error. The head is kept, except what a checkpoint on disk
+    /// contains.
+    async fn reopen(&mut self) -> Result<(), ShardError> {
+        let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
+        writer.database.close().await?;
+        self.state.view.snapshot = writer.database.snapshot();
+        // Queries must release the closed database, or it could not be opened again.
+        self.publish_view();
+        let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
+        writer.database.reopen().await?;
+        let dir = self.state.view.dir.clone();
+        let loaded =
+            load(&writer.database, self.options.shard, dir.clone(), Some(&self.state.view)).await?;
+        let found = loaded.written;
+        if found.id < writer.written.id {
+            let reason = format!(
+                "checkpoint {} was on disk, but now {} is the last: see docs/guides/backup.md",
+                writer.written.id, found.id
+            );
+            return Err(DiskError::new(ErrorKind::Corrupt, &*dir, "read again", reason).into());
+        }
+        if let WriterSlot::Idle(writer) = std::mem::replace(&mut self.writer, WriterSlot::Gone) {
+            self.writer = WriterSlot::Idle(Box::new(Writer::new(writer.database, &loaded)));
+        }
+        // The checkpoint may be durable although it seemed to fail. The new snapshot is published only after the head
+        // has dropped what it contains, so that no query counts data twice.
+        let View { snapshot, catalogue, .. } = loaded.view;
+        self.state.set_snapshot(snapshot, catalogue);
+        self.state.drop_written(found);
+        self.checkpoint = found.position();
+        if let WriterSlot::Idle(writer) = &mut self.writer {
+            writer.database.allow_writes();
+        }
+        self.publish();
+        self.metrics.reopened.add(1);
+        warn!(shard = self.options.shard.0, "the database was opened again after a disk error");
+        Ok(())
+    }
+}
+
+/// Runs work of the writer. It may compute for seconds, so it does not hold up other tasks, and a panic fails only this shard.
+async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Result<T, ShardError> {
+    let outcome = poll_off_runtime(AssertUnwindSafe(Box::pin(work)).catch_unwind()).await;
+    outcome.unwrap_or_else(|panic| Err(ShardError::of_panic(None, &*panic)))
+}
+
+async fn export_to(shard: ShardId, writer: &mut Writer, exports: Vec<ExportRequest>) {
+    for ExportRequest { dir, answer } in exports {
+        if answer.is_closed() {
+            continue;
+        }
+        let exported = writer.database.export(&dir).await;
+        let unavailable =
+            |error: DiskError| ProposeError::Unavailable { shard, reason: error.to_string() };
+        let _ = answer.send(exported.map(|()| writer.written).map_err(unavailable));
+    }
+}

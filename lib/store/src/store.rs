@@ -1,0 +1,267 @@
+//! All shards of a node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Files};
+use tributary_journal::log::LogError;
+use tributary_journal::log::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
+use tributary_proto::{ShardId, Shutdown};
+
+use crate::export::{self, ExportError, Exports, Manifest};
+use crate::metrics::StoreMetrics;
+use crate::number::{self, Found};
+use crate::shard::{
+    Consensus, ImportSource, Place, Proposer, ReplaceMode, Replica, Shard, ShardChannels,
+    ShardOptions, ShardStorage, WriterPermits,
+};
+use crate::store_handle::StoreHandle;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Number of shards. It is fixed when the store is created.
+    pub shards: u16,
+    /// Limits the memory for data that no checkpoint has written yet, in bytes, over all shards.
+    pub head_bytes: usize,
+    pub log: streams::Options,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        // So that the largest batches, of a million groups, fit into a segment many times.
+        let log = streams::Options { segment_bytes: 64 << 20, ..Default::default() };
+        Options { shards: 16, head_bytes: 128 << 20, log }
+    }
+}
+
+/// Limits the log of a shard, in bytes. Beyond it the shard writes a checkpoint, as a restart has to apply its log
+/// again.
+const LOG_BYTES: usize = 48 << 20;
+/// Number of shards that may write rows at the same time.
+const WRITERS: usize = 2;
+/// Number of shards that are opened at the same time. Each takes a thread.
+const OPENED_AT_ONCE: usize = 16;
+const LOG_DIR: &str = "log";
+/// Where the last log that could not be opened is kept for inspection.
+const DAMAGED_LOG_DIR: &str = "log.damaged";
+const COUNT_FILE: &str = "shards/COUNT";
+
+pub struct Store {
+    log: StreamsService,
+    shards: Vec<Shard>,
+    proposers: Vec<Proposer>,
+}
+
+impl Store {
+    /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all shards, and drives the
+    /// returned replicas. Each is as of its last checkpoint until later entries are applied. Also returns the log that they
+    /// share. A shard without a folder starts empty if it is in `to_create`, and is absent otherwise.
+    ///
+    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, and the node has no peers,
+    /// this returns an error.
+    pub async fn open(
+        disk: &(impl Disk + Clone),
+        options: Options,
+        consensus: Arc<dyn Consensus>,
+        to_create: &[ShardId],
+    ) -> disk::Result<(Store, StoreHandle, StreamsHandle, Vec<Replica>)> {
+        let has_peers = consensus.has_peers();
+        check_shard_count(disk, options.shards, has_peers).await?;
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+        let metrics = Arc::new(StoreMetrics::default());
+        let permits = WriterPermits::new(WRITERS);
+        let (log, streams) = match open_log(disk.clone(), options.log).await {
+            Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
+                warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");
+                disk.remove_dir(DAMAGED_LOG_DIR).await?;
+                disk.rename(LOG_DIR, DAMAGED_LOG_DIR).await?;
+                disk.sync_dir("").await?;
+                open_log(disk.clone(), options.log).await?
+            }
+            opened => opened?,
+        };
+        let exports = Arc::new(Exports::open(disk.clone()).await);
+        let all = || (0..options.shards).map(ShardId);
+        let opening = all().map(|shard| {
+            let part = options.log.max_bytes / (4 * u64::from(options.shards));
+            let options = ShardOptions {
+                shard,
+                shards: options.shards,
+                head_bytes: options.head_bytes / usize::from(options.shards),
+                log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
+            };
+            Shard::open(
+                disk.clone(),
+                streams.clone(),
+                options,
+                to_create.contains(&shard),
+                permits.clone(),
+                metrics.clone(),
+                consensus.clone(),
+            )
+        });
+        // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
+        // it crashes.
+        let (shards, channels): (Vec<_>, Vec<_>) =
+            futures::stream::iter(Vec::from_iter(opening)).buffered(OPENED_AT_ONCE).unzip().await;
+        let failed =
+            channels.iter().filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
+        let failed: Vec<_> = failed.collect();
+        if !has_peers
+            && failed.len() == channels.len()
+            && let Some(first) = failed.into_iter().next()
+        {
+            return Err(first.error);
+        }
+        let mut handles = Vec::new();
+        let mut proposers = Vec::new();
+        let mut replicas = Vec::new();
+        for (shard, channels) in all().zip(channels) {
+            let ShardChannels { handle, proposals, replica_state } = channels;
+            replicas.push(Replica {
+                shard,
+                log: streams.clone(),
+                state: replica_state,
+                published: handle.published().clone(),
+                requests: handle.requests().clone(),
+            });
+            proposers.push(Proposer {
+                shard,
+                requests: proposals,
+                shard_task: handle.requests().clone(),
+                published: handle.published().clone(),
+                consensus: consensus.clone(),
+                metrics: metrics.clone(),
+                next_warning: Instant::now(),
+            });
+            handles.push(handle);
+        }
+        let log_reader = streams.reader().clone();
+        let handle = StoreHandle {
+            shards: handles.into(),
+            log: log_reader,
+            log_seconds: log.write_seconds(),
+            exports,
+            metrics,
+            clock: None,
+            consensus,
+        };
+        Ok((Store { log, shards, proposers }, handle, streams, replicas))
+    }
+
+    /// The number of shards of the store in a data folder, if there is a store and the number can be read.
+    pub async fn shard_count(disk: &dyn Disk) -> disk::Result<Option<u16>> {
+        Ok(match number::read(disk, COUNT_FILE).await? {
+            Found::Number(shards) => Some(shards),
+            Found::Nothing | Found::Damaged => None,
+        })
+    }
+
+    /// Deletes all shards and the log of a store that is not open. After a crash, the call has to be repeated.
+    pub async fn erase(disk: &dyn Disk) -> disk::Result<()> {
+        disk.remove_dir("shards").await?;
+        disk.remove_dir(LOG_DIR).await?;
+        disk.sync_dir("").await
+    }
+
+    /// Fills an empty data folder with the shards of an export, whose files are in the root of `exported`.
+    ///
+    /// The shards belong to no Raft group yet. The log of each has one entry, which closes the producers of the export.
+    pub async fn restore(
+        disk: Arc<dyn Disk>,
+        manifest: &Manifest,
+        exported: Arc<dyn Files>,
+    ) -> Result<(), ExportError> {
+        check_shard_count(&*disk, manifest.shards, false).await?;
+        let (log, streams) = open_log(disk.clone(), Options::default().log).await?;
+        let (stop_log, log_stops) = Shutdown::channel();
+        let log = tokio::spawn(log.run(log_stops));
+        let imported = async {
+            for part in &manifest.parts {
+                let read = export::read_from(exported.clone(), "", part.shard);
+                let source = ImportSource { read, part: part.clone(), metadata: Vec::new() };
+                let mut storage = ShardStorage::new(disk.clone(), streams.clone(), part.shard);
+                storage.replace(Some(source), ReplaceMode::CloseProducers, Arc::default()).await?;
+            }
+            Ok(())
+        };
+        let imported = imported.await;
+        // The log ends after an error too, so that the caller can remove the folder.
+        stop_log.send_replace(true);
+        log.await.expect("the log's task does not panic");
+        imported
+    }
+
+    /// Runs every shard until `shutdown` is requested. Returns when all have written their data.
+    pub async fn run(self, shutdown: Shutdown) {
+        // The log stops after the shards, since a shard whose data is being replaced writes to it.
+        let (stop_log, log_stops) = Shutdown::channel();
+        let log = tokio::spawn(self.log.run(log_stops));
+        for proposer in self.proposers {
+            tokio::spawn(proposer.run(shutdown.clone()));
+        }
+        let tasks = self.shards.into_iter().map(|shard| tokio::spawn(shard.run(shutdown.clone())));
+        let mut running: FuturesUnordered<_> = tasks.collect();
+        while let Some(ended) = running.next().await {
+            ended.expect("a shard's task does not panic");
+        }
+        stop_log.send_replace(true);
+        log.await.expect("the log's task does not panic");
+    }
+}
+
+/// Opens the log that all shards share.
+async fn open_log(
+    disk: Arc<dyn Disk>,
+    options: streams::Options,
+) -> disk::Result<(StreamsService, StreamsHandle)> {
+    let wrong = |kind, reason: String| DiskError::new(kind, LOG_DIR, "open the log", reason);
+    let opened = StreamsService::open(disk, LOG_DIR, options).await;
+    let (service, handle, recovered) = opened.map_err(|error| match error {
+        StreamError::Log(LogError::Disk(error)) => error,
+        error => wrong(ErrorKind::Corrupt, error.to_string()),
+    })?;
+    // Damage in a single stream is left to its shard, which may not need the lost records any more.
+    if let Some(damage) =
+        recovered.damaged.iter().find(|damage| matches!(damage, Damage::AnyStream { .. }))
+    {
+        return Err(wrong(ErrorKind::Corrupt, format!("{damage}; see docs/guides/backup.md")));
+    }
+    Ok((service, handle))
+}
+
+/// Checks that the number of shards is the one that the store was created with: with another one, groups would be
+/// looked up in the wrong shard.
+async fn check_shard_count(disk: &dyn Disk, shards: u16, has_peers: bool) -> disk::Result<()> {
+    let wrong =
+        |reason: String| Err(DiskError::new(ErrorKind::Corrupt, COUNT_FILE, "opening", reason));
+    disk.create_dir("shards").await?;
+    disk.sync_dir("").await?;
+    let found = match number::read(disk, COUNT_FILE).await? {
+        Found::Number(found) => found,
+        Found::Nothing => return number::write(disk, COUNT_FILE, shards).await,
+        Found::Damaged => {
+            let found: BTreeSet<_> =
+                Place::all(disk).await?.into_iter().map(Place::shard).collect();
+            // A node with peers has the number from its cluster, and may hold any part of the shards.
+            if !has_peers && !found.into_iter().eq((0..shards).map(ShardId)) {
+                return wrong(format!(
+                    "it is damaged, and the shards' folders do not match {shards} shards: open the store with the \
+                     number that it was created with"
+                ));
+            }
+            warn!(path = COUNT_FILE, "the number of shards is damaged, and is written again");
+            return number::write(disk, COUNT_FILE, shards).await;
+        }
+    };
+    if found != shards {
+        return wrong(format!(
+            "the store was created with {found} shards and is opened with {shards}: open it with {found} (store.shards)"
+        ));
+    }
+    Ok(())
+}

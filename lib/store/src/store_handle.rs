@@ -1,0 +1,326 @@
+//! Access to all shards of a node from other tasks.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use tributary_journal::disk::Files;
+use tributary_journal::log::streams::{StreamReader, Usage};
+use tributary_model::Tenant;
+use tributary_proto::{
+    Ack, Clock, Histogram, Metric, ProducerMessage, ProposeError, ShardId, Shards,
+};
+
+use crate::command::{ShardCommand, TimestampedCommand};
+use crate::delete::{DeleteRequest, PartlyDeleted};
+use crate::expire_series::ExpireSeries;
+use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
+use crate::metrics::{self, StoreMetrics};
+use crate::shard::{
+    Consensus, ImportSource, ReplaceMode, ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View,
+};
+
+#[derive(Clone)]
+pub struct StoreHandle {
+    pub(crate) shards: Arc<[ShardHandle]>,
+    pub(crate) log: StreamReader,
+    pub(crate) log_seconds: Arc<Histogram>,
+    pub(crate) exports: Arc<Exports>,
+    pub(crate) metrics: Arc<StoreMetrics>,
+    /// Gives each command its time of receipt. Without a clock that is the latest possible time.
+    pub(crate) clock: Option<Arc<dyn Clock>>,
+    pub(crate) consensus: Arc<dyn Consensus>,
+}
+
+impl StoreHandle {
+    pub fn metrics(&self) -> &Arc<StoreMetrics> {
+        &self.metrics
+    }
+
+    pub fn collect(&self) -> Vec<Metric> {
+        let mut all = self.metrics.collect();
+        all.push(metrics::of_shards(self.failed_shards().len()));
+        all.extend(metrics::of_log(self.log.usage()));
+        all.push(self.log_seconds.metric(
+            "tributary_store_log_seconds",
+            "Time to write and sync the entries that wait for the shards' log.",
+        ));
+        all
+    }
+
+    /// Disk usage of the shards' log.
+    pub fn log(&self) -> Usage {
+        self.log.usage()
+    }
+
+    pub fn shards(&self) -> u16 {
+        self.shards.len() as u16
+    }
+
+    /// Returns a handle that gives proposed commands their time of receipt. Samples more than ten minutes after it
+    /// are dropped. A handle without a clock drops none.
+    #[must_use]
+    pub fn with_clock(&self, clock: Arc<dyn Clock>) -> Self {
+        StoreHandle { clock: Some(clock), ..self.clone() }
+    }
+
+    pub async fn propose(
+        &self,
+        shard: ShardId,
+        proposed: impl Into<ShardCommand>,
+    ) -> Result<Ack, ProposeError> {
+        let received_ms = self.clock.as_ref().map_or(i64::MAX, |clock| clock.now_ms());
+        self.shard(shard)?
+            .propose(TimestampedCommand { command: proposed.into(), received_ms })
+            .await
+    }
+
+    /// Deletes the matching data in a range of event time: windows of groups, and samples of series. Only data that
+    /// was applied before the delete is affected.
+    ///
+    /// Queries return no samples in the range any more. Counters still include the deleted deltas, so they do not go
+    /// down, and values outside the range stay the same.
+    ///
+    /// On success every shard has the delete in its log. On error some may not have it: repeat the call with the same
+    /// id until it succeeds.
+    pub async fn delete(&self, deletion: DeleteRequest) -> Result<(), PartlyDeleted> {
+        let deletion = Arc::new(deletion);
+        let answers = join_all(self.shards.iter().map(|shard| shard.delete(deletion.clone())));
+        let errors: Vec<_> = answers.await.into_iter().filter_map(Result::err).collect();
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(PartlyDeleted { shards: self.shards.len(), errors })
+    }
+
+    /// Deletes the matching data of one shard, of which this node has a replica.
+    pub async fn delete_in(
+        &self,
+        shard: ShardId,
+        deletion: DeleteRequest,
+    ) -> Result<Ack, ProposeError> {
+        self.shard(shard)?.delete(Arc::new(deletion)).await
+    }
+
+    /// Removes the groups and series of a tenant that have no retained data, along with their counter sums. If one
+    /// receives data again, its counters start at zero. Has work to do once a month.
+    pub async fn expire_series(&self, tenant: &Tenant) -> Result<(), ProposeError> {
+        let mut done = Ok(());
+        for shard in &*self.shards {
+            done = done.and(expire_series_of(shard, tenant).await);
+        }
+        done
+    }
+
+    /// Has every shard write its data in memory as rows, so that the next start has less log to apply.
+    pub async fn checkpoint(&self) -> Result<(), ProposeError> {
+        let shards = self.shards.iter().filter(|shard| shard.is_here());
+        let shards = shards.map(ShardHandle::checkpoint);
+        join_all(shards).await.into_iter().collect()
+    }
+
+    /// Checks a page of a shard's rows for damage.
+    pub(crate) async fn scrub(
+        &self,
+        shard: u16,
+        cursor: ScrubCursor,
+    ) -> Result<ScrubPage, ProposeError> {
+        match self.shards.get(usize::from(shard)) {
+            Some(handle) if handle.is_here() => handle.scrub(cursor).await,
+            Some(_) | None => Ok(ScrubPage::default()),
+        }
+    }
+
+    /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is called. Shards
+    /// accept data meanwhile. The export contains everything that was acknowledged before the call. If a shard fails
+    /// or the future is dropped, there is no export.
+    pub async fn export(&self, name: &str, of: &[ShardId]) -> Result<Manifest, ExportError> {
+        let draft = self.exports.begin(name).await?;
+        let part = |shard: &ShardId| {
+            let (shard, dir) = (*shard, draft.dir(*shard));
+            async move {
+                let row = self.shard(shard)?.export(dir).await?;
+                Ok(Part {
+                    shard,
+                    entries: row.applied,
+                    leader: row.leader,
+                    commit: row.id,
+                    files: Vec::new(),
+                })
+            }
+        };
+        let exported = async {
+            let parts: Vec<Result<Part, ExportError>> = join_all(of.iter().map(part)).await;
+            let mut parts = parts.into_iter().collect::<Result<Vec<_>, _>>()?;
+            for part in &mut parts {
+                part.files = draft.hash_files(part.shard).await?;
+            }
+            let manifest = Manifest { shards: self.shards(), parts };
+            draft.finish(&manifest).await?;
+            Ok(manifest)
+        };
+        let exported = exported.await;
+        if exported.is_err() {
+            draft.discard().await;
+        }
+        exported
+    }
+
+    /// All exports that were not released yet, with their names.
+    pub async fn exports(&self) -> Result<Vec<(String, Manifest)>, ExportError> {
+        self.exports.list().await
+    }
+
+    /// Reads a file of a shard in an export. `None` if the export does not have it.
+    pub async fn read_exported(
+        &self,
+        name: &str,
+        shard: ShardId,
+        file: String,
+    ) -> Result<Option<Bytes>, ExportError> {
+        let (disk, dir) = self.exports.find(name).await?;
+        if file.contains('/') {
+            return Ok(None);
+        }
+        Ok(export::read_from(disk, &dir, shard)(file).await?)
+    }
+
+    pub async fn release(&self, name: &str) -> Result<(), ExportError> {
+        self.exports.release(name).await
+    }
+
+    /// Imports a shard from an export in the folder `dir` of any disk. The shard must be empty. Commands that are
+    /// proposed during the import wait for its end. A producer that has sent batches since the export cannot continue,
+    /// as the shard expects those batches again: use [`replace`](Self::replace) then.
+    pub async fn import(
+        &self,
+        shard: ShardId,
+        disk: Arc<dyn Files>,
+        dir: &str,
+    ) -> Result<(), ExportError> {
+        let exported = self.part(shard, disk, dir).await?;
+        self.replace_data(shard, Some(exported), ReplaceMode::Fresh).await
+    }
+
+    async fn part(
+        &self,
+        shard: ShardId,
+        disk: Arc<dyn Files>,
+        dir: &str,
+    ) -> Result<ImportSource, ExportError> {
+        let Manifest { shards: found, parts } = read_manifest(&*disk, dir).await?;
+        let shards = self.shards();
+        if found != shards {
+            return Err(ExportError::OtherCount { found, shards });
+        }
+        let part = parts.into_iter().find(|part| part.shard == shard);
+        let part = part.ok_or(ExportError::Absent { shard })?;
+        let read = export::read_from(disk, dir, shard);
+        Ok(ImportSource { read, part, metadata: Vec::new() })
+    }
+
+    /// Replaces the data of a failed shard by one of this store's exports, or by nothing. Producers continue with
+    /// their next batch; batches that the shard acknowledged after the export are lost. With `force` a
+    /// working shard is replaced as well.
+    pub async fn replace(
+        &self,
+        shard: ShardId,
+        with: Option<&str>,
+        force: bool,
+    ) -> Result<(), ExportError> {
+        let exported = match with {
+            Some(name) => {
+                let (disk, dir) = self.exports.find(name).await?;
+                Some(self.part(shard, disk, &dir).await?)
+            }
+            None => None,
+        };
+        let mode = if force { ReplaceMode::KeepProducers } else { ReplaceMode::OnlyIfFailed };
+        self.replace_data(shard, exported, mode).await
+    }
+
+    /// Removes all data of a shard, including its producers.
+    pub async fn drop_shard(&self, shard: ShardId) -> Result<(), ExportError> {
+        self.replace_data(shard, None, ReplaceMode::Fresh).await
+    }
+
+    async fn replace_data(
+        &self,
+        shard: ShardId,
+        import: Option<ImportSource>,
+        mode: ReplaceMode,
+    ) -> Result<(), ExportError> {
+        if self.consensus.has_peers() {
+            return Err(ExportError::HasReplicas { shard });
+        }
+        self.shard(shard)?.replace_data(import, mode).await
+    }
+
+    fn shard(&self, shard: ShardId) -> Result<&ShardHandle, ProposeError> {
+        self.shards.get(usize::from(shard.0)).ok_or_else(|| {
+            let reason = format!("the store has {} shards", self.shards.len());
+            ProposeError::Malformed { shard, reason }
+        })
+    }
+
+    /// Returns a view of each shard that is open here, in order, and the failed shards. Views contain no data of the
+    /// latter.
+    pub fn views_and_failures(&self) -> (Vec<View>, Vec<ShardFailure>) {
+        let (mut views, mut failed) = (Vec::new(), Vec::new());
+        for shard in &*self.shards {
+            match shard.view() {
+                Some(Ok(view)) => views.push(view),
+                Some(Err(error)) => failed.push(error),
+                None => {}
+            }
+        }
+        (views, failed)
+    }
+
+    /// Views of all shards that are open.
+    pub fn views(&self) -> Vec<View> {
+        self.views_and_failures().0
+    }
+
+    pub fn failed_shards(&self) -> Vec<ShardFailure> {
+        self.views_and_failures().1
+    }
+}
+
+/// An edge that runs in the process of a core proposes to the store directly.
+#[async_trait]
+impl Shards for StoreHandle {
+    async fn count(&self) -> u16 {
+        self.shards()
+    }
+
+    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        StoreHandle::propose(self, shard, message).await
+    }
+}
+
+async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), ProposeError> {
+    // Skip a failed shard: it is scanned once it is open again.
+    let Some(Ok(view)) = shard.view() else { return Ok(()) };
+    if !view.has_expired_months(tenant) {
+        return Ok(());
+    }
+    let until_ms = view.cutoffs(tenant).month_ms();
+    drop(view);
+    let mut from = Some(Vec::new());
+    while let Some(first) = from {
+        // Take a new view for each page, so that none keeps old rows on disk for long.
+        let Some(Ok(view)) = shard.view() else { return Ok(()) };
+        let scanned = view.expired_page(tenant, first).await;
+        drop(view);
+        let (expired, next) = scanned.map_err(|error| shard.unavailable(error))?;
+        if !expired.is_empty() {
+            shard.expire_series(tenant.clone(), expired).await?;
+        }
+        from = next;
+    }
+    let (groups, series) = (Vec::new(), Vec::new());
+    let all = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after: None };
+    shard.propose(ShardCommand::from(all).into()).await.map(drop)
+}

@@ -1,0 +1,220 @@
+//! A shard on a real RocksDB with rows in every family, and the plain sum of what it was told.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tributary_journal::disk::real::RealDisk;
+use tributary_model::{
+    Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, GroupId, Labels, Layout,
+    SampleValue, SeriesId, SpanIds, Tenant, WindowEnd, encode_exemplars,
+};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
+use tributary_store::Options;
+
+use crate::support::{RunningStore, batch_of, producer};
+
+const SHARD: ShardId = ShardId(0);
+pub(crate) const PARTITION_MS: i64 = 8 * 3600 * 1000;
+const PARTITIONS: i64 = 3;
+/// Of each partition: the last one leaves some recent rows.
+const COMMITS: i64 = 12;
+
+pub(crate) struct Running {
+    pub(crate) handle: RunningStore,
+}
+
+impl Running {
+    pub(crate) async fn open(folder: &Path) -> Result<Self, String> {
+        Self::with_head(folder, 0).await
+    }
+
+    /// Until so many bytes are told they are in the log alone.
+    pub(crate) async fn with_head(folder: &Path, head_bytes: usize) -> Result<Self, String> {
+        let disk = RealDisk::open(folder.to_owned(), Default::default());
+        let disk = disk.map_err(|error| error.to_string())?;
+        let options = Options { shards: 1, head_bytes, ..Options::default() };
+        let handle =
+            RunningStore::start(&disk, options).await.map_err(|error| error.to_string())?;
+        Ok(Running { handle })
+    }
+
+    /// Until nothing is left to tidy.
+    pub(crate) async fn rest(&self) {
+        let written = || self.handle.metrics().compactions.get();
+        let mut before = u64::MAX;
+        while before != written() {
+            before = written();
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+    }
+
+    pub(crate) async fn end(self) {
+        self.handle.stop().await;
+    }
+
+    /// Until it is answered, as an edge does.
+    pub(crate) async fn say(&self, entry: ProducerMessage) {
+        for _ in 0..50 {
+            match self.handle.propose(SHARD, entry.clone()).await {
+                Ok(Ack::Applied | Ack::Duplicate) => return,
+                Ok(answer) => panic!("{entry:?} is answered {answer:?}"),
+                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            }
+        }
+        panic!("{entry:?} stays without an answer");
+    }
+}
+
+pub(crate) struct Told {
+    pub(crate) groups: u16,
+    pub(crate) seq: u64,
+    pub(crate) content: DeltaSet,
+    /// By group.
+    pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
+}
+
+impl Told {
+    pub(crate) async fn fill(folder: &Path, groups: u16) -> Self {
+        let running = Running::open(folder).await.expect("opens");
+        let mut told =
+            Told { groups, seq: 0, content: DeltaSet::default(), exemplars: BTreeMap::new() };
+        for commit in 0..PARTITIONS * COMMITS {
+            told.more(&running, commit / COMMITS, commit % COMMITS).await;
+        }
+        running.rest().await;
+        // What was tidied is flushed with the next checkpoint.
+        told.more(&running, PARTITIONS - 1, COMMITS).await;
+        running.end().await;
+        told
+    }
+
+    pub(crate) async fn more(&mut self, running: &Running, partition: i64, minute: i64) {
+        let content = content(self.groups, partition, minute);
+        self.seq += 1;
+        let start_ms = partition * PARTITION_MS + minute * 60_000;
+        let exemplars = exemplars(self.groups, start_ms);
+        let by_group = [(Tenant::default(), exemplars.clone())].into();
+        let payload = encode_exemplars(&by_group).into();
+        running.say(ProducerMessage::Exemplars { producer: producer(1), payload }).await;
+        running.say(batch_of(SHARD, self.seq, start_ms, &content)).await;
+        self.content.merge(content);
+        for (id, of_group) in exemplars {
+            self.exemplars.entry(id).or_default().merge(&of_group);
+        }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<GroupId> {
+        (0..self.groups).map(|number| group(number).id(&Tenant::default())).collect()
+    }
+
+    pub(crate) fn series(&self) -> Vec<SeriesId> {
+        (0..self.groups).map(|n| SeriesId::of(&Tenant::default(), &series(n))).collect()
+    }
+}
+
+fn group(number: u16) -> Group {
+    Group {
+        service: format!("service-{number}"),
+        span_name: format!("GET /{number}"),
+        ..Group::default()
+    }
+}
+
+fn series(number: u16) -> Labels {
+    Labels::from_pairs([("__name__", "up".to_owned()), ("instance", format!("i{number}"))])
+}
+
+fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
+    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let mut content = DeltaSet::default();
+    let of_tenant = content.tenant(&tenant);
+    for number in 0..groups {
+        let group = group(number);
+        let mut windows = BTreeMap::new();
+        for window in 0..6 {
+            let mut delta = Delta::empty(&layout);
+            for span in 0..(window + i64::from(number)) % 5 + 1 {
+                delta.observe(&layout, (span as u64 * 7919 + u64::from(number) * 104_729) << 8);
+            }
+            let end_ms = partition * PARTITION_MS + minute * 60_000 + (window + 1) * 10_000;
+            windows.insert(WindowEnd(end_ms), delta);
+        }
+        let id = group.id(&tenant);
+        let of_layout = of_tenant.layout(layout.id(), &layout);
+        of_layout.groups.insert(id, GroupContent { group, windows });
+        let time_ms = partition * PARTITION_MS + minute * 60_000 + 1;
+        of_tenant.sample(&tenant, series(number), time_ms, f64::from(number) + minute as f64);
+    }
+    content
+}
+
+fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
+    let of_group = |number: u16| {
+        let ids = SpanIds { trace: [number as u8 + 1; 16], span: end_ms.to_be_bytes() };
+        let mut exemplars = Exemplars::default();
+        exemplars.add(Exemplar { duration_ns: u64::from(number) + 1, end_ms, ids });
+        (group(number).id(&Tenant::default()), exemplars)
+    };
+    (0..groups).map(of_group).collect()
+}
+
+/// What a group had up to a time, in spans and microseconds, and the windows behind it.
+pub(crate) type OfGroup = ((u128, u128), Vec<(i64, Delta)>);
+
+impl Told {
+    pub(crate) fn expected(&self, from_ms: i64) -> Vec<OfGroup> {
+        let of_layout = &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
+        let of_group = |id| {
+            let (mut opening, mut windows) = ((0u128, 0u128), Vec::new());
+            for (end, delta) in &of_layout.groups[&id].windows {
+                if end.0 <= from_ms {
+                    opening.0 += u128::from(delta.count);
+                    opening.1 += delta.sum_us;
+                } else {
+                    windows.push((end.0, delta.clone()));
+                }
+            }
+            (opening, windows)
+        };
+        self.ids().into_iter().map(of_group).collect()
+    }
+
+    pub(crate) fn expected_points(&self, from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
+        let samples = &self.content.tenants[&Tenant::default()].samples;
+        let of_series = |id| samples[&id].points.clone().split_off(&(from_ms + 1));
+        self.series().into_iter().map(of_series).collect()
+    }
+}
+
+/// Tables by the family whose rows they hold: each says so in its properties.
+pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
+    const NAMES: [&str; 9] = [
+        "commit",
+        "dictionary",
+        "recent",
+        "blocks",
+        "totals",
+        "rollups",
+        "samples",
+        "index",
+        "exemplars",
+    ];
+    let files = fs::read_dir(folder.join("shards/00000")).expect("a shard");
+    let paths = files.map(|file| file.expect("a file").path());
+    let of_table = |path: PathBuf| {
+        let bytes = fs::read(&path).expect("reads");
+        let says = |name: &&str| {
+            // The property `rocksdb.column.family.name`, whose value stands behind it.
+            let property = format!("name{name}");
+            bytes.windows(property.len()).any(|part| part == property.as_bytes())
+        };
+        let name = NAMES.into_iter().find(says).expect("a table has a family");
+        (name.to_owned(), path)
+    };
+    let is_table = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst");
+    let mut tables: Vec<_> = paths.filter(is_table).map(of_table).collect();
+    tables.sort();
+    tables
+}

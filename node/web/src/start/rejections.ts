@@ -1,0 +1,27 @@
+// What the cluster has rejected of the tenant's data in the last minutes. Some SDKs do not print what they are told about it.
+import { api } from "../core/api";
+import { plural } from "../core/format";
+import { useLoad } from "../core/load";
+
+const OTLP_ADVICE = "Tributary takes only traces over OTLP.";
+
+function describe(reason: string, count: number): string {
+  switch (reason) {
+    case "otlp_metrics":
+      return `${plural(count, "OTLP data point")} rejected. ${OTLP_ADVICE} Send metrics by remote write, or set OTEL_METRICS_EXPORTER=none.`;
+    case "otlp_logs":
+      return `${plural(count, "OTLP log record")} rejected. ${OTLP_ADVICE} Send logs elsewhere, or set OTEL_LOGS_EXPORTER=none.`;
+    default:
+      return `${plural(count, "sample")} of remote write rejected for the reason ${reason}, which docs/reference/limits.md explains.`;
+  }
+}
+
+export function useRejections() {
+  return useLoad("rejections", async (signal) => {
+    const { data, warnings = [] } = await api<Record<string, number>>("status/rejections", {}, { signal });
+    return {
+      rejected: Object.entries(data).map(([reason, count]) => describe(reason, count)),
+      unreadableRules: warnings,
+    };
+  });
+}
