@@ -128,7 +128,7 @@ chaos-plants: $(if $(TRIBUTARY_BIN),,plants-build) chaos-build ## bugs on purpos
 .PHONY: chaos-build plants-build
 plants-build:
 	@.ci/setup release; $(WITH_ENV); \
-	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features plants --target-dir "$$PLANTS_TARGET_DIR"
+	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features injected-bugs --target-dir "$$PLANTS_TARGET_DIR"
 
 abuse: $(BINARY) chaos-build ## a memory ceiling under abuse, and a healthy client's latency: ROUNDS=5 SECONDS=15 KINDS="slow bombs deep wide heads resets groups"
 	@$(WITH_ENV); export TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}"; \

@@ -341,8 +341,8 @@ upgrade() {
         return 0
     fi
     # An edge that its owner upgrades is independent of all other nodes.
-    has_turn=''
-    [ -n "$is_urgent" ] || [ "$role$is_automatic" = edge ] || take_turn
+    has_lock=''
+    [ -n "$is_urgent" ] || [ "$role$is_automatic" = edge ] || acquire_lock
     check_release || give_up "the node was not stopped"
 
     # A node that has a problem already, such as a link that is down, need not be rid of it afterwards.
@@ -370,16 +370,16 @@ has_same_files() { cmp -s "$work/config.yaml" "$1/config.yaml" && cmp -s "$work/
 go_back() { activate "$(readlink $opt/good)" $etc/last-good; }
 
 # A node that is down or keeps crashing has nothing to wait for. It only leaves a release alone that is known to fail.
-take_turn() {
+acquire_lock() {
     if runs_steadily; then
         # The timer comes again, and may find another release then.
         patience=${is_automatic:+2min}
-        ask --wait "${patience:-30min}" take-turn "$release" || die "this node has not got its turn, and runs as before. --now does not wait for one"
-    elif ! refusal=$(ask take-turn "$release" 2>&1); then
+        ask --wait "${patience:-30min}" acquire-lock "$release" || die "this node has not got its turn, and runs as before. --now does not wait for one"
+    elif ! refusal=$(ask acquire-lock "$release" 2>&1); then
         case $refusal in *"is not tried again"*) die "${refusal#tributary: }" ;; esac
         return 0
     fi
-    has_turn=1
+    has_lock=1
 }
 
 # Whether the node runs and has never crashed, or runs for 15 seconds within the next 75.
@@ -395,7 +395,7 @@ runs_steadily() {
 
 # Ends the turn. The cluster takes the report of a core once its replicas are current.
 confirm() {
-    if [ -n "$has_turn" ]; then
+    if [ -n "$has_lock" ]; then
         problem=$(report --wait ${start_timeout}s report "$release" 2>&1 >/dev/null) || { problem=${problem#tributary: } && return 1; }
     else
         report report "$release" 2>/dev/null || true
@@ -403,7 +403,7 @@ confirm() {
 }
 
 give_up() {
-    [ -z "$has_turn" ] || report --wait 1min report "$release" --failure "$problem" || true
+    [ -z "$has_lock" ] || report --wait 1min report "$release" --failure "$problem" || true
     die "release $release has failed, and $1. The reason: $problem"
 }
 

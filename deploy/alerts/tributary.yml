@@ -193,7 +193,7 @@ groups:
       - alert: TributaryShardsUnderReplicated
         expr: |
           sum(last_over_time(tributary_raft_shards_under_replicated[1m])) > 0
-            unless on () max_over_time(tributary_rollout_has_turn{node=~"core/.*"}[2m]) == 1
+            unless on () max_over_time(tributary_rollout_has_lock{node=~"core/.*"}[2m]) == 1
         for: 5m
         labels:
           severity: warning
@@ -215,7 +215,7 @@ groups:
       - alert: TributaryLeadersUnstable
         expr: |
           min(increase(tributary_raft_leader_changes_total[5m])) > 10
-            unless on () max_over_time(tributary_rollout_has_turn{node=~"core/.*"}[2m]) == 1
+            unless on () max_over_time(tributary_rollout_has_lock{node=~"core/.*"}[2m]) == 1
         for: 20m
         labels:
           severity: warning
@@ -339,17 +339,17 @@ groups:
           runbook: docs/guides/operations.md#tributaryprotocolerrors
 
       # The offset gives a change a minute to reach all nodes.
-      - alert: TributaryDirectoryBehind
+      - alert: TributaryTenantRegistryLagging
         expr: |
-          max by (instance) (last_over_time(tributary_directory_version[1m]))
-            < scalar(max(last_over_time(tributary_directory_version[1m] offset 1m)))
+          max by (instance) (last_over_time(tributary_tenant_registry_version[1m]))
+            < scalar(max(last_over_time(tributary_tenant_registry_version[1m] offset 1m)))
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses outdated tenants and keys."
           description: "The node refuses new keys, and still accepts revoked ones."
-          runbook: docs/guides/operations.md#tributarydirectorybehind
+          runbook: docs/guides/operations.md#tributarytenantregistrylagging
 
   - name: tributary-rollouts
     interval: 15s
@@ -365,7 +365,7 @@ groups:
           runbook: docs/guides/operations.md#tributaryreleasefailed
 
       - alert: TributaryRolloutStuck
-        expr: min by (node) (last_over_time(tributary_rollout_has_turn[1m])) == 1
+        expr: min by (node) (last_over_time(tributary_rollout_has_lock[1m])) == 1
         for: 10m
         labels:
           severity: warning
@@ -377,7 +377,7 @@ groups:
       - alert: TributaryVersionsDiffer
         expr: |
           count(count by (version) (last_over_time(tributary_build_info[1m]))) > 1
-            unless on () max_over_time(tributary_rollout_has_turn[10m]) == 1
+            unless on () max_over_time(tributary_rollout_has_lock[10m]) == 1
         for: 2h
         labels:
           severity: warning

@@ -103,7 +103,7 @@ tests:
         values: 30x80
       - series: 'tributary_raft_shards_under_replicated{instance="core-2:8888"}'
         values: 34x80
-      - series: 'tributary_rollout_has_turn{instance="core-1:8888", node="core/core-3"}'
+      - series: 'tributary_rollout_has_lock{instance="core-1:8888", node="core/core-3"}'
         values: 1x32 0x47
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsUnderReplicated", alertstate="firing"})
@@ -172,17 +172,17 @@ tests:
   - name: a node may follow a changing directory with a delay, but may not stay behind
     interval: 15s
     input_series:
-      - series: 'tributary_directory_version{instance="core-1:8888"}'
+      - series: 'tributary_tenant_registry_version{instance="core-1:8888"}'
         values: 3+1x40
-      - series: 'tributary_directory_version{instance="edge-1:8888"}'
+      - series: 'tributary_tenant_registry_version{instance="edge-1:8888"}'
         values: 1+1x40
-      - series: 'tributary_directory_version{instance="edge-2:8888"}'
+      - series: 'tributary_tenant_registry_version{instance="edge-2:8888"}'
         values: 3x40
     promql_expr_test:
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDirectoryBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryTenantRegistryLagging", alertstate="firing"})
         eval_time: 5m
         exp_samples: []
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDirectoryBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryTenantRegistryLagging", alertstate="firing"})
         eval_time: 8m
         exp_samples:
           - { labels: '{instance="edge-2:8888", severity="warning"}', value: 1 }

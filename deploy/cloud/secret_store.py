@@ -1,6 +1,6 @@
 """What the cores keep in the cloud's secret store: the operator's key, and a token for each machine.
 
-A secret holds JSON: `{"key": ..., "authority": ...}`, or the tokens by the names of their machines. Each token has its machine's
+A secret holds JSON: `{"key": ..., "ca": ...}`, or the tokens by the names of their machines. Each token has its machine's
 name, so a machine that has lost its disk takes its own earlier place in the cluster.
 """
 import hashlib
@@ -49,9 +49,9 @@ def operator_key(settings, name):
     key = read(settings["operator_key"]).get("key")
     if name == settings["first"] and (not key or is_revoked(key, settings["join"])):
         ctl("", "key", "recover")
-        with open(KEY_FILE) as new, open(f"{DATA}/authority.pem") as authority:
+        with open(KEY_FILE) as new, open(f"{DATA}/ca.pem") as ca:
             key = new.read().strip()
-            write(settings["operator_key"], {"key": key, "authority": authority.read()})
+            write(settings["operator_key"], {"key": key, "ca": ca.read()})
         print("The secret store has a new operator key.")
     if not key:
         raise Failure(f"the secret store has no operator key yet, which {settings['first']} puts there")

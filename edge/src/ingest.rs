@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::{OverLimit, Volume};
+use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
-use tributary_journal::plants::{self, Plant};
 use tributary_model::{
     Config, Encoding, Exemplar, Labels, RequestDeltas, RequestSamples, RequestSamplesBuilder,
     Tenant, Walked,
@@ -220,7 +220,7 @@ impl EdgeHandle {
                 self.metrics.requests_duplicate.add(1);
                 Ok(IngestStage::Answered(answer))
             }
-            Registration::InFlight(_) if plants::is(Plant::WaiterAckedEarly) => {
+            Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
                 let walked =
                     walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns())?;
                 Ok(IngestStage::Answered(TraceAnswer::of(&walked)))

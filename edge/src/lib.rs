@@ -22,7 +22,6 @@
 
 mod answer;
 mod dedup;
-mod directory_file;
 mod edge;
 mod edge_id;
 mod error;
@@ -30,9 +29,9 @@ mod exemplars;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod ingest;
+mod joined_cluster;
 mod journal_state;
 mod journal_trimmer;
-mod membership;
 mod memory_limits;
 mod metrics;
 mod options;
@@ -40,6 +39,7 @@ mod outbox;
 #[cfg(feature = "receivers")]
 pub mod receivers;
 mod record;
+mod registry_file;
 mod remote_shards;
 #[cfg(feature = "receivers")]
 pub mod remote_write;
@@ -57,7 +57,7 @@ pub use answer::{IngestError, TraceAnswer};
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
 pub use ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
-pub use membership::{ClusterId, Membership};
+pub use joined_cluster::{ClusterId, JoinedCluster};
 pub use memory_limits::MemoryLimits;
 pub use metrics::EdgeMetrics;
 pub use options::Options;

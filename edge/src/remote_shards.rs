@@ -18,9 +18,9 @@ use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, Watch, Welcome};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
-use crate::directory_file;
-use crate::membership::{ClusterId, Membership};
+use crate::joined_cluster::{ClusterId, JoinedCluster};
 use crate::metrics::EdgeMetrics;
+use crate::registry_file;
 use crate::watermark_bundles::{BundleKey, WatermarkBundles};
 
 pub struct RemoteShards {
@@ -33,7 +33,7 @@ pub struct RemoteShards {
     /// Keeps the membership over restarts.
     files: Arc<dyn Files>,
     /// `None` until the edge has reached a core for the first time.
-    membership: watch::Sender<Option<Membership>>,
+    joined_cluster: watch::Sender<Option<JoinedCluster>>,
     /// Why no core answers, if none does.
     problem: watch::Sender<Option<String>>,
     access: Arc<Access>,
@@ -55,10 +55,10 @@ impl RemoteShards {
         files: Arc<dyn Files>,
         access: Arc<Access>,
     ) -> disk::Result<Self> {
-        if let Some(directory) = directory_file::load(&*files).await? {
-            access.offer(&Arc::new(directory));
+        if let Some(tenant_registry) = registry_file::load(&*files).await? {
+            access.offer(&Arc::new(tenant_registry));
         }
-        let membership = watch::Sender::new(Membership::load(&*files).await?);
+        let joined_cluster = watch::Sender::new(JoinedCluster::load(&*files).await?);
         let problem = watch::Sender::new(Some("none was reached yet".into()));
         let watermarks = WatermarkBundles::new(link.clone());
         Ok(RemoteShards {
@@ -68,7 +68,7 @@ impl RemoteShards {
             levels,
             level: watch::Sender::new(0),
             files,
-            membership,
+            joined_cluster,
             problem,
             access,
             cores: watch::Sender::default(),
@@ -90,12 +90,13 @@ impl RemoteShards {
     /// Follows the cluster's directory and its cores.
     async fn watch(&self) -> Removed {
         let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
-        let (mut roster_version, mut saved_version) = (0, self.access.directory().version);
+        let (mut membership_version, mut saved_version) =
+            (0, self.access.tenant_registry().version);
         loop {
             let request = Watch {
                 cluster: cluster.clone(),
-                directory_version: self.access.directory().version,
-                roster_version,
+                registry_version: self.access.tenant_registry().version,
+                membership_version,
             };
             let answer = match self.link.ask(request, Bytes::new()).await {
                 Ok(answer) => answer,
@@ -105,23 +106,23 @@ impl RemoteShards {
                     continue;
                 }
             };
-            if answer.roster_version > roster_version {
-                roster_version = answer.roster_version;
+            if answer.membership_version > membership_version {
+                membership_version = answer.membership_version;
                 self.cores.send_replace(answer.cores);
             }
-            match serde_json::from_slice(&answer.directory) {
+            match serde_json::from_slice(&answer.tenant_registry) {
                 // The edge uses it even if its disk is full, since a key may have been revoked.
-                Ok(directory) => self.access.offer(&directory),
-                Err(_) if answer.directory.is_empty() => {}
+                Ok(tenant_registry) => self.access.offer(&tenant_registry),
+                Err(_) if answer.tenant_registry.is_empty() => {}
                 Err(error) => {
                     error!(%error, "the cluster's tenants and keys cannot be read: run the same release on all nodes");
                     sleep(LOG_EVERY).await;
                 }
             }
-            let directory = self.access.directory();
-            if directory.version > saved_version {
-                match directory_file::save(&*self.files, &directory).await {
-                    Ok(()) => saved_version = directory.version,
+            let tenant_registry = self.access.tenant_registry();
+            if tenant_registry.version > saved_version {
+                match registry_file::save(&*self.files, &tenant_registry).await {
+                    Ok(()) => saved_version = tenant_registry.version,
                     Err(error) => {
                         warn!(%error, "the cluster's tenants and keys cannot be saved; will retry");
                     }
@@ -132,7 +133,7 @@ impl RemoteShards {
 
     /// Introduces the edge to its cluster, and reports how it is: every ten seconds, and when it has a new directory.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
-        let mut directories = self.access.subscribe();
+        let mut registries = self.access.subscribe();
         loop {
             let hello = Hello {
                 version: LINK_VERSION,
@@ -141,11 +142,11 @@ impl RemoteShards {
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
                 levels: Some(self.levels),
-                directory_version: directories.borrow_and_update().version,
+                registry_version: registries.borrow_and_update().version,
                 tenants: self.access.current_use(),
             };
             let found = self.join(hello.clone()).await;
-            let known = *self.membership.borrow();
+            let known = *self.joined_cluster.borrow();
             match known {
                 Some(known) if known == found => {}
                 // Every proposal names the cluster, so this core takes none.
@@ -158,7 +159,7 @@ impl RemoteShards {
                 None => match found.save(&*self.files).await {
                     Ok(()) => {
                         info!(cluster = %found.cluster, "the edge belongs to a cluster now");
-                        self.membership.send_replace(Some(found));
+                        self.joined_cluster.send_replace(Some(found));
                     }
                     Err(error) => warn!(%error, "the cluster cannot be remembered; will retry"),
                 },
@@ -167,13 +168,13 @@ impl RemoteShards {
             let returned = timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
-                _ = directories.changed() => {}
+                _ = registries.changed() => {}
             }
         }
     }
 
-    pub fn membership(&self) -> watch::Receiver<Option<Membership>> {
-        self.membership.subscribe()
+    pub fn joined_cluster(&self) -> watch::Receiver<Option<JoinedCluster>> {
+        self.joined_cluster.subscribe()
     }
 
     pub fn cores(&self) -> watch::Receiver<Vec<CoreAddress>> {
@@ -181,9 +182,9 @@ impl RemoteShards {
     }
 
     /// Waits until the edge knows its cluster.
-    async fn joined(&self) -> Membership {
-        let mut membership = self.membership.subscribe();
-        let known = membership.wait_for(Option::is_some).await;
+    async fn joined(&self) -> JoinedCluster {
+        let mut joined_cluster = self.joined_cluster.subscribe();
+        let known = joined_cluster.wait_for(Option::is_some).await;
         known.expect("the sender is in `self`").expect("waited for it")
     }
 
@@ -193,7 +194,7 @@ impl RemoteShards {
     }
 
     /// Asks the cores until one says to which cluster it belongs.
-    async fn join(&self, hello: Hello) -> Membership {
+    async fn join(&self, hello: Hello) -> JoinedCluster {
         let mut log_next = Instant::now();
         loop {
             let ask = || self.link.ask(hello.clone(), Bytes::new());
@@ -202,7 +203,7 @@ impl RemoteShards {
                 Ok(Welcome { cluster, shards, level }) => {
                     self.level.send_replace(level);
                     self.problem.send_replace(None);
-                    return Membership { cluster: ClusterId(cluster), shards };
+                    return JoinedCluster { cluster: ClusterId(cluster), shards };
                 }
                 Err(error) => error.to_string(),
             };
@@ -230,8 +231,9 @@ impl Shards for RemoteShards {
             .wait_for(|level| *level > 0)
             .await
             .expect("the sender is in `self`");
-        let membership = *self.membership.borrow();
-        let cluster = membership.ok_or_else(|| unavailable("no core was reached yet".into()))?;
+        let joined_cluster = *self.joined_cluster.borrow();
+        let cluster =
+            joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
         let cluster = cluster.cluster.0.to_vec().into();
         if let ProducerMessage::Watermark { producer, after, watermark_ms } = message
             && level >= Levels::BUNDLED_WATERMARKS

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use tributary_access::{
-    Access, Account, Directory, Histogram, Limits, MetricRules, OverLimit, QueueShare, Volume,
+    Access, Account, Histogram, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
 use tributary_model::{Config, GroupTable, Layout, Tenant, TenantLimits};
 
@@ -85,7 +85,7 @@ impl Tenants {
     }
 
     pub(crate) fn get(&self, tenant: &Tenant) -> Arc<EdgeTenant> {
-        let directory = self.access.directory();
+        let tenant_registry = self.access.tenant_registry();
         let found = self
             .known
             .read()
@@ -94,20 +94,20 @@ impl Tenants {
             .get(tenant)
             .cloned();
         found
-            .filter(|found| found.version >= directory.version)
-            .unwrap_or_else(|| self.update(tenant, &directory))
+            .filter(|found| found.version >= tenant_registry.version)
+            .unwrap_or_else(|| self.update(tenant, &tenant_registry))
     }
 
     #[cold]
-    fn update(&self, tenant: &Tenant, directory: &Directory) -> Arc<EdgeTenant> {
+    fn update(&self, tenant: &Tenant, tenant_registry: &TenantRegistry) -> Arc<EdgeTenant> {
         let mut known = self.known.write().expect("nothing panics while it is held");
-        if directory.version > known.version {
-            known.version = directory.version;
-            self.groups.set_tenant_limits(group_limits(directory));
+        if tenant_registry.version > known.version {
+            known.version = tenant_registry.version;
+            self.groups.set_tenant_limits(group_limits(tenant_registry));
         }
         let earlier = known.by_name.get(tenant);
         let usual = &self.usual_walkers;
-        let config = match directory.tenants.get(tenant) {
+        let config = match tenant_registry.tenants.get(tenant) {
             Some(spec) => with_rules(&usual.config, &spec.metrics),
             None => (*usual.config).clone(),
         };
@@ -118,12 +118,12 @@ impl Tenants {
             .find(|pool| *pool.config == config)
             .cloned();
         let updated = Arc::new(EdgeTenant {
-            version: directory.version,
+            version: tenant_registry.version,
             account: self.access.account(tenant),
             walkers: walkers.unwrap_or_else(|| {
                 Arc::new(WalkerPool::new(Arc::new(config), self.groups.clone(), self.seed))
             }),
-            limits: directory.limits(tenant),
+            limits: tenant_registry.limits(tenant),
             is_shared: self.access.is_shared(tenant),
             shares: earlier.map(|earlier| earlier.shares.clone()).unwrap_or_default(),
         });
@@ -181,14 +181,15 @@ impl EdgeTenant {
 }
 
 /// The cores count only every few seconds, so an edge also keeps its own groups of a tenant below the limit.
-fn group_limits(directory: &Directory) -> TenantLimits {
-    let limits = directory.tenants.iter().filter_map(|(name, spec)| {
-        let limit = if directory.full_tenants.contains(name) { 0 } else { spec.limits.groups? };
+fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
+    let limits = tenant_registry.tenants.iter().filter_map(|(name, spec)| {
+        let limit =
+            if tenant_registry.full_tenants.contains(name) { 0 } else { spec.limits.groups? };
         Some((name.clone(), usize::try_from(limit).unwrap_or(usize::MAX)))
     });
     TenantLimits {
         by_tenant: limits.collect(),
-        is_shared: !directory.tenants.keys().all(Tenant::is_built_in),
+        is_shared: !tenant_registry.tenants.keys().all(Tenant::is_built_in),
     }
 }
 

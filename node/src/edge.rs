@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use tributary_access::Permission;
-use tributary_edge::{EdgeHandle, Membership, RemoteShards};
+use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
@@ -67,7 +67,7 @@ pub async fn run(mut options: Options) -> Result<()> {
         CoreList { name: name.clone(), configured: process.options.config.link.cores.clone() };
     let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
     let addresses = cores.in_order(&identity.credentials().cores);
-    let state = state_router(&name, shards.membership(), &addresses);
+    let state = state_router(&name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(&name, "edge", &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder.cannot_open())?;
     process.start_receivers(otlp, edge.clone());
@@ -209,7 +209,7 @@ fn banner(name: &str, process: &Process, cores: &[String]) -> String {
 /// Shows the edge's own state, and refuses queries.
 fn state_router(
     name: &str,
-    membership: watch::Receiver<Option<Membership>>,
+    joined_cluster: watch::Receiver<Option<JoinedCluster>>,
     cores: &[String],
 ) -> Router {
     let hosts: BTreeSet<_> =
@@ -227,9 +227,9 @@ fn state_router(
     };
     let name = name.to_owned();
     let state = move || async move {
-        let cluster = membership.borrow().map_or_else(
+        let cluster = joined_cluster.borrow().map_or_else(
             || "which has not reached a core yet".to_owned(),
-            |membership| format!("of cluster {}", membership.cluster),
+            |joined_cluster| format!("of cluster {}", joined_cluster.cluster),
         );
         format!(
             "Edge {name}, {cluster}. It stores no series: ask a core, by its query API on {hosts}.\nOwn metrics: /metrics\n"

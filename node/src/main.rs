@@ -215,15 +215,15 @@ fn restore(export: &Path, data: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Enables the deliberate bug that `TRIBUTARY_PLANT` names. `make chaos-plants` uses such builds to check that the
+/// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. `make chaos-injected_bugs` uses such builds to check that the
 /// chaos tests find bugs.
-#[cfg(feature = "plants")]
+#[cfg(feature = "injected-bugs")]
 fn enable_test_bug() -> Result<()> {
-    const PLANT: &str = "TRIBUTARY_PLANT";
+    const PLANT: &str = "TRIBUTARY_INJECTED_BUG";
     let Some(name) = std::env::var_os(PLANT) else { return Ok(()) };
     let name = name.to_string_lossy();
-    tributary_journal::plants::sow(&name).with_context(|| format!("{PLANT} is set"))?;
-    tracing::warn!(plant = %name, "a deliberate bug is enabled for a test: this process loses spans or counts them twice");
+    tributary_journal::injected_bugs::sow(&name).with_context(|| format!("{PLANT} is set"))?;
+    tracing::warn!(bug = %name, "a deliberate bug is enabled for a test: this process loses spans or counts them twice");
     Ok(())
 }
 
@@ -250,7 +250,7 @@ fn run<F: Future<Output = Result<()>>>(
         return Ok(ExitCode::SUCCESS);
     }
     logs::start(&config.log)?;
-    #[cfg(feature = "plants")]
+    #[cfg(feature = "injected-bugs")]
     enable_test_bug()?;
     raise_file_limit();
     tune_for_limit(config.edge.memory.hard.in_memory());

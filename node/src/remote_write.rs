@@ -142,7 +142,7 @@ impl RemoteWrite {
         let late = |_| (StatusCode::SERVICE_UNAVAILABLE, "the body did not arrive in time".into());
         let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
         let (account, limits) =
-            (self.access.account(tenant), self.access.directory().limits(tenant));
+            (self.access.account(tenant), self.access.tenant_registry().limits(tenant));
         let checks =
             SeriesChecks::new(&account, &limits, self.clock.now_ms(), (self.retention)(tenant));
         let (samples, rejected) = decode(checks, format, &body).map_err(bad)?;

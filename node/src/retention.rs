@@ -21,10 +21,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 use tributary_model::Tenant;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
-use tributary_raft::{Cluster, MetaCommand, RaftGroups, Settings};
+use tributary_raft::{Cluster, MetadataCommand, RaftGroups, Settings};
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 pub struct RetentionTask {
     store: StoreHandle,
     groups: Arc<RaftGroups>,
-    read_options: fn(&Settings, &Directory) -> Options,
+    read_options: fn(&Settings, &TenantRegistry) -> Options,
 }
 
 impl Policy {
@@ -82,7 +82,7 @@ impl Policy {
 impl RetentionTask {
     pub fn new(
         Cluster { store, groups, .. }: Cluster,
-        read_options: fn(&Settings, &Directory) -> Options,
+        read_options: fn(&Settings, &TenantRegistry) -> Options,
     ) -> Self {
         RetentionTask { store, groups, read_options }
     }
@@ -124,8 +124,8 @@ impl RetentionTask {
     async fn agreed(&self) -> (Options, i64) {
         let node = &self.groups.node;
         loop {
-            let is_current =
-                node.is_alone() || self.groups.change_state(&MetaCommand::Barrier).await.is_ok();
+            let is_current = node.is_alone()
+                || self.groups.change_state(&MetadataCommand::Barrier).await.is_ok();
             if let Some(now_ms) = node.agreed_now_ms().filter(|_| is_current) {
                 return (self.options(), now_ms);
             }
@@ -135,14 +135,14 @@ impl RetentionTask {
 
     fn options(&self) -> Options {
         let node = &self.groups.node;
-        (self.read_options)(&node.roster().settings, &node.state().directory)
+        (self.read_options)(&node.membership().settings, &node.state().tenant_registry)
     }
 
     async fn await_other_policies(&self, known: &Options) {
         let node = &self.groups.node;
-        let mut directories = node.access.subscribe();
+        let mut registries = node.access.subscribe();
         loop {
-            let settings = node.roster().settings.clone();
+            let settings = node.membership().settings.clone();
             let Options { policy, mut tenants, .. } = self.options();
             // A new tenant with the usual policy needs no round.
             tenants.retain(|tenant, own| own != known.tenants.get(tenant).unwrap_or(&known.policy));
@@ -150,8 +150,8 @@ impl RetentionTask {
                 return;
             }
             tokio::select! {
-                () = node.await_roster(|roster| roster.settings != settings) => {}
-                _ = directories.changed() => {}
+                () = node.await_membership(|membership| membership.settings != settings) => {}
+                _ = registries.changed() => {}
             }
         }
     }

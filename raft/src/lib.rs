@@ -5,7 +5,7 @@
 //!           ◀─────────────── answers ────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each shard is a **Raft group** of its own, and so is the state of the cluster ([`MetaState`]). All Raft groups of a core share
+//! Each shard is a **Raft group** of its own, and so is the state of the cluster ([`ClusterMetadata`]). All Raft groups of a core share
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
 //! election.
 //!
@@ -41,10 +41,10 @@ pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;
 pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
-pub use state::enrolments::{Applicant, Enrolment, Enrolments, Token};
-pub use state::meta_command::MetaCommand;
-pub use state::meta_state::{EdgeMember, MetaState};
-pub use state::rollout::{Installation, Rollout, RolloutChange, TurnRefusal, archive_of};
-pub use state::roster::{Departure, Roster};
+pub use state::cluster_metadata::{ClusterMetadata, EdgeMember};
+pub use state::membership::{Departure, Membership};
+pub use state::metadata_command::MetadataCommand;
+pub use state::registrations::{Applicant, Registration, Registrations, Token};
+pub use state::rollout::{Installation, LockRefusal, Rollout, RolloutChange, archive_of};
 pub use state::rule_book::{DocumentChanges, Documents, Evaluator, RuleBook, RuleChange};
 pub use state::settings::Settings;

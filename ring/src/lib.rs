@@ -34,12 +34,14 @@ impl<'a> Ring<'a> {
 
     /// The replicas of each shard, in the order in which they should lead it. All cores are first about equally often.
     pub fn placement(&self, shards: u16) -> Vec<Vec<u64>> {
-        let mut leads = BTreeMap::<u64, usize>::new();
+        let mut leaderships = BTreeMap::<u64, usize>::new();
         let place = |shard| {
             let mut replicas = self.replicas(ShardId(shard));
-            if let Some(leader) = (0..replicas.len()).min_by_key(|at| leads.get(&replicas[*at])) {
+            if let Some(leader) =
+                (0..replicas.len()).min_by_key(|at| leaderships.get(&replicas[*at]))
+            {
                 replicas.swap(0, leader);
-                *leads.entry(replicas[0]).or_default() += 1;
+                *leaderships.entry(replicas[0]).or_default() += 1;
             }
             replicas
         };
@@ -160,10 +162,11 @@ mod tests {
         for count in 1..=12 {
             let placement = Ring::new(&cores(count)).placement(SHARDS);
             for id in 0..count {
-                let leads = placement.iter().filter(|replicas| replicas[0] == id).count() as u64;
+                let leaderships =
+                    placement.iter().filter(|replicas| replicas[0] == id).count() as u64;
                 assert!(
-                    leads.abs_diff(u64::from(SHARDS) / count) <= 2,
-                    "core {id} of {count} leads {leads}"
+                    leaderships.abs_diff(u64::from(SHARDS) / count) <= 2,
+                    "core {id} of {count} leads {leaderships}"
                 );
             }
         }

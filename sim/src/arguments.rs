@@ -1,16 +1,16 @@
 //! The command line.
 
 use anyhow::{Context, bail};
-use tributary_sim::Plant;
+use tributary_sim::InjectedBug;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Arguments {
     pub(crate) seeds: u64,
     pub(crate) start: u64,
     /// Each of these bugs has to be caught by one of the seeds.
-    pub(crate) plants: Vec<Plant>,
+    pub(crate) injected_bugs: Vec<InjectedBug>,
     /// Whether the seeds also run without a planted bug.
-    pub(crate) unplanted: bool,
+    pub(crate) without_bug: bool,
     /// Whether only the runs with damaged journals are made.
     pub(crate) damaged: bool,
     /// Whether only the runs with several cores are made.
@@ -25,10 +25,10 @@ pub(crate) struct Arguments {
     pub(crate) one: Option<u64>,
 }
 
-const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--plant NAME] [--damage] [--replicas] [--changes] [--rules] [--print] [--one SEED]
+const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--bug NAME] [--damage] [--replicas] [--changes] [--rules] [--print] [--one SEED]
   --seeds N      seeds to run, each in two processes that must agree (default 20)
   --start S      the first seed (default 1)
-  --plant NAME   run with a planted bug instead, which one of the seeds must catch; 'none' plants none
+  --bug NAME   run with a planted bug instead, which one of the seeds must catch; 'none' plants none
                  (default: none, then none with damaged journals, with three cores, with a changing cluster and with rules,
                  then each of them in turn)
   --damage       run with damaged journals only, and no planted bug
@@ -43,8 +43,8 @@ impl Arguments {
         let mut parsed = Arguments {
             seeds: 20,
             start: 1,
-            plants: Plant::ALL.to_vec(),
-            unplanted: true,
+            injected_bugs: InjectedBug::ALL.to_vec(),
+            without_bug: true,
             damaged: false,
             replicated: false,
             changing: false,
@@ -62,24 +62,24 @@ impl Arguments {
                 "--one" => parsed.one = Some(number(&value()?)?),
                 "--damage" => {
                     parsed.damaged = true;
-                    parsed.plants.clear();
+                    parsed.injected_bugs.clear();
                 }
                 "--replicas" | "--changes" | "--rules" => {
                     parsed.rules = word == "--rules";
                     parsed.changing = word == "--changes";
                     parsed.replicated = true;
-                    parsed.plants.clear();
+                    parsed.injected_bugs.clear();
                 }
                 "--print" => parsed.print = true,
-                "--plant" => {
+                "--bug" => {
                     let name = value()?;
-                    let named = Plant::ALL.into_iter().find(|plant| plant.name() == name);
+                    let named = InjectedBug::ALL.into_iter().find(|bug| bug.name() == name);
                     if named.is_none() && name != "none" {
-                        let known = Plant::ALL.map(Plant::name).join(", ");
+                        let known = InjectedBug::ALL.map(InjectedBug::name).join(", ");
                         bail!("no bug named {name:?}: it is one of {known}, or none");
                     }
-                    parsed.unplanted = named.is_none();
-                    parsed.plants = named.into_iter().collect();
+                    parsed.without_bug = named.is_none();
+                    parsed.injected_bugs = named.into_iter().collect();
                 }
                 _ => bail!("{word:?} is not understood\n{USAGE}"),
             }

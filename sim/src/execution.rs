@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::bug::Scenario;
 use crate::invariants::Violation;
-use crate::plant::Course;
 use crate::scenarios::{Summary, changing_evaluator, crash_and_heal};
 use crate::trace::Trace;
 
@@ -31,7 +31,7 @@ impl Outcome {
 
 /// Runs the scenario from a seed. `print` shows the events as they happen. Once in a process: see
 /// `on_a_fresh_thread`.
-pub fn run(seed: u64, course: Course, print: bool) -> Outcome {
+pub fn run(seed: u64, scenario: Scenario, print: bool) -> Outcome {
     crate::entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
@@ -39,10 +39,10 @@ pub fn run(seed: u64, course: Course, print: bool) -> Outcome {
         world.block_on(async move {
             let trace = Trace::new(print);
             let summary = Summary::default();
-            let result = if course.has_rules {
-                Box::pin(changing_evaluator::run(course, &trace, &summary)).await
+            let result = if scenario.has_rules {
+                Box::pin(changing_evaluator::run(scenario, &trace, &summary)).await
             } else {
-                crash_and_heal::run(course, &trace, &summary).await
+                crash_and_heal::run(scenario, &trace, &summary).await
             };
             let (hash, events) = trace.digest();
             let summary = summary.to_string();

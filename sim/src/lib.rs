@@ -16,6 +16,7 @@
 
 #![cfg(madsim)]
 
+mod bug;
 mod clients;
 mod clock;
 mod cluster;
@@ -24,12 +25,11 @@ mod entropy;
 mod execution;
 mod invariants;
 mod oracle;
-mod plant;
 mod scenarios;
 mod trace;
 mod traffic;
 mod udp;
 mod weather;
 
+pub use bug::{InjectedBug, Scenario};
 pub use execution::{Outcome, run};
-pub use plant::{Course, Plant};

@@ -1,4 +1,4 @@
-//! `tributary-sim --seeds N [--start S] [--plant NAME] [--print]`: runs the scenario from many seeds.
+//! `tributary-sim --seeds N [--start S] [--bug NAME] [--print]`: runs the scenario from many seeds.
 
 #[cfg(madsim)]
 mod arguments;

@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
-use tributary_sim::{Course, Outcome, Plant};
+use tributary_sim::{InjectedBug, Outcome, Scenario};
 
 use crate::arguments::Arguments;
 use crate::minima::Happened;
@@ -20,16 +20,16 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
         tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).init();
     }
-    let plant = if arguments.unplanted { None } else { arguments.plants.first().copied() };
+    let bug = if arguments.without_bug { None } else { arguments.injected_bugs.first().copied() };
     let (is_damaged, is_replicated) = (arguments.damaged, arguments.replicated);
-    let course = Course {
-        plant,
+    let scenario = Scenario {
+        bug,
         is_damaged,
         is_replicated,
         is_changing: arguments.changing,
         has_rules: arguments.rules,
     };
-    let outcome = tributary_sim::run(seed, course, arguments.print);
+    let outcome = tributary_sim::run(seed, scenario, arguments.print);
     let Outcome { trace, events, summary, .. } = &outcome;
     println!("{trace:016x} {events} events; {summary}; {}", outcome.verdict());
     // Nothing of the simulated world has to be taken down in order.
@@ -39,45 +39,45 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
 
 pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut good = true;
-    let usual = Course::default();
-    let damaged = Course { is_damaged: true, ..usual };
-    let replicated = Course { is_replicated: true, ..usual };
-    let changing = Course { is_changing: true, ..replicated };
-    let rules = Course { has_rules: true, ..replicated };
-    let courses = match (arguments.damaged, arguments.replicated) {
-        _ if !arguments.unplanted => vec![],
+    let usual = Scenario::default();
+    let damaged = Scenario { is_damaged: true, ..usual };
+    let replicated = Scenario { is_replicated: true, ..usual };
+    let changing = Scenario { is_changing: true, ..replicated };
+    let rules = Scenario { has_rules: true, ..replicated };
+    let scenarios = match (arguments.damaged, arguments.replicated) {
+        _ if !arguments.without_bug => vec![],
         (true, _) => vec![damaged],
         _ if arguments.rules => vec![rules],
         _ if arguments.changing => vec![changing],
         (_, true) => vec![replicated],
-        _ if arguments.plants.is_empty() => vec![usual],
+        _ if arguments.injected_bugs.is_empty() => vec![usual],
         _ => vec![usual, damaged, replicated, changing, rules],
     };
-    for course in courses {
-        good &= holds(arguments, course)?;
+    for scenario in scenarios {
+        good &= holds(arguments, scenario)?;
     }
-    for plant in &arguments.plants {
-        good &= catches(arguments, *plant)?;
+    for bug in &arguments.injected_bugs {
+        good &= catches(arguments, *bug)?;
     }
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Whether no seed breaks anything, and enough happened in them.
-fn holds(arguments: &Arguments, course: Course) -> anyhow::Result<bool> {
-    let (name, flags) = match course {
-        Course { is_damaged: true, .. } => ("damage", "--damage"),
-        Course { has_rules: true, .. } => ("changing evaluator", "--rules"),
-        Course { is_changing: true, .. } => ("changing cluster", "--changes"),
-        Course { is_replicated: true, .. } => ("three cores", "--replicas"),
-        _ => ("crash and heal", "--plant none"),
+fn holds(arguments: &Arguments, scenario: Scenario) -> anyhow::Result<bool> {
+    let (name, flags) = match scenario {
+        Scenario { is_damaged: true, .. } => ("damage", "--damage"),
+        Scenario { has_rules: true, .. } => ("changing evaluator", "--rules"),
+        Scenario { is_changing: true, .. } => ("changing cluster", "--changes"),
+        Scenario { is_replicated: true, .. } => ("three cores", "--replicas"),
+        _ => ("crash and heal", "--bug none"),
     };
     let began = Instant::now();
     let (mut failed, mut happened) = (Vec::new(), Happened::default());
     // Several cores take ten times as long. Unless they were asked for, a tenth of the seeds has to do.
-    let is_short = course.is_replicated && !arguments.replicated;
+    let is_short = scenario.is_replicated && !arguments.replicated;
     let count = if is_short { arguments.seeds.div_ceil(10) } else { arguments.seeds };
     for seed in seeds(arguments).take(count as usize) {
-        let story = twice(seed, course, arguments.print)?;
+        let story = twice(seed, scenario, arguments.print)?;
         println!("seed {seed}: {}", story.last);
         happened.add(story.last.split("; ").nth(1).unwrap_or_default());
         if !story.is_good {
@@ -89,30 +89,31 @@ fn holds(arguments: &Arguments, course: Course) -> anyhow::Result<bool> {
         println!("  again: make sim ARGS=\"--one {seed} {flags} --print\"");
     }
     // The scenario with rules has no clients, and checks by itself that the evaluator has changed.
-    let too_rare = if course.has_rules { Vec::new() } else { happened.too_rare(course.is_damaged) };
+    let too_rare =
+        if scenario.has_rules { Vec::new() } else { happened.too_rare(scenario.is_damaged) };
     too_rare.iter().for_each(|what| println!("  too little happened: {what}"));
     Ok(failed.is_empty() && too_rare.is_empty())
 }
 
 /// Whether one of the seeds catches the bug; the first that does is enough.
-fn catches(arguments: &Arguments, plant: Plant) -> anyhow::Result<bool> {
+fn catches(arguments: &Arguments, bug: InjectedBug) -> anyhow::Result<bool> {
     let began = Instant::now();
-    let course = Course { plant: Some(plant), ..Course::default() };
+    let scenario = Scenario { bug: Some(bug), ..Scenario::default() };
     for seed in seeds(arguments) {
-        let story = twice(seed, course, arguments.print)?;
+        let story = twice(seed, scenario, arguments.print)?;
         if story.panicked {
-            println!("{}: seed {seed} {}", plant.name(), story.last);
+            println!("{}: seed {seed} {}", bug.name(), story.last);
         } else if !story.is_good {
             println!(
                 "{}: caught by seed {seed} after {:.1?}: {}",
-                plant.name(),
+                bug.name(),
                 began.elapsed(),
                 story.last
             );
             return Ok(true);
         }
     }
-    println!("{}: not caught by {} seeds", plant.name(), arguments.seeds);
+    println!("{}: not caught by {} seeds", bug.name(), arguments.seeds);
     Ok(false)
 }
 
@@ -127,8 +128,8 @@ struct Story {
     last: String,
 }
 
-fn twice(seed: u64, course: Course, print: bool) -> anyhow::Result<Story> {
-    let children = [start(seed, course, print)?, start(seed, course, false)?];
+fn twice(seed: u64, scenario: Scenario, print: bool) -> anyhow::Result<Story> {
+    let children = [start(seed, scenario, print)?, start(seed, scenario, false)?];
     let [first, second] = children.map(finish);
     let (first, second) = (first?, second?);
     if first.last != second.last {
@@ -137,17 +138,22 @@ fn twice(seed: u64, course: Course, print: bool) -> anyhow::Result<Story> {
     Ok(first)
 }
 
-fn start(seed: u64, course: Course, print: bool) -> anyhow::Result<Child> {
+fn start(seed: u64, scenario: Scenario, print: bool) -> anyhow::Result<Child> {
     let myself = std::env::current_exe().context("where this binary is")?;
     let mut command = Command::new(myself);
-    command.args(["--one", &seed.to_string(), "--plant", course.plant.map_or("none", Plant::name)]);
-    if course.is_damaged {
+    command.args([
+        "--one",
+        &seed.to_string(),
+        "--bug",
+        scenario.bug.map_or("none", InjectedBug::name),
+    ]);
+    if scenario.is_damaged {
         command.arg("--damage");
     }
-    if course.has_rules {
+    if scenario.has_rules {
         command.arg("--rules");
-    } else if course.is_replicated {
-        command.arg(if course.is_changing { "--changes" } else { "--replicas" });
+    } else if scenario.is_replicated {
+        command.arg(if scenario.is_changing { "--changes" } else { "--replicas" });
     }
     if print {
         command.arg("--print");

@@ -35,7 +35,7 @@ def follow(report, fleet):
         assert "fewer than three" in first.refusal("node", "drain", "core-2")
         fleet.start(fourth)
         assert all(core["shards"] > 0 for core in fleet.settle()["cores"])
-        lib.eventually(30, lambda: all(core["leads"] > 0 for core in first.ctl("node", "list")) or None)
+        lib.eventually(30, lambda: all(core["leaderships"] > 0 for core in first.ctl("node", "list")) or None)
         agree()
 
     with report.check("the retention in the file of one core expires nothing, and that of the cluster does"):

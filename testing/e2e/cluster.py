@@ -62,7 +62,7 @@ def follow_replicas(report, directory):
 
     def leads(core):
         status = ctl(core, "status")
-        return next(other["leads"] for other in status["cores"] if other["node"] == status["node"])
+        return next(other["leaderships"] for other in status["cores"] if other["node"] == status["node"])
 
     def answers(core):
         queries = [P99, f"sum by (region) ({lib.CALLS})", f"{lib.CALLS}", "count by (__name__) ({service_name='shop'})"]

@@ -103,7 +103,7 @@ class Fleet:
 
     def authority(self):
         """The file with the certificate that clients trust."""
-        return os.path.join(self.cores[0].data, "authority.pem")
+        return os.path.join(self.cores[0].data, "ca.pem")
 
     def tls(self):
         return ssl.create_default_context(cafile=self.authority())

@@ -23,7 +23,7 @@ API = [
     (OBSERVERS, "/metrics targets scrape_pools status/config status/runtimeinfo status/cluster status/edges admin/tsdb/exports"),
 ]  # fmt: skip
 # The calls of the enrolment service need no key but a signature, which the calls here lack.
-SIGNED = {"Enrol", "Renew", "RecoverKey", "TakeTurn", "ReportRelease", "FindArchive"}
+SIGNED = {"Join", "Renew", "RecoverKey", "AcquireLock", "ReportRelease", "FindArchive"}
 
 
 def api_routes():

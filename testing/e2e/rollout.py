@@ -58,24 +58,24 @@ def check_turns(report, fleet):
     with report.check("cores take turns while all is well, and edges follow"):
         for node in (*fleet.cores, edge):
             granted(node, "report", "a1", "--automatic")
-        granted(first, "take-turn", "b2")
-        assert "turn of core/core-1" in ask(second, "take-turn", "b2") and "core-1" in ask(edge, "take-turn", "b2")
+        granted(first, "acquire-lock", "b2")
+        assert "turn of core/core-1" in ask(second, "acquire-lock", "b2") and "core-1" in ask(edge, "acquire-lock", "b2")
         granted(first, "report", "b2", "--automatic")
         third.kill()
         lib.eventually(20, lambda: not first.ctl("status")["well"] or None)
-        assert "a core is away" in ask(second, "take-turn", "b2")
+        assert "a core is away" in ask(second, "acquire-lock", "b2")
         fleet.start(third)
         for node in (second, third, edge):
-            granted(node, "take-turn", "b2")
+            granted(node, "acquire-lock", "b2")
             granted(node, "report", "b2", "--automatic")
         assert {node["release"] for node in first.ctl("upgrade", "status", "--wait")["nodes"]} == {"b2"}
     with report.check("a release that has failed is reported, and tried again only on request"):
-        granted(second, "take-turn", "c3")
+        granted(second, "acquire-lock", "c3")
         granted(second, "report", "c3", "--failure", "it ends")
         assert "has failed on core/core-2" in second.refusal("upgrade", "status", "--wait")
-        assert "it ends" in ask(third, "--wait", "30s", "take-turn", "c3")
+        assert "it ends" in ask(third, "--wait", "30s", "acquire-lock", "c3")
         third.ctl("upgrade", "retry")
-        granted(third, "take-turn", "c3")
+        granted(third, "acquire-lock", "c3")
     with report.check("tributary health tells a healthy edge from one without cores, and from none"):
         health = lambda *flags: shell(" ".join([fleet.binary, "health", "--port-offset", str(edge.offset), *flags]))  # noqa: E731
         lib.eventually(30, lambda: health("--strict").returncode == 0 or None)

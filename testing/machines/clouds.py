@@ -48,9 +48,9 @@ class Deployment:
         first = self.site.machines["core-1"]
         lib.eventually(300, lambda: "has new tokens for edge" in first.log() or None, every=2)
         self.operator = lib.eventually(60, self.operator_secret, every=1)
-        self.authority_file = os.path.join(self.site.folder, "authority.pem")
+        self.authority_file = os.path.join(self.site.folder, "ca.pem")
         with open(self.authority_file, "w") as file:
-            file.write(self.operator["authority"])
+            file.write(self.operator["ca"])
         self.key = self.ctl("key", "create", "all", "--tenant", "default", "--scope", "write,read")["key"]
         self.cores, self.edges = (self.clients(role, self.key) for role in ("core", "edge"))
         return nodes.send_and_await(self.edges, self.cores[-1], "first")
@@ -62,7 +62,7 @@ class Deployment:
             return None
 
     def clients(self, role, key):
-        return [nodes.client(name, one.address, key, self.operator["authority"]) for name, one in sorted(self.described.items()) if name.startswith(role)]
+        return [nodes.client(name, one.address, key, self.operator["ca"]) for name, one in sorted(self.described.items()) if name.startswith(role)]
 
     def run(self, *words, core="core-1"):
         environment = {"TRIBUTARY_KEY": self.operator["key"], "TRIBUTARY_CA": self.authority_file, "TRIBUTARY_ADDRESS": f"{self.described[core].address}:7444"}
@@ -168,7 +168,7 @@ def start_load(deployment):
     for client in load:
         site.callback(client.stop)
         client.start({port: port for port in (lib.OTLP_GRPC, lib.OTLP_HTTP)}, site.folder)
-    return nodes.client("balancer", "127.0.0.1", deployment.key, deployment.operator["authority"]), load
+    return nodes.client("balancer", "127.0.0.1", deployment.key, deployment.operator["ca"]), load
 
 
 def check_upgrades(report, deployment, watch):

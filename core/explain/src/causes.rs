@@ -370,11 +370,11 @@ mod tests {
     #[test]
     fn failures_are_named_by_the_labels_that_hold_them() {
         let of = |now| answer(ChangeKind::Failures, &now);
-        let planted = |operation: &str, region: &str| {
+        let injected = |operation: &str, region: &str| {
             (3120, if (operation, region) == ("Charge", "eu") { 412 } else { 7 })
         };
         assert_eq!(
-            of(table("2", planted)).unwrap(),
+            of(table("2", injected)).unwrap(),
             r#"99 % of the additional failures: region="eu", span_name="Charge", version="2", http_status_code="503": 412 of 3,120 requests, before 6 of 3,000"#
         );
         assert_eq!(

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
-use tributary_journal::plants::{self, Plant};
+use tributary_journal::injected_bugs::{self, InjectedBug};
 
 use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
@@ -82,7 +82,7 @@ impl Dedup {
 
     /// Adds the requests that an earlier process recorded, in the recorded order.
     pub(crate) fn remember(&self, recorded: &[AnsweredRequest]) {
-        if plants::is(Plant::FingerprintsForgotten) {
+        if injected_bugs::is(InjectedBug::FingerprintsForgotten) {
             return;
         }
         let mut shared = self.lock();

@@ -73,7 +73,7 @@ impl RejectReason {
         match self {
             RejectReason::Busy | RejectReason::Slow { .. } | RejectReason::Panic => true,
             RejectReason::Ingest(error) => error.is_retryable(),
-            RejectReason::Denied(denied) => *denied == Denied::NoDirectory,
+            RejectReason::Denied(denied) => *denied == Denied::NoRegistry,
             _ => false,
         }
     }

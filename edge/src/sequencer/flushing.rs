@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use tracing::{info, warn};
+use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::Index;
-use tributary_journal::plants::{self, Plant};
 use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
 
 use super::Sequencer;
@@ -94,7 +94,7 @@ impl Sequencer {
         self.metrics.flushes.add(1);
         let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
         self.unstored.insert(at, by_shard(flushed));
-        if plants::is(Plant::TrimBeforeApply) {
+        if injected_bugs::is(InjectedBug::TrimBeforeApply) {
             self.checkpoint(Some(at)).await?;
         }
         self.store_batches().await

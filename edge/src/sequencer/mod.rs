@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};
+#[cfg(feature = "injected-bugs")]
+use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::{Index, LogError, SegmentLog};
-#[cfg(feature = "plants")]
-use tributary_journal::plants::{self, Plant};
 use tributary_model::GroupTable;
 use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
 
@@ -263,8 +263,8 @@ impl Sequencer {
             return;
         }
         let mut commands = std::mem::take(waiting);
-        #[cfg(feature = "plants")]
-        planted::drop_cancelled(&mut commands);
+        #[cfg(feature = "injected-bugs")]
+        injected::drop_cancelled(&mut commands);
         while !commands.is_empty() {
             if let Err(full) = IngestError::if_full(self.log.bytes(), self.journal_limit_bytes) {
                 return refuse(&full, commands);
@@ -445,12 +445,12 @@ fn refuse(error: &IngestError, commands: Vec<Command>) {
     }
 }
 
-#[cfg(feature = "plants")]
-mod planted {
-    use super::{Command, CommandPayload, Plant, plants};
+#[cfg(feature = "injected-bugs")]
+mod injected {
+    use super::{Command, CommandPayload, InjectedBug, injected_bugs};
 
     pub(super) fn drop_cancelled(commands: &mut Vec<Command>) {
-        if !plants::is(Plant::CancelledRequestDropped) {
+        if !injected_bugs::is(InjectedBug::CancelledRequestDropped) {
             return;
         }
         let cancelled = commands.extract_if(.., |command| command.answer.is_closed());

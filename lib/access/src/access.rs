@@ -11,13 +11,13 @@ use tributary_proto::admin::TenantUse;
 use tributary_proto::{Metric, MetricValue};
 
 use crate::account::Account;
-use crate::authorize::{Caller, Denied, Judge, KeyPolicy, Permission};
-use crate::directory::Directory;
+use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
 use crate::fair_slots::Share;
 use crate::secret::{Fingerprint, new_secret};
+use crate::tenant_registry::TenantRegistry;
 
 pub struct Access {
-    directory: watch::Sender<Arc<Directory>>,
+    tenant_registry: watch::Sender<Arc<TenantRegistry>>,
     accounts: RwLock<BTreeMap<Tenant, Arc<Account>>>,
     /// A random key that only this process knows, and its hash.
     probe_key: (String, Fingerprint),
@@ -29,7 +29,7 @@ impl Default for Access {
         let probe_key = new_secret();
         let fingerprint = Fingerprint::of(&probe_key);
         Access {
-            directory: watch::Sender::default(),
+            tenant_registry: watch::Sender::default(),
             accounts: RwLock::default(),
             probe_key: (probe_key, fingerprint),
         }
@@ -37,17 +37,17 @@ impl Default for Access {
 }
 
 impl Access {
-    pub fn directory(&self) -> Arc<Directory> {
-        self.directory.borrow().clone()
+    pub fn tenant_registry(&self) -> Arc<TenantRegistry> {
+        self.tenant_registry.borrow().clone()
     }
 
-    pub fn subscribe(&self) -> watch::Receiver<Arc<Directory>> {
-        self.directory.subscribe()
+    pub fn subscribe(&self) -> watch::Receiver<Arc<TenantRegistry>> {
+        self.tenant_registry.subscribe()
     }
 
     /// Uses a directory from now on, unless the process has a newer one: a revoked key must not come back.
-    pub fn offer(&self, offered: &Arc<Directory>) {
-        self.directory.send_if_modified(|known| {
+    pub fn offer(&self, offered: &Arc<TenantRegistry>) {
+        self.tenant_registry.send_if_modified(|known| {
             let is_newer = offered.version > known.version;
             if is_newer {
                 *known = offered.clone();
@@ -63,9 +63,12 @@ impl Access {
         wanted: Permission,
         now_ms: i64,
     ) -> Result<Caller, Denied> {
-        let judge =
-            Judge { directory: &self.directory.borrow(), probe_key: self.probe_key.1, now_ms };
-        judge.authorize(policy, headers, wanted)
+        let authorizer = Authorizer {
+            tenant_registry: &self.tenant_registry.borrow(),
+            probe_key: self.probe_key.1,
+            now_ms,
+        };
+        authorizer.authorize(policy, headers, wanted)
     }
 
     /// The key with which the process checks its own ports. Its requests belong to the tenant `system`.
@@ -75,7 +78,8 @@ impl Access {
 
     /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without others may use everything.
     pub fn is_shared(&self, tenant: &Tenant) -> bool {
-        !tenant.is_built_in() || !self.directory.borrow().tenants.keys().all(Tenant::is_built_in)
+        !tenant.is_built_in()
+            || !self.tenant_registry.borrow().tenants.keys().all(Tenant::is_built_in)
     }
 
     /// The part of shared slots that a tenant may hold.
@@ -106,10 +110,10 @@ impl Access {
 
     pub fn collect(&self) -> Vec<Metric> {
         let version = Metric {
-            name: "tributary_directory_version",
+            name: "tributary_tenant_registry_version",
             help: "The version of the tenants and keys that the node uses.",
             labels: Vec::new(),
-            value: MetricValue::Gauge(self.directory().version as f64),
+            value: MetricValue::Gauge(self.tenant_registry().version as f64),
         };
         let accounts = self.accounts.read().expect("nothing panics while it is held");
         accounts.values().flat_map(|account| account.collect()).chain([version]).collect()
@@ -119,6 +123,8 @@ impl Access {
 impl fmt::Debug for Access {
     /// Leaves the key out.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Access").field("version", &self.directory().version).finish_non_exhaustive()
+        f.debug_struct("Access")
+            .field("version", &self.tenant_registry().version)
+            .finish_non_exhaustive()
     }
 }

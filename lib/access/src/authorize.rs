@@ -7,9 +7,9 @@ use thiserror::Error;
 use tributary_model::Tenant;
 
 use crate::credentials::{key_in, tenant_in};
-use crate::directory::Directory;
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
+use crate::tenant_registry::TenantRegistry;
 
 /// How a port finds the tenant of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Caller {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Denied {
     #[error("this node has not received the keys of its cluster yet; try again")]
-    NoDirectory,
+    NoRegistry,
     #[error(
         "the request has no key: send one as 'Authorization: Bearer KEY', as 'X-API-Key: KEY', or as the password of Basic \
          authentication"
@@ -83,7 +83,7 @@ impl Denied {
     pub fn status(&self) -> StatusCode {
         match self {
             // OTLP clients would drop their spans after 401.
-            Denied::NoDirectory => StatusCode::SERVICE_UNAVAILABLE,
+            Denied::NoRegistry => StatusCode::SERVICE_UNAVAILABLE,
             Denied::NoKey | Denied::UnknownKey | Denied::Expired => StatusCode::UNAUTHORIZED,
             _ => StatusCode::FORBIDDEN,
         }
@@ -91,14 +91,14 @@ impl Denied {
 }
 
 /// What a node knows when it judges a request.
-pub(crate) struct Judge<'a> {
-    pub(crate) directory: &'a Directory,
+pub(crate) struct Authorizer<'a> {
+    pub(crate) tenant_registry: &'a TenantRegistry,
     /// The key with which the process checks its own ports.
     pub(crate) probe_key: Fingerprint,
     pub(crate) now_ms: i64,
 }
 
-impl Judge<'_> {
+impl Authorizer<'_> {
     pub(crate) fn authorize(
         &self,
         policy: KeyPolicy,
@@ -123,7 +123,7 @@ impl Judge<'_> {
                 Tenant::default()
             }
             (KeyPolicy::Optional, _) if sent.is_none() && named.is_none() => Tenant::default(),
-            (_, _) if self.directory.version == 0 => return Err(Denied::NoDirectory),
+            (_, _) if self.tenant_registry.version == 0 => return Err(Denied::NoRegistry),
             (KeyPolicy::Optional, _) => self.known_tenant(sent, named).unwrap_or_default(),
             (KeyPolicy::Ignored, _) => {
                 let tenant = named.map(Tenant::new).transpose();
@@ -138,10 +138,10 @@ impl Judge<'_> {
 
     fn valid_key(&self, sent: Option<Fingerprint>) -> Result<&Key, Denied> {
         let sent = sent.ok_or(Denied::NoKey)?;
-        if self.directory.version == 0 {
-            return Err(Denied::NoDirectory);
+        if self.tenant_registry.version == 0 {
+            return Err(Denied::NoRegistry);
         }
-        let key = self.directory.keys.get(&sent).ok_or(Denied::UnknownKey)?;
+        let key = self.tenant_registry.keys.get(&sent).ok_or(Denied::UnknownKey)?;
         if key.expires_ms.is_some_and(|expires_ms| expires_ms <= self.now_ms) {
             return Err(Denied::Expired);
         }
@@ -150,8 +150,8 @@ impl Judge<'_> {
 
     fn known_tenant(&self, sent: Option<Fingerprint>, named: Option<&str>) -> Option<Tenant> {
         let named = named.and_then(|name| Tenant::new(name).ok());
-        named.filter(|tenant| self.directory.has_tenant(tenant)).or_else(|| {
-            match &self.directory.keys.get(&sent?)?.role {
+        named.filter(|tenant| self.tenant_registry.has_tenant(tenant)).or_else(|| {
+            match &self.tenant_registry.keys.get(&sent?)?.role {
                 Role::Tenants { tenants, .. } => pick(tenants, None).ok(),
                 Role::Operator { .. } => None,
             }

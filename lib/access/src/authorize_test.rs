@@ -6,11 +6,11 @@ use tributary_model::Tenant;
 use crate::KeyPolicy::{Ignored, Optional, Required};
 use crate::Permission::{Data, Observe, Operate};
 use crate::Scope::{Delete, Read, Write};
-use crate::authorize::Judge;
-use crate::{Denied, Directory, Fingerprint, Key, KeyPolicy, Permission, Role, TenantSpec};
+use crate::authorize::Authorizer;
+use crate::{Denied, Fingerprint, Key, KeyPolicy, Permission, Role, TenantRegistry, TenantSpec};
 
 /// The tenants `a` and `b`, and keys whose secrets say what they are.
-fn directory() -> Directory {
+fn tenant_registry() -> TenantRegistry {
     let tenant = |name: &&str| Tenant::new(name).unwrap();
     let of = |names: &[&str]| Role::Tenants {
         tenants: names.iter().map(tenant).collect(),
@@ -27,12 +27,12 @@ fn directory() -> Directory {
         (Fingerprint::of(name), Key { name: name.into(), role, created_ms: 0, expires_ms })
     });
     let tenants = ["a", "b"].iter().map(|name| (tenant(name), TenantSpec::default())).collect();
-    Directory { tenants, keys: keys.into(), ..Directory::first() }
+    TenantRegistry { tenants, keys: keys.into(), ..TenantRegistry::first() }
 }
 
 /// `headers` has lines of the form `name: value`. Returns the tenant.
-fn judge(
-    directory: &Directory,
+fn decide(
+    tenant_registry: &TenantRegistry,
     policy: KeyPolicy,
     headers: &str,
     wanted: Permission,
@@ -42,13 +42,13 @@ fn judge(
         (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
     };
     let headers: HeaderMap = headers.lines().map(header).collect();
-    let judge = Judge { directory, probe_key: Fingerprint::of("probe"), now_ms: 10 };
-    judge.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
+    let decide = Authorizer { tenant_registry, probe_key: Fingerprint::of("probe"), now_ms: 10 };
+    decide.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
 }
 
 fn check(policy: KeyPolicy, cases: &[(&str, Permission, Result<&str, Denied>)]) {
     for (headers, wanted, expected) in cases {
-        let found = judge(&directory(), policy, headers, *wanted);
+        let found = decide(&tenant_registry(), policy, headers, *wanted);
         assert_eq!(found, expected.clone().map(str::to_owned), "{headers} {wanted:?}");
     }
 }
@@ -125,16 +125,19 @@ fn behind_a_proxy_the_header_names_any_tenant() {
 }
 
 #[test]
-fn a_node_without_a_directory_lets_clients_try_again() {
+fn a_node_without_a_registry_lets_clients_try_again() {
     for policy in [Optional, Ignored, Required] {
-        let denied = judge(&Directory::default(), policy, "X-API-Key: of-a", Data(Write));
+        let denied = decide(&TenantRegistry::default(), policy, "X-API-Key: of-a", Data(Write));
         assert_eq!(denied.unwrap_err().status(), 503);
     }
 }
 
 #[test]
 fn edges_know_only_read_only_operator_keys() {
-    let of_edges = directory().for_edges();
-    assert_eq!(judge(&of_edges, Required, "X-API-Key: operator", Observe), Err(Denied::UnknownKey));
-    assert!(judge(&of_edges, Required, "X-API-Key: observer", Observe).is_ok());
+    let of_edges = tenant_registry().for_edges();
+    assert_eq!(
+        decide(&of_edges, Required, "X-API-Key: operator", Observe),
+        Err(Denied::UnknownKey)
+    );
+    assert!(decide(&of_edges, Required, "X-API-Key: observer", Observe).is_ok());
 }

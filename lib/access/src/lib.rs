@@ -6,7 +6,7 @@
 //! request ── headers and a Permission ──▶ Access::authorize ────────┴──▶ Caller, or Denied
 //! ```
 //!
-//! - The [`Directory`] lists the tenants and the hashes of all keys. Each change raises its version.
+//! - The [`TenantRegistry`] lists the tenants and the hashes of all keys. Each change raises its version.
 //! - [`Access`] holds the newest directory that a process has, and an [`Account`] with the use of each tenant.
 //! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
 //! - A [`KeyPolicy`] says whether a port demands keys. It depends on where the node listens, never on the request.
@@ -18,7 +18,6 @@ mod authorize;
 #[cfg(test)]
 mod authorize_test;
 mod credentials;
-mod directory;
 mod fair_slots;
 mod key;
 mod rate;
@@ -26,14 +25,15 @@ mod rejections;
 mod secret;
 mod share;
 mod tenant;
+mod tenant_registry;
 
 pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
-pub use directory::{Directory, DirectoryChange};
 pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};
 pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_secret};
 pub use share::{QueueShare, fits_share};
 pub use tenant::{Histogram, Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
+pub use tenant_registry::{RegistryChange, TenantRegistry};

@@ -5,13 +5,13 @@
 //!   outbox of an edge, and the log of a core's shards.
 //! - [`message`]: the record in which an edge's message is stored and sent.
 //! - [`DataDir`]: the lock and the format version of a node's directory.
-//! - [`plants`]: bugs that a special build can switch on, to test the tests.
+//! - [`injected_bugs`]: bugs that a special build can switch on, to test the tests.
 
 mod data_dir;
 pub mod disk;
+pub mod injected_bugs;
 pub mod log;
 pub mod message;
-pub mod plants;
 
 pub use data_dir::{DataDir, DataDirError, FORMAT};
 pub use message::{decode_message, encode_message};

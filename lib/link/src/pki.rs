@@ -31,7 +31,7 @@ const MAX_NAME_BYTES: usize = 63;
 const DAY: Duration = Duration::from_secs(86_400);
 /// Certificates begin this much earlier than they are made, for clocks that are behind.
 pub(crate) const LEEWAY: Duration = DAY;
-const AUTHORITY_LIFETIME: Duration = DAY.saturating_mul(3650);
+const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
 const SERVER_LIFETIME: Duration = DAY.saturating_mul(90);
 
 /// What a node is, and its name, as its certificate says.
@@ -43,7 +43,7 @@ pub enum PeerName {
 
 /// The certificate of an authority with its private key, both as PEM.
 #[derive(Clone)]
-pub struct Authority {
+pub struct CertificateAuthority {
     pub certificate: String,
     pub key: String,
 }
@@ -112,16 +112,16 @@ impl PeerName {
     }
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Makes the authority of a new cluster.
     pub fn create(now_ms: i64) -> Result<Self, PkiError> {
         let key = NodeKey::generate();
         // Authorities have distinct names, so that a certificate of another one is recognised as such.
         let name = format!("Tributary authority {:.16}", key.public().fingerprint().to_string());
-        let mut params = parameters(name, now_ms, AUTHORITY_LIFETIME);
+        let mut params = parameters(name, now_ms, CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Ok(Authority { certificate: params.self_signed(&key.0)?.pem(), key: key.pem() })
+        Ok(CertificateAuthority { certificate: params.self_signed(&key.0)?.pem(), key: key.pem() })
     }
 
     /// Issues the certificate by which other nodes recognise a node.
@@ -253,13 +253,13 @@ mod tests {
     #[test]
     fn a_proof_holds_only_for_its_own_call_and_key() {
         let key = NodeKey::generate();
-        let proof = key.prove("Enrol", "secret").unwrap();
-        let proven = PublicKey::proven(&proof, "Enrol", "secret").unwrap();
+        let proof = key.prove("Join", "secret").unwrap();
+        let proven = PublicKey::proven(&proof, "Join", "secret").unwrap();
         assert_eq!(proven.fingerprint(), key.public().fingerprint());
         assert!(PublicKey::proven(&proof, "RecoverKey", "secret").is_err());
-        assert!(PublicKey::proven(&proof, "Enrol", "other").is_err());
+        assert!(PublicKey::proven(&proof, "Join", "other").is_err());
         let of_other = KeyProof { public_key: NodeKey::generate().public().0.into(), ..proof };
-        assert!(PublicKey::proven(&of_other, "Enrol", "secret").is_err());
+        assert!(PublicKey::proven(&of_other, "Join", "secret").is_err());
     }
 
     #[test]

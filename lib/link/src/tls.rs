@@ -80,14 +80,14 @@ pub enum IdentityError {
 
 impl Identity {
     /// The certificates are PEM. That of the node may have expired: the node then runs, and renews it once it reaches a core.
-    pub fn new(authority: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
+    pub fn new(ca: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(tls)?;
         let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
-        let authority = CertificateDer::from_pem_slice(authority.as_bytes()).map_err(tls)?;
+        let ca = CertificateDer::from_pem_slice(ca.as_bytes()).map_err(tls)?;
         let Certified { name, key: fingerprint, validity } =
             Certified::read(&certificate).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
-        roots.add(authority).map_err(tls)?;
+        roots.add(ca).map_err(tls)?;
         let (roots, provider) = (Arc::new(roots), provider());
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());

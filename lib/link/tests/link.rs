@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::watch;
-use tributary_link::pki::{Authority, NodeKey};
+use tributary_link::pki::{CertificateAuthority, NodeKey};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{
     Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors,
@@ -33,20 +33,20 @@ fn now_ms() -> i64 {
     UNIX_EPOCH.elapsed().expect("the clock is set").as_millis() as i64
 }
 
-fn identity(authority: &Authority, name: &str) -> Identity {
-    expiring(authority, name, 3600)
+fn identity(ca: &CertificateAuthority, name: &str) -> Identity {
+    expiring(ca, name, 3600)
 }
 
 /// An identity that expires in this many seconds.
-fn expiring(authority: &Authority, name: &str, seconds: i64) -> Identity {
+fn expiring(ca: &CertificateAuthority, name: &str, seconds: i64) -> Identity {
     let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
     let issued =
-        authority.link_certificate(&name, &key.public(), now_ms() + seconds * 1000, Duration::ZERO);
-    Identity::new(&authority.certificate, &issued.expect("issues"), &key).expect("usable")
+        ca.link_certificate(&name, &key.public(), now_ms() + seconds * 1000, Duration::ZERO);
+    Identity::new(&ca.certificate, &issued.expect("issues"), &key).expect("usable")
 }
 
-fn authority() -> Authority {
-    Authority::create(now_ms()).expect("creates")
+fn ca() -> CertificateAuthority {
+    CertificateAuthority::create(now_ms()).expect("creates")
 }
 
 const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -72,10 +72,10 @@ async fn ask(link: &Link, bulk: usize) -> Result<String, LinkError> {
 
 #[tokio::test]
 async fn an_answer_to_another_request_is_an_error_that_is_counted() {
-    let authority = authority();
-    let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
+    let ca = ca();
+    let (address, _stop) = serve(&identity(&ca, "core/a"), ANYWHERE);
     let endpoint = Endpoint::client(ANYWHERE).expect("binds");
-    let own = identity(&authority, "core/b");
+    let own = identity(&ca, "core/b");
     let errors = ProtocolErrors::default();
     let timeout = Duration::from_secs(10);
     let link = Link::new(endpoint, own, vec![address.to_string()], timeout, errors.clone());
@@ -87,9 +87,9 @@ async fn an_answer_to_another_request_is_an_error_that_is_counted() {
 
 #[tokio::test]
 async fn requests_are_answered_with_the_name_in_the_certificate() {
-    let authority = authority();
-    let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
-    let link = link(identity(&authority, "edge/b"), &[address]);
+    let ca = ca();
+    let (address, _stop) = serve(&identity(&ca, "core/a"), ANYWHERE);
+    let link = link(identity(&ca, "edge/b"), &[address]);
     assert_eq!(ask(&link, 0).await.expect("answers"), "edge/b ReadFile 0");
     let both = tokio::join!(ask(&link, 3 << 20), ask(&link, 5));
     assert_eq!(both.0.expect("answers"), "edge/b ReadFile 3145728");
@@ -98,7 +98,7 @@ async fn requests_are_answered_with_the_name_in_the_certificate() {
 
 #[tokio::test]
 async fn certificates_of_others_are_refused() {
-    let (ours, theirs) = (authority(), authority());
+    let (ours, theirs) = (ca(), ca());
     let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
     let refused = async |identity| {
         ask(&link(identity, &[address]), 0).await.expect_err("refused").to_string()
@@ -115,12 +115,12 @@ async fn certificates_of_others_are_refused() {
 }
 
 #[tokio::test]
-async fn next_core_is_asked_when_one_is_away() {
-    let authority = authority();
-    let own = identity(&authority, "core/a");
+async fn next_core_is_asked_when_one_is_down() {
+    let ca = ca();
+    let own = identity(&ca, "core/a");
     let (first, stop_first) = serve(&own, ANYWHERE);
     let (second, _stop) = serve(&own, ANYWHERE);
-    let link = link(identity(&authority, "edge/b"), &[first, second]);
+    let link = link(identity(&ca, "edge/b"), &[first, second]);
     ask(&link, 0).await.expect("the first answers");
     stop_first.send(true).expect("the server runs");
     let mut tries = 0;
@@ -132,21 +132,21 @@ async fn next_core_is_asked_when_one_is_away() {
 
 #[tokio::test]
 async fn a_core_refuses_requests_for_another_id() {
-    let authority = authority();
-    let (address, _stop) = serve(&identity(&authority, "core/a"), ANYWHERE);
-    let to = |id| link(identity(&authority, "core/b"), &[address]).only_to(id);
+    let ca = ca();
+    let (address, _stop) = serve(&identity(&ca, "core/a"), ANYWHERE);
+    let to = |id| link(identity(&ca, "core/b"), &[address]).only_to(id);
     ask(&to(7), 0).await.expect("the id is that of the core");
     assert!(matches!(ask(&to(8), 0).await, Err(LinkError::Unavailable(_))));
 }
 
 #[tokio::test]
 async fn a_link_passes_a_dead_core_and_returns_to_it_later() {
-    let authority = authority();
-    let own = identity(&authority, "core/a");
+    let ca = ca();
+    let own = identity(&ca, "core/a");
     let silent = std::net::UdpSocket::bind(ANYWHERE).expect("binds");
     let first = silent.local_addr().expect("bound");
     let (second, stop_second) = serve(&own, ANYWHERE);
-    let link = link(identity(&authority, "edge/b"), &[first, second]);
+    let link = link(identity(&ca, "edge/b"), &[first, second]);
     ask(&link, 0).await.expect("the second core answers the very first request");
     drop(silent);
     let (_, _stop) = serve(&own, first);
@@ -157,9 +157,9 @@ async fn a_link_passes_a_dead_core_and_returns_to_it_later() {
 
 #[tokio::test]
 async fn an_existing_link_uses_a_renewed_certificate() {
-    let ours = authority();
+    let ours = ca();
     let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
-    let own = identity(&authority(), "edge/b");
+    let own = identity(&ca(), "edge/b");
     let link = link(own.clone(), &[address]);
     ask(&link, 0).await.expect_err("the certificate is not valid here");
     own.renew(&identity(&ours, "edge/c")).expect_err("the name must stay");
@@ -169,7 +169,7 @@ async fn an_existing_link_uses_a_renewed_certificate() {
 
 #[tokio::test]
 async fn a_connection_ends_with_its_certificate_unless_that_is_renewed() {
-    let ours = authority();
+    let ours = ca();
     let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
     let [renewed, neglected] = [(); 2].map(|()| expiring(&ours, "edge/b", 3));
     let links = [&renewed, &neglected].map(|own| link(own.clone(), &[address]));

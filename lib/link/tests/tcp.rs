@@ -5,18 +5,22 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use tokio::net::{TcpListener, TcpStream};
-use tributary_link::pki::{Authority, CORE_DNS_NAME, NodeKey, fingerprint_of};
+use tributary_link::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, fingerprint_of};
 use tributary_link::tcp::{Alpn, ServerCertificates, TlsAcceptor, TlsPolicy, connect};
 
 /// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` behind it.
-async fn handshake(issuer: &Authority, trusted: &Authority, name: &str) -> Result<(), String> {
+async fn handshake(
+    issuer: &CertificateAuthority,
+    trusted: &CertificateAuthority,
+    name: &str,
+) -> Result<(), String> {
     handshake_as(CORE_DNS_NAME, issuer, trusted, name).await
 }
 
 async fn handshake_as(
     host: &'static str,
-    issuer: &Authority,
-    trusted: &Authority,
+    issuer: &CertificateAuthority,
+    trusted: &CertificateAuthority,
     name: &str,
 ) -> Result<(), String> {
     let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
@@ -27,8 +31,8 @@ async fn handshake_as(
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
     let accepted = acceptor.accept(listener.accept().await.expect("accepts").0);
-    let authority = fingerprint_of(&trusted.certificate).expect("is PEM");
-    let (_, connected) = tokio::join!(accepted, connect(stream, authority, host, Alpn::Http2));
+    let ca = fingerprint_of(&trusted.certificate).expect("is PEM");
+    let (_, connected) = tokio::join!(accepted, connect(stream, ca, host, Alpn::Http2));
     connected.map(drop).map_err(|error| error.to_string())
 }
 
@@ -37,8 +41,8 @@ fn now_ms() -> i64 {
 }
 
 #[tokio::test]
-async fn neither_an_edge_nor_a_stranger_who_shows_the_authority_passes_for_a_core() {
-    let [ours, theirs] = [(); 2].map(|()| Authority::create(now_ms()).expect("creates"));
+async fn neither_an_edge_nor_a_stranger_who_shows_the_ca_passes_for_a_core() {
+    let [ours, theirs] = [(); 2].map(|()| CertificateAuthority::create(now_ms()).expect("creates"));
     handshake(&ours, &ours, "core/a").await.expect("is a core");
     assert!(handshake(&theirs, &ours, "core/a").await.unwrap_err().contains("another cluster"));
     assert!(handshake(&ours, &ours, "edge/a").await.unwrap_err().contains("not that of a core"));
@@ -46,7 +50,7 @@ async fn neither_an_edge_nor_a_stranger_who_shows_the_authority_passes_for_a_cor
 
 #[tokio::test]
 async fn an_edge_does_not_pass_for_a_core_at_the_end_of_a_tunnel() {
-    let ours = Authority::create(now_ms()).expect("creates");
+    let ours = CertificateAuthority::create(now_ms()).expect("creates");
     for host in ["localhost", "127.0.0.1"] {
         handshake_as(host, &ours, &ours, "core/a").await.expect("is valid for loopback");
         assert!(handshake_as(host, &ours, &ours, "edge/a").await.is_err(), "{host}");

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tonic::Status;
-use tributary_access::DirectoryChange;
-use tributary_proto::admin::DirectoryChanged;
-use tributary_raft::{ChangeError, Cluster, MetaCommand};
+use tributary_access::RegistryChange;
+use tributary_proto::admin::RegistryChanged;
+use tributary_raft::{ChangeError, Cluster, MetadataCommand};
 
-use super::edges::EdgeDirectory;
+use super::edges::EdgeRegistry;
 
 /// How long the answer to a change of the directory waits for the nodes that run.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,27 +21,27 @@ pub(super) fn refusal(error: ChangeError) -> Status {
     }
 }
 
-pub(super) async fn change(cluster: &Cluster, command: MetaCommand) -> Result<(), Status> {
+pub(super) async fn change(cluster: &Cluster, command: MetadataCommand) -> Result<(), Status> {
     cluster.groups.change_state(&command).await.map_err(refusal)
 }
 
 /// Changes the directory, waits until the nodes that run use the change, and names all nodes that do not.
-pub(super) async fn change_directory(
+pub(super) async fn change_registry(
     cluster: &Cluster,
-    wanted: DirectoryChange,
-) -> Result<DirectoryChanged, Status> {
-    change(cluster, MetaCommand::ChangeDirectory(wanted)).await?;
-    let (version, began) = (cluster.node.state().directory.version, Instant::now());
+    wanted: RegistryChange,
+) -> Result<RegistryChanged, Status> {
+    change(cluster, MetadataCommand::ChangeRegistry(wanted)).await?;
+    let (version, began) = (cluster.node.state().tenant_registry.version, Instant::now());
     loop {
         let status = cluster.status().await;
-        let edges = EdgeDirectory::of(cluster.clone()).list_from(&status).into_iter();
-        let edges = edges.map(|edge| (edge.name, edge.directory_version, edge.is_connected));
+        let edges = EdgeRegistry::of(cluster.clone()).list_from(&status).into_iter();
+        let edges = edges.map(|edge| (edge.name, edge.registry_version, edge.is_connected));
         let cores = status.cores.iter().map(|core| {
-            (format!("core/{}", core.name), core.directory_version, core.problem.is_empty())
+            (format!("core/{}", core.name), core.registry_version, core.problem.is_empty())
         });
         let behind: Vec<_> = cores.chain(edges).filter(|(_, used, _)| *used < version).collect();
         if began.elapsed() >= SPREAD_TIMEOUT || !behind.iter().any(|(_, _, runs)| *runs) {
-            return Ok(DirectoryChanged {
+            return Ok(RegistryChanged {
                 behind: behind.into_iter().map(|(name, ..)| name).collect(),
             });
         }

@@ -15,8 +15,8 @@ use tributary_link::tcp::{self, Alpn};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Makes one connection: with TLS if there is an `authority`, whose certificate the core must have. Errors say what is wrong.
-pub(crate) async fn connect(address: &str, authority: Option<Fingerprint>) -> Result<Channel> {
+/// Makes one connection: with TLS if there is an `ca`, whose certificate the core must have. Errors say what is wrong.
+pub(crate) async fn connect(address: &str, ca: Option<Fingerprint>) -> Result<Channel> {
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
         bail!("{address:?} is not the address of an admin port, such as localhost:7444");
     }
@@ -28,12 +28,10 @@ pub(crate) async fn connect(address: &str, authority: Option<Fingerprint>) -> Re
     let stream = stream.unwrap_or_else(|late| Err(late.into()));
     let stream = stream.with_context(|| format!("cannot reach a core at {address}: it does not run, or a firewall blocks TCP to this port"))?;
     stream.set_nodelay(true)?;
-    let Some(authority) = authority else { return channel(stream).await };
-    let stream = timeout(
-        CONNECT_TIMEOUT,
-        Box::pin(tcp::connect(stream, authority, CORE_DNS_NAME, Alpn::Http2)),
-    )
-    .await;
+    let Some(ca) = ca else { return channel(stream).await };
+    let stream =
+        timeout(CONNECT_TIMEOUT, Box::pin(tcp::connect(stream, ca, CORE_DNS_NAME, Alpn::Http2)))
+            .await;
     let stream = stream.with_context(|| {
         format!(
             "the core at {address} does not answer: it may still be starting, as its log would say"

@@ -11,15 +11,15 @@ use serde_json::json;
 use tributary_proto::admin::{EdgeStatus, StatusAnswer};
 use tributary_raft::{Cluster, EdgeMember};
 
-pub(crate) struct EdgeDirectory {
+pub(crate) struct EdgeRegistry {
     pub(crate) cluster: Cluster,
     /// Edges of this process that are listed too.
     pub(crate) own: Vec<EdgeStatus>,
 }
 
-impl EdgeDirectory {
+impl EdgeRegistry {
     pub(crate) fn of(cluster: Cluster) -> Self {
-        EdgeDirectory { cluster, own: Vec::new() }
+        EdgeRegistry { cluster, own: Vec::new() }
     }
 
     /// All edges, sorted by name.
@@ -61,7 +61,7 @@ impl EdgeDirectory {
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
-                is_behind: report.directory_version < state.directory.version,
+                is_behind: report.registry_version < state.tenant_registry.version,
                 ..report
             }
         };
@@ -73,13 +73,13 @@ impl EdgeDirectory {
                 .map(|own| EdgeStatus { complete_to_ms: complete_to_ms(&own.id), ..own.clone() }),
         );
         // An edge has an id only once it has reached a core over the link.
-        for (name, enrolment) in
-            state.enrolments.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))
+        for (name, registration) in
+            state.registrations.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))
         {
             if edges.iter().all(|edge| edge.name != *name) {
                 edges.push(EdgeStatus {
                     name: name.clone(),
-                    region: enrolment.location.clone(),
+                    region: registration.location.clone(),
                     is_behind: true,
                     ..EdgeStatus::default()
                 });
@@ -100,7 +100,7 @@ pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
         "core": edge.core,
         "complete_to_ms": edge.complete_to_ms,
         "reported_ms": edge.reported_ms,
-        "directory_version": edge.directory_version,
+        "directory_version": edge.registry_version,
         "behind": edge.is_behind,
         "waiting_messages": edge.waiting_messages,
         "waiting_bytes": edge.waiting_bytes,
@@ -108,9 +108,9 @@ pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
 }
 
 /// For the web page: `/api/v1/status/edges`.
-pub(crate) fn router(directory: Arc<EdgeDirectory>) -> Router {
+pub(crate) fn router(registry: Arc<EdgeRegistry>) -> Router {
     let list = move || async move {
-        let edges: Vec<_> = directory.list().await.iter().map(to_json).collect();
+        let edges: Vec<_> = registry.list().await.iter().map(to_json).collect();
         let answer = json!({ "status": "success", "data": { "edges": edges } });
         ([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response()
     };

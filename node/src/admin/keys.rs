@@ -1,13 +1,13 @@
 //! What `tributary ctl key` asks.
 
 use tonic::Status;
-use tributary_access::{DirectoryChange, Fingerprint, Key, Role, Scope, new_secret};
+use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope, new_secret};
 use tributary_model::Tenant;
 use tributary_proto::Clock;
-use tributary_proto::admin::{CreateKeyRequest, DirectoryChanged, KeyInfo};
-use tributary_raft::{Cluster, MetaCommand};
+use tributary_proto::admin::{CreateKeyRequest, KeyInfo, RegistryChanged};
+use tributary_raft::{Cluster, MetadataCommand};
 
-use super::changes::{change, change_directory};
+use super::changes::{change, change_registry};
 use crate::clock::SystemClock;
 
 /// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
@@ -22,11 +22,11 @@ pub(crate) fn new_key() -> String {
 pub(crate) async fn put_operator_key(
     cluster: &Cluster,
     fingerprint: Fingerprint,
-) -> Result<DirectoryChanged, Status> {
+) -> Result<RegistryChanged, Status> {
     let role = Role::Operator { is_read_only: false };
     let key =
         Key { name: OPERATOR.into(), role, created_ms: SystemClock.now_ms(), expires_ms: None };
-    change_directory(cluster, DirectoryChange::PutKey { fingerprint, key, replace: true }).await
+    change_registry(cluster, RegistryChange::PutKey { fingerprint, key, replace: true }).await
 }
 
 pub(super) fn list(cluster: &Cluster) -> Vec<KeyInfo> {
@@ -42,7 +42,7 @@ pub(super) fn list(cluster: &Cluster) -> Vec<KeyInfo> {
         }
     };
     let mut keys: Vec<_> =
-        cluster.node.access.directory().keys.values().cloned().map(info).collect();
+        cluster.node.access.tenant_registry().keys.values().cloned().map(info).collect();
     keys.sort_by(|a, b| a.name.cmp(&b.name));
     keys
 }
@@ -50,19 +50,19 @@ pub(super) fn list(cluster: &Cluster) -> Vec<KeyInfo> {
 pub(super) async fn create(
     cluster: &Cluster,
     request: CreateKeyRequest,
-) -> Result<DirectoryChanged, Status> {
+) -> Result<RegistryChanged, Status> {
     let fingerprint = Fingerprint::try_from(request.sha256).map_err(Status::invalid_argument)?;
     let key = read_key(request.key.unwrap_or_default()).map_err(Status::invalid_argument)?;
-    change_directory(cluster, DirectoryChange::PutKey { fingerprint, key, replace: false }).await
+    change_registry(cluster, RegistryChange::PutKey { fingerprint, key, replace: false }).await
 }
 
-pub(super) async fn revoke(cluster: &Cluster, name: &str) -> Result<DirectoryChanged, Status> {
-    change(cluster, MetaCommand::Barrier).await?;
-    let fingerprint = cluster.node.state().directory.key_named(name);
+pub(super) async fn revoke(cluster: &Cluster, name: &str) -> Result<RegistryChanged, Status> {
+    change(cluster, MetadataCommand::Barrier).await?;
+    let fingerprint = cluster.node.state().tenant_registry.key_named(name);
     let fingerprint = fingerprint.ok_or_else(|| {
         Status::not_found(format!("there is no key {name:?}: see 'tributary ctl key list'"))
     })?;
-    change_directory(cluster, DirectoryChange::RevokeKey { fingerprint }).await
+    change_registry(cluster, RegistryChange::RevokeKey { fingerprint }).await
 }
 
 fn read_key(info: KeyInfo) -> Result<Key, String> {

@@ -6,8 +6,8 @@ mod changes;
 mod client;
 pub(crate) mod cluster_json;
 pub(crate) mod edges;
-mod enrolment;
 mod keys;
+mod registration;
 mod rollout;
 mod rules;
 mod server;
@@ -16,7 +16,7 @@ mod tokens;
 
 pub(crate) use client::connect;
 pub(crate) use cluster_json::router as cluster_router;
-pub(crate) use edges::{EdgeDirectory, router as edges_router};
+pub(crate) use edges::{EdgeRegistry, router as edges_router};
 pub(crate) use keys::{new_key, put_operator_key};
 pub(crate) use server::{AdminService, demands};
 pub(crate) use tenants::TenantAdmin;

@@ -6,7 +6,9 @@ use tributary_proto::Clock;
 use tributary_proto::admin::{
     NodeRelease, ReportReleaseRequest, RolloutAnswer, RolloutStatus, StatusAnswer,
 };
-use tributary_raft::{ChangeError, Cluster, MetaCommand, RolloutChange, TurnRefusal, archive_of};
+use tributary_raft::{
+    ChangeError, Cluster, LockRefusal, MetadataCommand, RolloutChange, archive_of,
+};
 
 use super::changes::{change, refusal};
 use super::cluster_json::is_well;
@@ -22,7 +24,7 @@ pub(super) fn status(cluster: &Cluster) -> RolloutStatus {
         let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
         NodeRelease {
             name: name.clone(),
-            installing: known.turn_at(now_ms).map(|turn| turn.release.clone()).unwrap_or_default(),
+            installing: known.lock_at(now_ms).map(|lock| lock.release.clone()).unwrap_or_default(),
             release: known.release,
             is_automatic: known.is_automatic,
             failures: known.failures.into_iter().collect(),
@@ -30,21 +32,21 @@ pub(super) fn status(cluster: &Cluster) -> RolloutStatus {
     };
     RolloutStatus {
         latest: state.rollout.latest.clone(),
-        nodes: state.enrolments.nodes.keys().map(node).collect(),
+        nodes: state.registrations.nodes.keys().map(node).collect(),
     }
 }
 
 /// A core gets its turn only while all is well. The core before it has reported only once its replicas were current, so the
 /// check holds even if that core has had a whole turn since.
-pub(super) async fn take_turn(
+pub(super) async fn acquire_lock(
     cluster: &Cluster,
     node: String,
     release: String,
 ) -> Result<RolloutAnswer, Status> {
     check_name(&release)?;
-    match cluster.node.state().rollout.check_turn(&node, &release, SystemClock.now_ms()) {
+    match cluster.node.state().rollout.check_lock(&node, &release, SystemClock.now_ms()) {
         Ok(()) => {}
-        Err(failed @ TurnRefusal::HasFailed { .. }) => {
+        Err(failed @ LockRefusal::HasFailed { .. }) => {
             return Err(Status::permission_denied(failed.to_string()));
         }
         Err(other) => return Ok(wait(other.to_string())),
@@ -60,12 +62,12 @@ pub(super) async fn take_turn(
             return Ok(wait("the cluster has only two cores, and would stop with this one"));
         }
     }
-    let turn = RolloutChange::TakeTurn {
+    let lock = RolloutChange::AcquireLock {
         node: node.clone(),
         release: release.clone(),
         now_ms: SystemClock.now_ms(),
     };
-    match cluster.groups.change_state(&MetaCommand::ChangeRollout(turn)).await {
+    match cluster.groups.change_state(&MetadataCommand::ChangeRollout(lock)).await {
         Ok(()) => {
             info!(node, release, "a node takes its turn to restart");
             Ok(RolloutAnswer::default())
@@ -93,19 +95,19 @@ pub(super) async fn report(
         warn!(node, release, reason, "a release has failed on a node");
         RolloutChange::Failed { node, release, reason }
     } else if is_latest
-        && known.turn.is_none()
+        && known.lock.is_none()
         && (&known.release, known.is_automatic) == (&release, is_automatic)
     {
         return Ok(RolloutAnswer::default());
     } else {
-        if let Some(name) = node.strip_prefix("core/").filter(|_| known.turn.is_some())
+        if let Some(name) = node.strip_prefix("core/").filter(|_| known.lock.is_some())
             && !has_caught_up(&cluster.status().await, name)
         {
             return Ok(wait("the replicas of this core are not current"));
         }
         RolloutChange::Installed { node, release, is_automatic }
     };
-    change(cluster, MetaCommand::ChangeRollout(reported)).await?;
+    change(cluster, MetadataCommand::ChangeRollout(reported)).await?;
     Ok(RolloutAnswer::default())
 }
 

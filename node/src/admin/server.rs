@@ -9,15 +9,15 @@ use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
 use tributary_proto::Clock;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
-use tributary_proto::admin::enrolment_server::EnrolmentServer;
+use tributary_proto::admin::registration_server::RegistrationServer;
 use tributary_proto::admin::*;
-use tributary_raft::{Cluster, EdgeReports, MetaCommand, RolloutChange};
+use tributary_raft::{Cluster, EdgeReports, MetadataCommand, RolloutChange};
 use tributary_rules::{FileChange, Rules};
 
 use super::archive::{ARCHIVE_PATH, Archive, SCRIPT_PATH};
 use super::changes::{change, refusal};
-use super::edges::EdgeDirectory;
-use super::enrolment::EnrolmentService;
+use super::edges::EdgeRegistry;
+use super::registration::RegistrationService;
 use super::tenants::TenantAdmin;
 use super::{keys, rollout, rules, tokens};
 use crate::api::Api;
@@ -26,12 +26,12 @@ use crate::config::change_setting;
 use crate::identity::NodeIdentity;
 
 /// The size of the largest request that a caller without a key may send, in bytes.
-const MAX_ENROLMENT_BYTES: usize = 4 << 10;
+const MAX_REGISTRATION_BYTES: usize = 4 << 10;
 
 pub(crate) struct AdminService {
     pub(crate) api: Api,
     pub(crate) cluster: Cluster,
-    pub(crate) edges: Arc<EdgeDirectory>,
+    pub(crate) edges: Arc<EdgeRegistry>,
     pub(crate) tenants: TenantAdmin,
     pub(crate) rules: Arc<Rules>,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
@@ -96,12 +96,13 @@ impl Admin for AdminService {
             ));
         }
         let ChangeSettingRequest { name, value, force } = request.into_inner();
-        let from = self.cluster.node.roster().settings.clone();
-        let to = change_setting(&from, &self.cluster.node.state().directory, &name, &value, force)
-            .map_err(Status::invalid_argument)?;
+        let from = self.cluster.node.membership().settings.clone();
+        let to =
+            change_setting(&from, &self.cluster.node.state().tenant_registry, &name, &value, force)
+                .map_err(Status::invalid_argument)?;
         self.cluster
             .groups
-            .change_state(&MetaCommand::ChangeSettings { from, to })
+            .change_state(&MetadataCommand::ChangeSettings { from, to })
             .await
             .map_err(refusal)?;
         Ok(Response::new(ChangeSettingAnswer {}))
@@ -111,8 +112,8 @@ impl Admin for AdminService {
         &self,
         _: Request<FinishUpgradeRequest>,
     ) -> Result<Response<FinishUpgradeAnswer>, Status> {
-        self.cluster.groups.change_state(&MetaCommand::FinishUpgrade).await.map_err(refusal)?;
-        Ok(Response::new(FinishUpgradeAnswer { level: self.cluster.node.roster().level }))
+        self.cluster.groups.change_state(&MetadataCommand::FinishUpgrade).await.map_err(refusal)?;
+        Ok(Response::new(FinishUpgradeAnswer { level: self.cluster.node.membership().level }))
     }
 
     async fn get_rollout(
@@ -126,7 +127,8 @@ impl Admin for AdminService {
         &self,
         _: Request<ForgetFailuresRequest>,
     ) -> Result<Response<RolloutStatus>, Status> {
-        change(&self.cluster, MetaCommand::ChangeRollout(RolloutChange::ForgetFailures)).await?;
+        change(&self.cluster, MetadataCommand::ChangeRollout(RolloutChange::ForgetFailures))
+            .await?;
         Ok(Response::new(rollout::status(&self.cluster)))
     }
 
@@ -154,7 +156,7 @@ impl Admin for AdminService {
     async fn delete_tenant(
         &self,
         request: Request<DeleteTenantRequest>,
-    ) -> Result<Response<DirectoryChanged>, Status> {
+    ) -> Result<Response<RegistryChanged>, Status> {
         self.tenants.delete(&request.get_ref().name, &self.rules).await.map(Response::new)
     }
 
@@ -168,14 +170,14 @@ impl Admin for AdminService {
     async fn create_key(
         &self,
         request: Request<CreateKeyRequest>,
-    ) -> Result<Response<DirectoryChanged>, Status> {
+    ) -> Result<Response<RegistryChanged>, Status> {
         keys::create(&self.cluster, request.into_inner()).await.map(Response::new)
     }
 
     async fn revoke_key(
         &self,
         request: Request<RevokeKeyRequest>,
-    ) -> Result<Response<DirectoryChanged>, Status> {
+    ) -> Result<Response<RegistryChanged>, Status> {
         keys::revoke(&self.cluster, &request.get_ref().name).await.map(Response::new)
     }
 
@@ -292,7 +294,7 @@ impl Admin for AdminService {
         };
         let cores = tokens::create(&self.cluster, request.into_inner()).await?;
         Ok(Response::new(CreateTokenAnswer {
-            authority_sha256: identity.authority.to_string(),
+            ca_sha256: identity.ca.to_string(),
             cores,
             archive: self.archive.describe(&self.cluster).await,
         }))
@@ -306,27 +308,24 @@ impl Admin for AdminService {
         Ok(Response::new(RevokeTokenAnswer {}))
     }
 
-    async fn get_authority(
-        &self,
-        _: Request<GetAuthorityRequest>,
-    ) -> Result<Response<GetAuthorityAnswer>, Status> {
+    async fn get_ca(&self, _: Request<GetCaRequest>) -> Result<Response<GetCaAnswer>, Status> {
         let identity = self.identity.as_ref().ok_or_else(|| {
             Status::failed_precondition("'tributary dev' on loopback has no authority")
         })?;
-        Ok(Response::new(GetAuthorityAnswer { certificate: identity.credentials().authority }))
+        Ok(Response::new(GetCaAnswer { certificate: identity.credentials().ca }))
     }
 }
 
 impl AdminService {
     pub(crate) fn router(self) -> Router {
-        let enrolment = self.identity.clone().map(|identity| {
-            EnrolmentService::new(self.cluster.clone(), identity, self.archive.clone())
+        let registration = self.identity.clone().map(|identity| {
+            RegistrationService::new(self.cluster.clone(), identity, self.archive.clone())
         });
         let files = self.archive.router();
         let routes = Routes::new(AdminServer::new(self));
-        match enrolment {
+        match registration {
             Some(service) => routes.add_service(
-                EnrolmentServer::new(service).max_decoding_message_size(MAX_ENROLMENT_BYTES),
+                RegistrationServer::new(service).max_decoding_message_size(MAX_REGISTRATION_BYTES),
             ),
             None => routes,
         }
@@ -350,7 +349,7 @@ impl AdminService {
             return Err(Status::failed_precondition(format!(
                 "{} was connected within the last {} s: stop it, and try again after that time. --force removes it at once",
                 connected.name,
-                EdgeReports::AWAY_AFTER_MS / 1000
+                EdgeReports::UNREACHABLE_AFTER_MS / 1000
             )));
         }
         let cores = self.cluster.status().await.cores;
@@ -362,19 +361,23 @@ impl AdminService {
         }
         // An id may stand for an earlier data folder of an edge that stays.
         let name = &removed[0].name;
-        let enrolment = self.cluster.node.state().enrolments.nodes.get(name).cloned();
-        if let Some(enrolment) =
-            enrolment.filter(|_| others.iter().all(|other| other.name != *name))
+        let registration = self.cluster.node.state().registrations.nodes.get(name).cloned();
+        if let Some(registration) =
+            registration.filter(|_| others.iter().all(|other| other.name != *name))
         {
             change(
                 &self.cluster,
-                MetaCommand::EndEnrolment { key: enrolment.key, now_ms: SystemClock.now_ms() },
+                MetadataCommand::EndRegistration {
+                    key: registration.key,
+                    now_ms: SystemClock.now_ms(),
+                },
             )
             .await?;
         }
         let ids: Vec<_> = removed.iter().map(|known| known.id.clone()).collect();
         self.cluster.close_edges(&ids).await.map_err(Status::unavailable)?;
-        let forgotten = self.cluster.groups.change_state(&MetaCommand::RemoveEdges { ids }).await;
+        let forgotten =
+            self.cluster.groups.change_state(&MetadataCommand::RemoveEdges { ids }).await;
         forgotten.map_err(refusal)?;
         Ok(RemoveEdgeAnswer { removed })
     }
@@ -386,11 +389,11 @@ pub(crate) fn demands(path: &str) -> Option<Permission> {
         return None;
     }
     match path.strip_prefix("/tributary.admin.v1.").and_then(|name| name.split_once('/')) {
-        Some(("Enrolment", _)) => None,
+        Some(("Registration", _)) => None,
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
-            | "GetAuthority" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives",
+            | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives",
         )) => Some(Permission::Observe),
         Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),

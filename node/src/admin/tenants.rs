@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use tonic::Status;
-use tributary_access::{DirectoryChange, Key, Role};
+use tributary_access::{Key, RegistryChange, Role};
 use tributary_model::{Naming, Tenant};
-use tributary_proto::admin::{ApplyTenantRequest, DirectoryChanged, TenantStatus, TenantUse};
+use tributary_proto::admin::{ApplyTenantRequest, RegistryChanged, TenantStatus, TenantUse};
 use tributary_proto::{Clock, DAY_MS};
-use tributary_raft::{Cluster, MetaCommand};
+use tributary_raft::{Cluster, MetadataCommand};
 use tributary_rules::Rules;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
-use super::changes::{change, change_directory};
+use super::changes::{change, change_registry};
 use crate::clock::SystemClock;
 use crate::config::{Config, TenantFile};
 
@@ -20,21 +20,21 @@ pub(crate) struct TenantAdmin(pub(crate) Cluster);
 
 impl TenantAdmin {
     pub(super) async fn list(&self) -> Vec<TenantStatus> {
-        let directory = self.0.node.access.directory();
+        let tenant_registry = self.0.node.access.tenant_registry();
         let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
-        names.extend(directory.tenants.keys().cloned());
+        names.extend(tenant_registry.tenants.keys().cloned());
         let usage = self.0.usage(names.iter().map(ToString::to_string).collect()).await;
         let status = |tenant: Tenant| {
-            let (name, limits) = (tenant.to_string(), directory.limits(&tenant));
+            let (name, limits) = (tenant.to_string(), tenant_registry.limits(&tenant));
             let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
             let by_node = usage.tenants.get(&name).map_or(&[][..], Vec::as_slice);
             TenantStatus {
-                revision: directory.tenants.get(&tenant).map_or(0, |spec| spec.revision),
-                keys: directory.keys.values().filter(opens).count() as u32,
+                revision: tenant_registry.tenants.get(&tenant).map_or(0, |spec| spec.revision),
+                keys: tenant_registry.keys.values().filter(opens).count() as u32,
                 total: Some(combine(by_node, |a, b| a + b)),
                 highest: Some(combine(by_node, f64::max)),
                 groups: usage.groups.get(&name).copied().unwrap_or(0),
-                is_full: directory.full_tenants.contains(&tenant),
+                is_full: tenant_registry.full_tenants.contains(&tenant),
                 spans_per_second_limit: limits.spans_per_second,
                 samples_per_second_limit: limits.samples_per_second,
                 groups_limit: limits.groups,
@@ -47,8 +47,8 @@ impl TenantAdmin {
 
     /// Returns the file of a tenant, as this core knows it.
     pub(super) fn get(&self, name: &str) -> Result<String, Status> {
-        let (tenant, directory) = (self.find(name)?, self.0.node.access.directory());
-        let spec = directory.tenants.get(&tenant).cloned().unwrap_or_default();
+        let (tenant, tenant_registry) = (self.find(name)?, self.0.node.access.tenant_registry());
+        let spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
         Ok(TenantFile::new(&tenant, spec).to_yaml())
     }
 
@@ -57,21 +57,21 @@ impl TenantAdmin {
         ApplyTenantRequest { yaml, force }: ApplyTenantRequest,
     ) -> Result<String, Status> {
         // The file is compared with the latest state, which this core may not have yet.
-        change(&self.0, MetaCommand::Barrier).await?;
-        let usual = Config::from_settings(&self.0.node.roster().settings).store.retention;
+        change(&self.0, MetadataCommand::Barrier).await?;
+        let usual = Config::from_settings(&self.0.node.membership().settings).store.retention;
         let file = TenantFile::parse(Path::new("of the tenant"), &yaml, &usual);
         let file = file.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (name, directory) = (file.name(), self.0.node.state().directory.clone());
-        let known = directory.tenants.get(&name).cloned().unwrap_or_default();
+        let (name, tenant_registry) = (file.name(), self.0.node.state().tenant_registry.clone());
+        let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_default();
         // Behind a proxy, a tenant has data without ever having been applied.
-        let may_have_data = directory.has_tenant(&name)
+        let may_have_data = tenant_registry.has_tenant(&name)
             || self.0.store.views().iter().any(|view| view.tenants().contains(&name));
         let checked = usual
             .with(&file.retention)
             .check_not_shorter(&usual.with(&known.retention.into()), force || !may_have_data);
         checked.map_err(Status::failed_precondition)?;
         let spec = Box::new(file.into_spec(known.revision));
-        change_directory(&self.0, DirectoryChange::PutTenant { name: name.clone(), spec }).await?;
+        change_registry(&self.0, RegistryChange::PutTenant { name: name.clone(), spec }).await?;
         self.get(name.as_str())
     }
 
@@ -80,8 +80,8 @@ impl TenantAdmin {
         &self,
         name: &str,
         rules: &Rules,
-    ) -> Result<DirectoryChanged, Status> {
-        change(&self.0, MetaCommand::Barrier).await?;
+    ) -> Result<RegistryChanged, Status> {
+        change(&self.0, MetadataCommand::Barrier).await?;
         // Counts that were on their way may have arrived after an earlier call.
         let name = self.find_in_use(name)?;
         if name.is_built_in() {
@@ -103,7 +103,7 @@ impl TenantAdmin {
             .delete(everything)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        change_directory(&self.0, DirectoryChange::DeleteTenant { name }).await
+        change_registry(&self.0, RegistryChange::DeleteTenant { name }).await
     }
 
     /// Finds a tenant that was applied or has data. Behind a proxy, a tenant needs no file.
@@ -121,7 +121,7 @@ impl TenantAdmin {
     fn find(&self, name: &str) -> Result<Tenant, Status> {
         let known = Tenant::new(name)
             .ok()
-            .filter(|tenant| self.0.node.access.directory().has_tenant(tenant));
+            .filter(|tenant| self.0.node.access.tenant_registry().has_tenant(tenant));
         known.ok_or_else(|| {
             Status::not_found(format!(
                 "there is no tenant {name:?}: see 'tributary ctl tenant list'"

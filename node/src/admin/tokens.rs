@@ -5,7 +5,7 @@ use tributary_access::Fingerprint;
 use tributary_link::pki::{PeerName, check_host};
 use tributary_proto::Clock;
 use tributary_proto::admin::{CreateTokenRequest, TokenInfo};
-use tributary_raft::{Cluster, MetaCommand, Token};
+use tributary_raft::{Cluster, MetadataCommand, Token};
 
 use super::changes::change;
 use crate::clock::SystemClock;
@@ -20,7 +20,7 @@ fn id_of(fingerprint: &Fingerprint) -> String {
 pub(super) fn list(cluster: &Cluster) -> Vec<TokenInfo> {
     let (state, now_ms) = (cluster.node.state(), SystemClock.now_ms());
     let usable = state
-        .enrolments
+        .registrations
         .tokens
         .iter()
         .filter(|(_, token)| token.uses_left > 0 && token.expires_ms > now_ms);
@@ -47,7 +47,7 @@ pub(super) async fn create(
     let fingerprint = Fingerprint::try_from(request.sha256).map_err(Status::invalid_argument)?;
     let token = read_token(request.token.unwrap_or_default()).map_err(Status::invalid_argument)?;
     let cores: Vec<_> =
-        cluster.node.roster().addresses().into_iter().map(|core| core.admin).collect();
+        cluster.node.membership().addresses().into_iter().map(|core| core.admin).collect();
     if token.is_for_cores
         && token.hosts.is_empty()
         && !cores.iter().all(|core| is_on_loopback(core))
@@ -56,19 +56,22 @@ pub(super) async fn create(
             "the other nodes have to reach the new core: give its host name or IP address with --host",
         ));
     }
-    change(cluster, MetaCommand::CreateToken { fingerprint, token, now_ms: SystemClock.now_ms() })
-        .await?;
+    change(
+        cluster,
+        MetadataCommand::CreateToken { fingerprint, token, now_ms: SystemClock.now_ms() },
+    )
+    .await?;
     Ok(cores)
 }
 
 pub(super) async fn revoke(cluster: &Cluster, id: &str) -> Result<(), Status> {
-    change(cluster, MetaCommand::Barrier).await?;
+    change(cluster, MetadataCommand::Barrier).await?;
     let found =
-        cluster.node.state().enrolments.tokens.keys().copied().find(|known| id_of(known) == id);
+        cluster.node.state().registrations.tokens.keys().copied().find(|known| id_of(known) == id);
     let fingerprint = found.ok_or_else(|| {
         Status::not_found(format!("there is no token {id:?}: see 'tributary ctl token list'"))
     })?;
-    change(cluster, MetaCommand::RevokeToken { fingerprint }).await
+    change(cluster, MetadataCommand::RevokeToken { fingerprint }).await
 }
 
 fn read_token(info: TokenInfo) -> Result<Token, String> {

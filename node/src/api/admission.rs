@@ -117,7 +117,7 @@ impl Admission {
                 slots.acquire(tenant, share).await
             }
         };
-        let limit = self.access.directory().limits(tenant).running_queries;
+        let limit = self.access.tenant_registry().limits(tenant).running_queries;
         let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
         let of_tenant = acquire(&self.of_tenants, own).await;
         let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);

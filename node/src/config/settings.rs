@@ -3,7 +3,7 @@
 //! A new cluster takes them from the file of its founder. From then on they are in the cluster's state, so that a slip in
 //! the file of one core cannot expire the data of all.
 
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 use tributary_raft::Settings;
 
 use super::{Config, Duration, InvalidValue, Retention};
@@ -58,7 +58,7 @@ impl Config {
 /// Returns `settings` with one change, which is checked like a configuration file. A shorter retention needs `force`.
 pub(crate) fn change_setting(
     settings: &Settings,
-    directory: &Directory,
+    tenant_registry: &TenantRegistry,
     name: &str,
     value: &str,
     force: bool,
@@ -73,7 +73,7 @@ pub(crate) fn change_setting(
     if let Some(InvalidValue { path, value, accepted }) = after.invalid_values().first() {
         return Err(format!("{path} would be {value}, and must be {accepted}"));
     }
-    let of_tenants = directory.tenants.values().map(|spec| spec.retention.into());
+    let of_tenants = tenant_registry.tenants.values().map(|spec| spec.retention.into());
     for own in of_tenants.chain([Default::default()]) {
         after
             .store
@@ -98,8 +98,9 @@ mod tests {
     #[test]
     fn a_change_is_checked_and_a_shorter_retention_needs_force() {
         let usual = Config::default().settings();
-        let change =
-            |name, value, force| change_setting(&usual, &Directory::first(), name, value, force);
+        let change = |name, value, force| {
+            change_setting(&usual, &TenantRegistry::first(), name, value, force)
+        };
         assert!(change("store.shards", "1s", false).unwrap_err().contains("no setting"));
         assert!(change("store.retention.raw", "1h", false).unwrap_err().contains("from 1d"));
         assert!(change("store.retention.raw", "30d", false).unwrap_err().contains("--force"));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 use tributary_edge::MemoryLimits;
 use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
@@ -154,8 +154,8 @@ impl Store {
 }
 
 impl Store {
-    pub fn retention_options(&self, directory: &Directory) -> retention::Options {
-        let own = directory.tenants.iter().map(|(tenant, spec)| {
+    pub fn retention_options(&self, tenant_registry: &TenantRegistry) -> retention::Options {
+        let own = tenant_registry.tenants.iter().map(|(tenant, spec)| {
             (tenant.clone(), self.retention.with(&spec.retention.into()).policy())
         });
         retention::Options {
@@ -313,18 +313,19 @@ receivers:
             [policy.raw, policy.minutes, policy.hours].map(|kept| kept.as_secs() / 86_400)
         };
         assert_eq!(
-            days(&parsed("{}").store.retention_options(&Directory::first()).policy),
+            days(&parsed("{}").store.retention_options(&TenantRegistry::first()).policy),
             [366, 366, 366]
         );
-        let (shop, mut directory) = (Tenant::new("shop").expect("valid"), Directory::first());
+        let (shop, mut tenant_registry) =
+            (Tenant::new("shop").expect("valid"), TenantRegistry::first());
         let own = TenantRetention {
             minutes: Some(crate::config::Duration::days(40)),
             ..TenantRetention::default()
         };
-        directory.tenants.entry(shop.clone()).or_default().retention = own.into();
+        tenant_registry.tenants.entry(shop.clone()).or_default().retention = own.into();
         let options = parsed("store: { retention: { raw: 30d, hours: 90d } }")
             .store
-            .retention_options(&directory);
+            .retention_options(&tenant_registry);
         assert_eq!(days(&options.policy), [30, 30, 90]);
         assert_eq!(days(&options.tenants[&shop]), [30, 40, 90]);
     }

@@ -31,7 +31,7 @@ Query it after at most 15 s:
         (String::new(), next)
     } else {
         let next = format!(
-            "Clients trust {data}/authority.pem, and get their keys from 'tributary ctl key create': see docs/guides/tenants.md"
+            "Clients trust {data}/ca.pem, and get their keys from 'tributary ctl key create': see docs/guides/tenants.md"
         );
         (format!(" --data {data}"), next)
     };

@@ -8,7 +8,7 @@ use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkServer, ProtocolErrors};
 use tributary_proto::EdgeId;
 use tributary_raft::{
-    CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MetaCommand, RaftNode,
+    CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MetadataCommand, RaftNode,
 };
 
 use super::running::Core;
@@ -58,15 +58,15 @@ impl CoreLink {
         let server = LinkServer::new(links.endpoint.clone(), core.clone());
         stage.spawn("the link", |shutdown| server.run(shutdown));
         let node = core.join(Arc::new(SystemClock)).await?;
-        let roster = node.roster();
+        let membership = node.membership();
         info!(
             name = options.name,
-            cores = roster.staying().count(),
+            cores = membership.staying().count(),
             "this core belongs to a cluster"
         );
         // A file that leaves a setting at its default does not ask for anything.
         let mut ignored = options.settings.differences(&Config::default().settings());
-        ignored.retain(|name| options.settings.0.get(name) != roster.settings.0.get(name));
+        ignored.retain(|name| options.settings.0.get(name) != membership.settings.0.get(name));
         if !ignored.is_empty() {
             warn!(
                 "the cluster has its own {}, and the configuration file has no effect on that: use 'tributary ctl settings set'",
@@ -97,7 +97,7 @@ fn core_options(config: &Config, ports: &Ports, identity: &NodeIdentity) -> Resu
         options.zone = credentials.location;
     }
     options.peers.extend(credentials.cores.into_iter().map(|core| core.link));
-    let (key, founds) = (identity.link.key().to_string(), identity.is_founding());
+    let (key, founds) = (identity.link.key().to_string(), identity.is_bootstrapping());
     Ok(CoreOptions { admin_address: with_port(&host, ports.admin.port), key, founds, ..options })
 }
 
@@ -114,10 +114,10 @@ impl Core {
             EdgeMember { name: identity.name().to_string(), region: String::new(), levels: LEVELS };
         self.renew_certificates(Some(endpoint));
         // The core's own edge joins the cluster, so that queries on other cores do not wait for it while it is away.
-        let join = MetaCommand::JoinEdge { id: own_edge.to_string(), member };
+        let join = MetadataCommand::JoinEdge { id: own_edge.to_string(), member };
         let groups = self.cluster.groups.clone();
         self.process.input_stage.spawn_finite("the entry of the own edge", async move {
-            groups.node.await_roster(|roster| roster.cores.len() > 1).await;
+            groups.node.await_membership(|membership| membership.cores.len() > 1).await;
             if let Err(reason) = groups.change_state_eventually(&join).await {
                 error!("the cluster refuses the core's own edge: {reason}");
             }

@@ -15,7 +15,7 @@ use tributary_edge::{Edge, EdgeHandle};
 use tributary_journal::disk::Files;
 use tributary_model::Labels;
 use tributary_proto::{Shards, Shutdown};
-use tributary_raft::MetaCommand;
+use tributary_raft::MetadataCommand;
 
 use super::running::Core;
 use crate::demo;
@@ -111,7 +111,7 @@ impl Core {
         .await;
         let (_stop, shutdown) = Shutdown::channel();
         Box::pin(edge.context("cannot open the core's own edge to drain it")?.run(shutdown)).await;
-        let sent = MetaCommand::JournalSent { id: self.cluster.node.id };
+        let sent = MetadataCommand::JournalSent { id: self.cluster.node.id };
         self.cluster.groups.change_state_eventually(&sent).await.map_err(anyhow::Error::msg)
     }
 

@@ -33,7 +33,7 @@ const OF_CLUSTERS: [&str; 19] = [
     "tributary_core_up",
     "tributary_core_clock_offset_seconds",
     "tributary_cluster_edge_lag_seconds",
-    "tributary_rollout_has_turn",
+    "tributary_rollout_has_lock",
     "tributary_rollout_failed_releases",
     "tributary_link_protocol_errors_total",
 ];

@@ -11,7 +11,7 @@ use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
-    Cluster, CoreOptions, LinkedCore, MetaCommand, RaftNode, ReplicatedStore, ShardReads,
+    Cluster, CoreOptions, LinkedCore, MetadataCommand, RaftNode, ReplicatedStore, ShardReads,
 };
 use tributary_store::{ScrubHandle, Scrubber};
 
@@ -61,11 +61,11 @@ impl Core {
             .await
             .context(folder.cannot_open())?;
         let node = linked.join(Arc::new(SystemClock)).await.context(folder.cannot_open())?;
-        let (from, to) = (node.roster().settings.clone(), options.config.settings());
+        let (from, to) = (node.membership().settings.clone(), options.config.settings());
         let core =
             Core { is_dev: true, ..Core::open(options, ports, folder, identity, node).await? };
         if from != to {
-            core.cluster.groups.change_state(&MetaCommand::ChangeSettings { from, to }).await?;
+            core.cluster.groups.change_state(&MetadataCommand::ChangeSettings { from, to }).await?;
         }
         Ok(core)
     }
@@ -110,14 +110,14 @@ impl Core {
             link_stage: Stage::new(),
         };
         core.watch_free_space();
-        core.finish_founding().await?;
+        core.finish_bootstrap().await?;
         Ok(core)
     }
 
     /// Makes the first operator key of a new cluster. After a crash in between, the next start makes another one.
-    async fn finish_founding(&self) -> Result<()> {
+    async fn finish_bootstrap(&self) -> Result<()> {
         let Some(identity) =
-            self.process.identity.as_ref().filter(|identity| identity.is_founding())
+            self.process.identity.as_ref().filter(|identity| identity.is_bootstrapping())
         else {
             return Ok(());
         };
@@ -128,7 +128,7 @@ impl Core {
             .context("cannot make the first operator key")?;
         let file = self.process.options.data.join(OPERATOR_KEY_FILE);
         info!("this core has founded a cluster, whose operator key is in {}", file.display());
-        identity.finish_founding().await
+        identity.finish_bootstrap().await
     }
 
     pub(super) fn renew_certificates(&mut self, link: Option<Endpoint>) {
@@ -161,7 +161,7 @@ impl Core {
             parallel_tasks: available_parallelism().map_or(1, NonZero::get),
             is_awaited: Arc::new({
                 let node = self.cluster.node.clone();
-                move |edge| node.roster().is_awaited(edge)
+                move |edge| node.membership().is_awaited(edge)
             }),
             edge_name: Arc::new({
                 let node = self.cluster.node.clone();
@@ -181,8 +181,8 @@ impl Core {
 
     pub(super) fn start_retention(&mut self) {
         let process = &mut self.process;
-        let read_options = |settings: &_, directory: &_| {
-            Config::from_settings(settings).store.retention_options(directory)
+        let read_options = |settings: &_, tenant_registry: &_| {
+            Config::from_settings(settings).store.retention_options(tenant_registry)
         };
         let task = RetentionTask::new(self.cluster.clone(), read_options);
         process.input_stage.spawn("the retention task", |shutdown| task.run(shutdown));
@@ -213,7 +213,7 @@ async fn open_cluster(
     node: Arc<RaftNode>,
     stage: &mut Stage,
 ) -> Result<Cluster> {
-    let (configured, shards) = (options.config.store.shards, node.roster().shards);
+    let (configured, shards) = (options.config.store.shards, node.membership().shards);
     if ![0, shards.into()].contains(&configured) {
         warn!("the cluster was created with {shards} shards, so store.shards has no effect");
     }

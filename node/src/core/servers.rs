@@ -12,7 +12,7 @@ use tributary_rules::Rules;
 
 use super::running::Core;
 use crate::admin::archive::Archive;
-use crate::admin::{self, AdminService, EdgeDirectory, TenantAdmin, cluster_router, edges_router};
+use crate::admin::{self, AdminService, EdgeRegistry, TenantAdmin, cluster_router, edges_router};
 use crate::api::{self, Api};
 use crate::config::Config;
 use crate::http::{self, Guard, Protocol};
@@ -63,7 +63,7 @@ impl Core {
         let (prober, probes) = self.process.prober(own_edge.clone());
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own = if self.is_dev { self.process.own_edges.clone() } else { Vec::new() };
-        let edges = Arc::new(EdgeDirectory { cluster: self.cluster.clone(), own });
+        let edges = Arc::new(EdgeRegistry { cluster: self.cluster.clone(), own });
         let api = self.query_api(probes.clone(), rules.clone(), edges.clone());
         self.observe_probes(&probes);
         self.serve_admin(listeners.admin, api.clone(), rules);
@@ -92,7 +92,7 @@ impl Core {
                 )
             });
         let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
-        let edges = Arc::new(EdgeDirectory::of(cluster.clone()));
+        let edges = Arc::new(EdgeRegistry::of(cluster.clone()));
         let archive = Arc::new(Archive::of_this_program());
         let service = AdminService {
             api,
@@ -112,12 +112,7 @@ impl Core {
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
-    fn query_api(
-        &self,
-        probes: probe::Handle,
-        rules: Arc<Rules>,
-        edges: Arc<EdgeDirectory>,
-    ) -> Api {
+    fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>, edges: Arc<EdgeRegistry>) -> Api {
         let config = &self.process.options.config;
         let source = self.all_series();
         let storage = api::Storage {
@@ -146,7 +141,11 @@ impl Core {
                 .collect(),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
-                Config::from_settings(&node.roster().settings).store.retention.longest().to_string()
+                Config::from_settings(&node.membership().settings)
+                    .store
+                    .retention
+                    .longest()
+                    .to_string()
             }),
             ..api::Options::default()
         };
@@ -186,8 +185,8 @@ impl Core {
         let process = &self.process;
         let node = self.cluster.node.clone();
         let retention = move |tenant: &Tenant| {
-            let usual = Config::from_settings(&node.roster().settings).store.retention;
-            let own = node.access.directory().tenants.get(tenant).map(|spec| spec.retention);
+            let usual = Config::from_settings(&node.membership().settings).store.retention;
+            let own = node.access.tenant_registry().tenants.get(tenant).map(|spec| spec.retention);
             usual.with(&own.unwrap_or_default().into()).raw.get()
         };
         let access = self.cluster.node.access.clone();

@@ -18,10 +18,10 @@ use tonic::{Code, Request, Response, Status};
 use tributary_access::Fingerprint;
 use tributary_link::pki::fingerprint_of;
 use tributary_proto::admin::admin_client::AdminClient;
-use tributary_proto::admin::{DirectoryChanged, StatusAnswer, StatusRequest};
+use tributary_proto::admin::{RegistryChanged, StatusAnswer, StatusRequest};
 
 use crate::admin::connect;
-use crate::identity::{AUTHORITY_FILE, OPERATOR_KEY_FILE, read_secret};
+use crate::identity::{CA_FILE, OPERATOR_KEY_FILE, read_secret};
 use crate::process::ports::is_on_loopback;
 
 /// How long a core may take. It gives up earlier on a change that finds no majority.
@@ -93,13 +93,13 @@ impl AdminArgs {
     }
 
     pub(super) async fn connect(&self) -> Result<Channel> {
-        let (address, authority) = (self.address(), self.authority()?);
-        if authority.is_none() && address.contains(':') && !is_on_loopback(address) {
+        let (address, ca) = (self.address(), self.ca()?);
+        if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
             bail!(
                 "a core on another machine needs TLS: name the certificate of its authority with --ca, as 'tributary ctl ca show' prints it"
             );
         }
-        Box::pin(connect(address, authority)).await
+        Box::pin(connect(address, ca)).await
     }
 
     pub(super) async fn answer<A>(
@@ -123,8 +123,8 @@ impl AdminArgs {
         self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
     }
 
-    fn authority(&self) -> Result<Option<Fingerprint>> {
-        let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(AUTHORITY_FILE)) else {
+    fn ca(&self) -> Result<Option<Fingerprint>> {
+        let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(CA_FILE)) else {
             return Ok(None);
         };
         let text = std::fs::read_to_string(&file)
@@ -170,7 +170,7 @@ pub(super) fn print_json(value: &serde_json::Value) {
 }
 
 /// Says which nodes have not confirmed a change of tenants or keys. `consequence` continues the sentence "they …".
-pub(super) fn warn_of_nodes_behind(changed: &DirectoryChanged, consequence: &str) {
+pub(super) fn warn_of_nodes_behind(changed: &RegistryChanged, consequence: &str) {
     if !changed.behind.is_empty() {
         eprintln!(
             "Warning: these nodes are away or slow, and {consequence} until they are in touch again: {}.",

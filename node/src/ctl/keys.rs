@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::Fingerprint;
-use tributary_proto::admin::enrolment_client::EnrolmentClient;
+use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{
     CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
 };
@@ -164,7 +164,7 @@ async fn recover(admin: AdminArgs) -> Result<()> {
     let (key, file) = (new_key(), admin.data.join(OPERATOR_KEY_FILE));
     let sha256 = Fingerprint::of(&key).to_string();
     let proof = Some(IdentityRecord::read(&admin.data)?.0.prove("RecoverKey", &sha256)?);
-    let mut core = EnrolmentClient::new(admin.connect().await?);
+    let mut core = RegistrationClient::new(admin.connect().await?);
     let changed = admin.answer(core.recover_key(RecoverKeyRequest { proof, sha256 })).await?;
     write_secret(&file, &key)?;
     match admin.output {

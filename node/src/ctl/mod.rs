@@ -63,7 +63,7 @@ pub enum Command {
 
 pub async fn run(command: Command) -> Result<()> {
     match command {
-        Command::Ca(command) => tokens::show_authority(command).await,
+        Command::Ca(command) => tokens::show_ca(command).await,
         Command::Tenant(command) => tenants::run(command).await,
         Command::Key(command) => keys::run(command).await,
         Command::Rule(command) => rules::run(command).await,

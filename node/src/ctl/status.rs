@@ -96,7 +96,7 @@ pub(super) fn table_of_cores(status: &StatusAnswer) -> String {
     let header = ["CORE", "ZONE", "ADDRESS", "BUILD", "SHARDS", "LEADS", "ROUND TRIPS", "STATE"]
         .map(str::to_owned);
     let row = |core: &CoreStatus| {
-        let CoreStatus { node, zone, address, holds, leads, release, newest_level, .. } =
+        let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
             core.clone();
         let state = match (given(&core.leaving), given(&core.problem)) {
             (None, None) => "up".into(),
@@ -114,7 +114,7 @@ pub(super) fn table_of_cores(status: &StatusAnswer) -> String {
             address,
             build,
             holds.to_string(),
-            leads.to_string(),
+            leaderships.to_string(),
             round_trips.unwrap_or_default(),
             state,
         ]

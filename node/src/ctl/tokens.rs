@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_proto::admin::{
-    CreateTokenRequest, GetAuthorityRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
+    CreateTokenRequest, GetCaRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
     TokenInfo,
 };
 
@@ -81,7 +81,7 @@ impl TokenArgs {
             CreateTokenRequest { sha256: Fingerprint::of(&secret).to_string(), token: Some(info) };
         let answer = admin.call(async |core| core.create_token(request).await).await?;
         let token = JoinToken {
-            authority: answer.authority_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
+            ca: answer.ca_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
             secret,
         };
         if let Some(file) = out {
@@ -160,11 +160,9 @@ pub(super) async fn run(command: TokenCommand) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn show_authority(CaCommand::Show(admin): CaCommand) -> Result<()> {
-    let certificate = admin
-        .call(async |core| core.get_authority(GetAuthorityRequest {}).await)
-        .await?
-        .certificate;
+pub(super) async fn show_ca(CaCommand::Show(admin): CaCommand) -> Result<()> {
+    let certificate =
+        admin.call(async |core| core.get_ca(GetCaRequest {}).await).await?.certificate;
     match admin.output {
         Output::Json => print_json(&json!({ "certificate": certificate })),
         Output::Table => print!("{certificate}"),

@@ -7,15 +7,15 @@
 //!
 //! A core has the authority's key, and issues its own certificates. An edge asks a core for new ones, with its key as proof.
 
-mod enrol;
+mod join;
 mod node_identity;
 mod record;
 mod renewal;
 mod token;
 
-pub use enrol::Joining;
-pub(crate) use enrol::{CallError, Role, call_any, read_secret};
+pub use join::Joining;
+pub(crate) use join::{CallError, Role, call_any, read_secret};
 pub(crate) use node_identity::{NodeIdentity, issue_credentials};
-pub(crate) use record::{AUTHORITY_FILE, IdentityRecord, OPERATOR_KEY_FILE};
+pub(crate) use record::{CA_FILE, IdentityRecord, OPERATOR_KEY_FILE};
 pub(crate) use renewal::{follow_cores, renew_as_core, renew_as_edge};
 pub(crate) use token::JoinToken;

@@ -6,14 +6,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
-use tributary_link::pki::{Authority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of};
+use tributary_link::pki::{
+    CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of,
+};
 use tributary_link::tcp::ServerCertificates;
 use tributary_link::{CongestionControl, Identity};
 use tributary_proto::admin::NodeCredentials;
 use tributary_proto::{Clock, Metric, MetricValue};
 
-use super::enrol::{Joining, Role};
-use super::record::{AUTHORITY_FILE, IdentityRecord};
+use super::join::{Joining, Role};
+use super::record::{CA_FILE, IdentityRecord};
 use crate::clock::SystemClock;
 use crate::config::{self, Config};
 use crate::health::ComponentHealth;
@@ -21,7 +23,7 @@ use crate::health::ComponentHealth;
 pub(crate) struct NodeIdentity {
     pub(super) key: NodeKey,
     /// The hash of the authority's certificate.
-    pub(crate) authority: Fingerprint,
+    pub(crate) ca: Fingerprint,
     /// The host names and IP addresses in the certificate for clients.
     pub(crate) hosts: Vec<String>,
     pub(crate) link: Identity,
@@ -39,7 +41,7 @@ impl NodeIdentity {
         config: &Config,
         files: Arc<dyn Files>,
     ) -> Result<Arc<Self>> {
-        let record = joining.enrolled(role, &config.listen.names, &*files).await?;
+        let record = joining.registered(role, &config.listen.names, &*files).await?;
         let mut credentials = record.credentials.clone().expect("the node is enrolled");
         if credentials.name.parse::<PeerName>()?.is_core() != (role == Role::Core) {
             bail!(
@@ -55,20 +57,16 @@ impl NodeIdentity {
             credentials.hosts.extend(ip.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()));
             // The cluster's own lifetime applies once the core is open.
             let lifetime = config::Cluster::default().certificate_lifetime.get();
-            credentials = issue_credentials(
-                &authority_of(&credentials),
-                credentials,
-                &key.public(),
-                lifetime,
-            )?;
+            credentials =
+                issue_credentials(&ca_of(&credentials), credentials, &key.public(), lifetime)?;
         }
-        if files.read(AUTHORITY_FILE).await?.is_none_or(|stored| stored != credentials.authority) {
-            files.replace(AUTHORITY_FILE, credentials.authority.clone().into()).await?;
+        if files.read(CA_FILE).await?.is_none_or(|stored| stored != credentials.ca) {
+            files.replace(CA_FILE, credentials.ca.clone().into()).await?;
         }
-        let link = Identity::new(&credentials.authority, &credentials.link_certificate, &key)?;
+        let link = Identity::new(&credentials.ca, &credentials.link_certificate, &key)?;
         let identity = NodeIdentity {
             key,
-            authority: fingerprint_of(&credentials.authority)
+            ca: fingerprint_of(&credentials.ca)
                 .context("the authority's certificate is damaged")?,
             hosts: credentials.hosts.clone(),
             link: link.with_congestion_control(match config.link.congestion_control {
@@ -88,26 +86,24 @@ impl NodeIdentity {
     }
 
     /// The authority with its key. Only a core has that.
-    pub(crate) fn issuer(&self) -> Authority {
-        authority_of(&self.credentials())
+    pub(crate) fn issuer(&self) -> CertificateAuthority {
+        ca_of(&self.credentials())
     }
 
     /// Whether this core has made the authority, and its cluster may not exist yet or lack an operator key.
-    pub(crate) fn is_founding(&self) -> bool {
-        self.record().is_founding
+    pub(crate) fn is_bootstrapping(&self) -> bool {
+        self.record().is_bootstrapping
     }
 
-    pub(crate) async fn finish_founding(&self) -> Result<()> {
-        self.record().is_founding = false;
+    pub(crate) async fn finish_bootstrap(&self) -> Result<()> {
+        self.record().is_bootstrapping = false;
         self.save().await
     }
 
     pub(super) fn use_certificates(&self, credentials: &NodeCredentials) -> Result<()> {
-        let NodeCredentials { authority, link_certificate, server_certificate, .. } = credentials;
-        self.link.renew(&Identity::new(authority, link_certificate, &self.key)?)?;
-        Ok(self
-            .server
-            .set_of_cluster(&format!("{server_certificate}{authority}"), &self.key.pem())?)
+        let NodeCredentials { ca, link_certificate, server_certificate, .. } = credentials;
+        self.link.renew(&Identity::new(ca, link_certificate, &self.key)?)?;
+        Ok(self.server.set_of_cluster(&format!("{server_certificate}{ca}"), &self.key.pem())?)
     }
 
     /// Changes the credentials for this run, and then saves them for later ones.
@@ -152,22 +148,22 @@ impl NodeIdentity {
     }
 }
 
-fn authority_of(credentials: &NodeCredentials) -> Authority {
-    Authority { certificate: credentials.authority.clone(), key: credentials.authority_key.clone() }
+fn ca_of(credentials: &NodeCredentials) -> CertificateAuthority {
+    CertificateAuthority { certificate: credentials.ca.clone(), key: credentials.ca_key.clone() }
 }
 
 /// Adds new certificates to the credentials of the node with the key `key`.
 pub(crate) fn issue_credentials(
-    authority: &Authority,
+    ca: &CertificateAuthority,
     node: NodeCredentials,
     key: &PublicKey,
     lifetime: Duration,
 ) -> Result<NodeCredentials, PkiError> {
     let (name, now_ms) = (node.name.parse()?, SystemClock.now_ms());
     Ok(NodeCredentials {
-        authority: authority.certificate.clone(),
-        link_certificate: authority.link_certificate(&name, key, now_ms, lifetime)?,
-        server_certificate: authority.server_certificate(&name, key, &node.hosts, now_ms)?,
+        ca: ca.certificate.clone(),
+        link_certificate: ca.link_certificate(&name, key, now_ms, lifetime)?,
+        server_certificate: ca.server_certificate(&name, key, &node.hosts, now_ms)?,
         ..node
     })
 }

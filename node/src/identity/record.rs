@@ -8,7 +8,7 @@ use tributary_proto::admin::NodeCredentials;
 
 const FILE: &str = "IDENTITY";
 /// The certificate of the cluster's authority, for clients and for `tributary ctl`.
-pub(crate) const AUTHORITY_FILE: &str = "authority.pem";
+pub(crate) const CA_FILE: &str = "ca.pem";
 /// The operator key for `tributary ctl` on the machine of a core.
 pub(crate) const OPERATOR_KEY_FILE: &str = "operator.key";
 
@@ -18,12 +18,16 @@ pub(crate) struct IdentityRecord {
     pub(super) key: String,
     pub(super) credentials: Option<NodeCredentials>,
     /// Whether the node has made the authority, and still has to found its cluster and make the first operator key.
-    pub(super) is_founding: bool,
+    pub(super) is_bootstrapping: bool,
 }
 
 impl IdentityRecord {
     pub(super) fn new() -> Self {
-        IdentityRecord { key: NodeKey::generate().pem(), credentials: None, is_founding: false }
+        IdentityRecord {
+            key: NodeKey::generate().pem(),
+            credentials: None,
+            is_bootstrapping: false,
+        }
     }
 
     pub(super) async fn load(files: &dyn Files) -> Result<Option<Self>> {

@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use tracing::{debug, warn};
 use tributary_link::quinn::Endpoint;
-use tributary_proto::admin::enrolment_client::EnrolmentClient;
+use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{CoreAddress, NodeCredentials, RenewRequest};
 use tributary_raft::RaftNode;
 
-use super::enrol::{CallError, call_any};
+use super::join::{CallError, call_any};
 use super::node_identity::{NodeIdentity, issue_credentials};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ pub(crate) async fn renew_as_core(
     link: Option<Endpoint>,
 ) -> Result<()> {
     loop {
-        let wanted = node.roster().settings.certificate_lifetime();
+        let wanted = node.membership().settings.certificate_lifetime();
         let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
         // More remains than the lifetime if the clock was set back.
         if lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
@@ -72,11 +72,11 @@ pub(crate) async fn renew_as_edge(
                 .cloned()
                 .chain(known.filter(|admin| !joined.contains(admin)))
                 .collect();
-            let renew = |mut core: EnrolmentClient<Channel>| {
+            let renew = |mut core: RegistrationClient<Channel>| {
                 let request = request.clone();
                 async move { core.renew(request).await }
             };
-            match call_any(&addresses, identity.authority, renew).await {
+            match call_any(&addresses, identity.ca, renew).await {
                 Ok(mut renewed) => {
                     identity.use_certificates(&renewed)?;
                     if is_down {

@@ -10,13 +10,13 @@ const PREFIX: &str = "trb1";
 
 /// The hash lets the node recognise the cluster before it sends the secret, by which the cluster recognises the node.
 pub(crate) struct JoinToken {
-    pub(crate) authority: Fingerprint,
+    pub(crate) ca: Fingerprint,
     pub(crate) secret: String,
 }
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}.{}.{}", self.authority, self.secret)
+        write!(f, "{PREFIX}.{}.{}", self.ca, self.secret)
     }
 }
 
@@ -25,9 +25,9 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<Self> {
         let token = match Vec::from_iter(text.split('.'))[..] {
-            [PREFIX, authority, secret] => Fingerprint::try_from(authority.to_owned())
+            [PREFIX, ca, secret] => Fingerprint::try_from(ca.to_owned())
                 .ok()
-                .map(|authority| JoinToken { authority, secret: secret.into() }),
+                .map(|ca| JoinToken { ca, secret: secret.into() }),
             _ => None,
         };
         token.with_context(|| {

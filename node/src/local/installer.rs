@@ -10,9 +10,9 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tributary_access::Fingerprint;
 use tributary_link::pki::fingerprint_of;
-use tributary_proto::admin::enrolment_client::EnrolmentClient;
+use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{
-    FindArchiveRequest, ReportReleaseRequest, RolloutAnswer, TakeTurnRequest,
+    AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutAnswer,
 };
 
 use super::PortArgs;
@@ -46,7 +46,7 @@ enum Step {
     /// Prints the SHA-256 and the URL of the archive that a core serves
     FindArchive,
     /// Succeeds once the node may restart for a release
-    TakeTurn { release: String },
+    AcquireLock { release: String },
     /// Says that the node runs a release, and ends its turn
     Report {
         release: String,
@@ -62,7 +62,7 @@ enum Step {
 /// The admin ports that the node knows.
 struct Cores {
     addresses: Vec<String>,
-    authority: Fingerprint,
+    ca: Fingerprint,
 }
 
 pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) -> Result<()> {
@@ -76,29 +76,28 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
         .filter(|admin| !join.contains(admin));
     let cores = Cores {
         addresses: own.into_iter().chain(join.iter().cloned()).chain(known).collect(),
-        authority: fingerprint_of(&credentials.authority)
-            .context("the authority's certificate is damaged")?,
+        ca: fingerprint_of(&credentials.ca).context("the authority's certificate is damaged")?,
     };
     match step {
         Step::Name => println!("{}", credentials.name),
         Step::FindArchive => {
             let request = &FindArchiveRequest { proof: Some(key.prove("FindArchive", "")?) };
-            let find = |mut core: EnrolmentClient<Channel>| async move {
+            let find = |mut core: RegistrationClient<Channel>| async move {
                 core.find_archive(request.clone()).await
             };
-            match call_any(&cores.addresses, cores.authority, find).await {
+            match call_any(&cores.addresses, cores.ca, find).await {
                 Ok(served) => {
                     println!("{} https://{}{ARCHIVE_PATH}", served.archive_sha256, served.address);
                 }
                 Err(CallError::Refused(reason) | CallError::Unavailable(reason)) => bail!(reason),
             }
         }
-        Step::TakeTurn { release } => {
+        Step::AcquireLock { release } => {
             let request =
-                &TakeTurnRequest { proof: Some(key.prove("TakeTurn", &release)?), release };
+                &AcquireLockRequest { proof: Some(key.prove("AcquireLock", &release)?), release };
             cores
                 .ask_until_granted(wait.get(), |mut core| async move {
-                    core.take_turn(request.clone()).await
+                    core.acquire_lock(request.clone()).await
                 })
                 .await?;
         }
@@ -124,11 +123,11 @@ impl Cores {
     async fn ask_until_granted<F: Future<Output = Result<Response<RolloutAnswer>, Status>>>(
         &self,
         timeout: Duration,
-        call: impl Fn(EnrolmentClient<Channel>) -> F,
+        call: impl Fn(RegistrationClient<Channel>) -> F,
     ) -> Result<()> {
         let (began, mut printed) = (Instant::now(), String::new());
         loop {
-            let reason = match call_any(&self.addresses, self.authority, &call).await {
+            let reason = match call_any(&self.addresses, self.ca, &call).await {
                 Ok(answer) if answer.waiting_for.is_empty() => return Ok(()),
                 Ok(answer) => answer.waiting_for,
                 Err(CallError::Unavailable(problems)) => problems,

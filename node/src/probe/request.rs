@@ -20,7 +20,7 @@ pub(super) struct ProbeRequest {
     headers: &'static str,
     pub(super) key: Option<String>,
     /// The authority of the port's certificate, if the port speaks TLS.
-    pub(super) authority: Option<Fingerprint>,
+    pub(super) ca: Option<Fingerprint>,
 }
 
 #[derive(Debug, Error)]
@@ -46,7 +46,7 @@ impl ProbeRequest {
             method: "GET",
             headers: "",
             key: None,
-            authority: None,
+            ca: None,
         }
     }
 
@@ -64,17 +64,17 @@ impl ProbeRequest {
     }
 
     pub(super) fn scheme(&self) -> &'static str {
-        if self.authority.is_some() { "https" } else { "http" }
+        if self.ca.is_some() { "https" } else { "http" }
     }
 
     /// Succeeds if the response has a status of 2xx. The caller must set a timeout.
     pub(super) async fn send(&self) -> Result<(), RequestError> {
         let unreachable = |error| RequestError::Connect(self.address, error);
         let stream = TcpStream::connect(self.address).await.map_err(unreachable)?;
-        match self.authority {
-            Some(authority) => {
+        match self.ca {
+            Some(ca) => {
                 let connected =
-                    Box::pin(tcp::connect(stream, authority, NODE_DNS_NAME, Alpn::Http1)).await;
+                    Box::pin(tcp::connect(stream, ca, NODE_DNS_NAME, Alpn::Http1)).await;
                 self.exchange(Box::new(connected.map_err(unreachable)?)).await
             }
             None => self.exchange(stream).await,

@@ -27,10 +27,10 @@ impl Target {
         Target::new(job, ProbeRequest::post_no_spans(address))
     }
 
-    /// Sends a key with each probe, over TLS if there is an `authority`.
-    pub fn with_credentials(mut self, key: &str, authority: Option<Fingerprint>) -> Self {
+    /// Sends a key with each probe, over TLS if there is an `ca`.
+    pub fn with_credentials(mut self, key: &str, ca: Option<Fingerprint>) -> Self {
         self.request.key = Some(key.into());
-        self.request.authority = authority;
+        self.request.ca = ca;
         self
     }
 

@@ -156,9 +156,9 @@ impl Process {
         let Some(identity) = self.identity.as_ref().filter(|_| !self.is_local()) else {
             return target;
         };
-        let authority = self.protection.has_tls().then_some(identity.authority);
+        let ca = self.protection.has_tls().then_some(identity.ca);
         target
-            .with_credentials(self.guard.access.probe_key(), authority)
+            .with_credentials(self.guard.access.probe_key(), ca)
             .with_label("instance", &with_port(identity.link.name().short(), port.port))
             .with_label("role", if identity.link.name().is_core() { "core" } else { "edge" })
     }

@@ -81,7 +81,7 @@ fn exchanges() -> Vec<Exchange> {
     let file = ReadFile { shard: 3, export: "e".into(), file: "f".into() };
     let closed = ShardList { shards: vec![3] };
     let watermarks = Watermarks { shards: (0..7).collect(), ..Default::default() };
-    let heartbeat = Heartbeat { leads: vec![Lead::default()], ..Default::default() };
+    let heartbeat = Heartbeat { leaderships: vec![LedGroup::default()], ..Default::default() };
     let followed =
         HeartbeatAnswer { followers: vec![FollowerState::Current.into()], ..Default::default() };
     vec![

@@ -76,7 +76,7 @@ requests! {
     Delete(Delete) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
     Join(Join) -> Bytes = |_, answer| Some(answer);
     Heartbeat(Heartbeat) -> HeartbeatAnswer =
-        |request, answer| (answer.followers().count() == request.leads.len()).then_some(answer);
+        |request, answer| (answer.followers().count() == request.leaderships.len()).then_some(answer);
     Usage(Usage) -> UsageAnswer = |_, answer| Some(answer);
     AppendEntries(AppendEntries) -> append_answer::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> VoteAnswer = |_, answer| answer.vote.is_some().then_some(answer);

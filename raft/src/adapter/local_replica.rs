@@ -6,13 +6,13 @@ use tokio::sync::watch;
 use tributary_journal::log::streams::StreamsHandle;
 use tributary_store::{Replica, ReplicaState};
 
-use crate::adapter::meta_replica::MetaReplica;
+use crate::adapter::metadata_replica::MetadataReplica;
 use crate::state::raft_group_id::RaftGroupId;
 
 #[derive(Clone)]
 pub(crate) enum LocalReplica {
     Shard(Arc<Replica>),
-    Meta(Arc<MetaReplica>),
+    Meta(Arc<MetadataReplica>),
 }
 
 impl LocalReplica {

@@ -6,7 +6,7 @@ pub(crate) mod local_replica;
 pub(crate) mod log;
 pub(crate) mod log_index;
 pub(crate) mod machine;
-pub(crate) mod meta_replica;
+pub(crate) mod metadata_replica;
 pub(crate) mod network;
 pub(crate) mod runtime;
 pub(crate) mod types;

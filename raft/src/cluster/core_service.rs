@@ -19,7 +19,7 @@ use crate::cluster::shard_reads::ShardReader;
 use crate::replication::exports::ReplicaExports;
 use crate::replication::raft_groups::ChangeError;
 use crate::state::checked_json;
-use crate::state::meta_command::MetaCommand;
+use crate::state::metadata_command::MetadataCommand;
 
 pub struct CoreService {
     cluster: Cluster,
@@ -34,7 +34,7 @@ impl CoreService {
 
     pub(super) fn has_removed_edge(&self, peer: &PeerIdentity) -> bool {
         !peer.name.is_core()
-            && EdgeService { cluster: &self.cluster, peer }.check_enrolled().is_err()
+            && EdgeService { cluster: &self.cluster, peer }.check_registered().is_err()
     }
 
     pub(super) async fn answer(
@@ -69,7 +69,7 @@ impl CoreService {
             request if self.is_removed(peer) => self.answer_removed_core(&request),
             RequestKind::Identify(_) => unreachable!("`LinkedCore` answers this request"),
             RequestKind::Join(request) => match Box::pin(self.join(peer, request)).await {
-                Ok(()) => AnswerKind::Join(checked_json::encode(&*cluster.node.roster())),
+                Ok(()) => AnswerKind::Join(checked_json::encode(&*cluster.node.membership())),
                 Err(ChangeError::Refused(reason)) => AnswerKind::Rejected(reason),
                 Err(error) => return Err(error.to_string()),
             },
@@ -127,7 +127,7 @@ impl CoreService {
     }
 
     fn is_removed(&self, core: &PeerIdentity) -> bool {
-        self.cluster.node.roster().has_revoked(&core.key.to_string())
+        self.cluster.node.membership().has_revoked(&core.key.to_string())
     }
 
     /// A core whose enrolment has ended gets nothing but the roster, from which it learns that.
@@ -136,8 +136,8 @@ impl CoreService {
             return AnswerKind::Rejected(MembershipError::Removed.to_string());
         };
         AnswerKind::Heartbeat(HeartbeatAnswer {
-            followers: vec![FollowerState::Missing.into(); heartbeat.leads.len()],
-            roster: checked_json::encode(&*self.cluster.node.roster()),
+            followers: vec![FollowerState::Missing.into(); heartbeat.leaderships.len()],
+            membership: checked_json::encode(&*self.cluster.node.membership()),
             now_ms: self.cluster.node.clock.now_ms(),
             ..HeartbeatAnswer::default()
         })
@@ -157,8 +157,10 @@ impl CoreService {
             ChangeError::Refused(format!("{} can only join with its own name and key", peer.name))
         })?;
         // A request that cannot succeed now must not stay in the log: the earlier core may be back by the time it is applied.
-        groups.change_state(&MetaCommand::Barrier).await?;
-        if let Some(earlier) = node.roster().id_of(&member.name).filter(|earlier| *earlier != id) {
+        groups.change_state(&MetadataCommand::Barrier).await?;
+        if let Some(earlier) =
+            node.membership().id_of(&member.name).filter(|earlier| *earlier != id)
+        {
             if self.cluster.answers(earlier).await {
                 return Err(ChangeError::Refused(format!(
                     "a core named {} is running in the cluster: give the new core a token with another name",
@@ -172,7 +174,7 @@ impl CoreService {
             }
         }
         info!(core = member.name, address = member.address, "a core asks to join the cluster");
-        groups.change_state(&MetaCommand::PutCore { id, member }).await
+        groups.change_state(&MetadataCommand::PutCore { id, member }).await
     }
 
     async fn read(&self, request: &ReadShards, query: Bytes) -> Result<ReadOutcome, String> {

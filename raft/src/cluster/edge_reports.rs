@@ -12,7 +12,7 @@ pub struct EdgeReport {
     /// What waited in its outbox.
     pub waiting_messages: u64,
     pub waiting_bytes: u64,
-    pub directory_version: u64,
+    pub registry_version: u64,
     pub tenants: BTreeMap<String, TenantUse>,
     /// When it arrived.
     pub at_ms: i64,
@@ -25,7 +25,7 @@ pub struct EdgeReports {
 
 impl EdgeReports {
     /// An edge that has not reported for this long is away. It reports every ten seconds.
-    pub const AWAY_AFTER_MS: i64 = 30_000;
+    pub const UNREACHABLE_AFTER_MS: i64 = 30_000;
 
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         EdgeReports { clock, by_edge: Mutex::default() }
@@ -39,7 +39,7 @@ impl EdgeReports {
             reported_ms: Some(report.at_ms),
             waiting_messages: report.waiting_messages,
             waiting_bytes: report.waiting_bytes,
-            directory_version: report.directory_version,
+            registry_version: report.registry_version,
             is_connected: self.is_recent(report),
             ..EdgeStatus::default()
         };
@@ -56,7 +56,7 @@ impl EdgeReports {
     }
 
     fn is_recent(&self, report: &EdgeReport) -> bool {
-        self.clock.now_ms() - report.at_ms <= Self::AWAY_AFTER_MS
+        self.clock.now_ms() - report.at_ms <= Self::UNREACHABLE_AFTER_MS
     }
 
     /// Returns whether the edge was away before.

@@ -22,8 +22,8 @@ use crate::cluster::edge_reports::EdgeReport;
 use crate::cluster::handle::Cluster;
 use crate::replication::proposals::NO_LEADER;
 use crate::replication::raft_groups::ChangeError;
-use crate::state::meta_command::MetaCommand;
-use crate::state::meta_state::EdgeMember;
+use crate::state::cluster_metadata::EdgeMember;
+use crate::state::metadata_command::MetadataCommand;
 
 const NO_MAJORITY: &str = "this core does not hear most of its cluster";
 /// How long a new edge waits for its entry in the cluster's state. Then it tries another core.
@@ -68,7 +68,7 @@ impl EdgeService<'_> {
             waiting_messages,
             waiting_bytes,
             levels,
-            directory_version,
+            registry_version,
             tenants,
         } = hello;
         if version != LINK_VERSION {
@@ -78,52 +78,56 @@ impl EdgeService<'_> {
         }
         self.check_serving()?;
         self.check_majority()?;
-        self.check_enrolled().map_err(Refusal::Unavailable)?;
+        self.check_registered().map_err(Refusal::Unavailable)?;
         let id = edge[..]
             .try_into()
             .map(EdgeId)
             .map_err(|_| Refusal::Rejected("the edge's id is malformed".into()))?;
-        let (roster, name, levels) =
-            (self.cluster.node.roster(), self.peer.name.to_string(), levels.unwrap_or_default());
+        let (membership, name, levels) = (
+            self.cluster.node.membership(),
+            self.peer.name.to_string(),
+            levels.unwrap_or_default(),
+        );
         self.join(id, EdgeMember { name, region: region.clone(), levels }).await?;
         let report =
-            EdgeReport { waiting_messages, waiting_bytes, directory_version, tenants, at_ms: 0 };
+            EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
         if self.cluster.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
         Ok(AnswerKind::Hello(HelloAnswer {
             version: LINK_VERSION,
             cluster: self.cluster_id().to_vec().into(),
-            shards: roster.shards.into(),
-            level: roster.level,
+            shards: membership.shards.into(),
+            level: membership.level,
         }))
     }
 
     pub(super) async fn watch(&self, request: Watch) -> Answered<AnswerKind> {
         let (node, began) = (&self.cluster.node, Instant::now());
-        let mut directories = node.access.subscribe();
+        let mut registries = node.access.subscribe();
         loop {
             self.check_cluster(&request.cluster)?;
-            self.check_enrolled().map_err(Refusal::Rejected)?;
+            self.check_registered().map_err(Refusal::Rejected)?;
             // A core that is cut off would keep the edge from hearing of a revoked key.
             self.check_majority()?;
-            let (directory, roster) = (directories.borrow_and_update().clone(), node.roster());
-            let is_newer = directory.version > request.directory_version;
+            let (tenant_registry, membership) =
+                (registries.borrow_and_update().clone(), node.membership());
+            let is_newer = tenant_registry.version > request.registry_version;
             if is_newer
-                || roster.version > request.roster_version
+                || membership.version > request.membership_version
                 || began.elapsed() >= WATCH_TIMEOUT
             {
-                let directory = is_newer.then(|| {
-                    serde_json::to_vec(&directory.for_edges())
+                let tenant_registry = is_newer.then(|| {
+                    serde_json::to_vec(&tenant_registry.for_edges())
                         .expect("text and numbers can be encoded")
                 });
                 return Ok(AnswerKind::Watch(WatchAnswer {
-                    directory: directory.unwrap_or_default().into(),
-                    roster_version: roster.version,
-                    cores: roster.addresses(),
+                    tenant_registry: tenant_registry.unwrap_or_default().into(),
+                    membership_version: membership.version,
+                    cores: membership.addresses(),
                 }));
             }
-            let _ = timeout(WATCH_CHECK_EVERY, directories.changed()).await;
+            let _ = timeout(WATCH_CHECK_EVERY, registries.changed()).await;
         }
     }
 
@@ -166,13 +170,13 @@ impl EdgeService<'_> {
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.
-        self.check_enrolled().map_err(Refusal::Unavailable)?;
+        self.check_registered().map_err(Refusal::Unavailable)?;
         let (node, name) = (&self.cluster.node, self.peer.name.to_string());
         if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
             return Ok(());
         }
         // The edge's next report corrects the region and the levels.
-        let level = node.roster().level;
+        let level = node.membership().level;
         self.join(
             edge,
             EdgeMember {
@@ -191,7 +195,7 @@ impl EdgeService<'_> {
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
-        let join = MetaCommand::JoinEdge { id, member };
+        let join = MetadataCommand::JoinEdge { id, member };
         match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.groups.change_state(&join))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(ChangeError::Refused(reason))) => Err(Refusal::Unavailable(reason)),
@@ -200,9 +204,11 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(super) fn check_enrolled(&self) -> Result<(), String> {
+    pub(super) fn check_registered(&self) -> Result<(), String> {
         let (node, key) = (&self.cluster.node, self.peer.key.to_string());
-        if node.state().enrolments.ended.contains_key(&key) || node.roster().has_revoked(&key) {
+        if node.state().registrations.ended.contains_key(&key)
+            || node.membership().has_revoked(&key)
+        {
             return Err(REMOVED.into());
         }
         Ok(())
@@ -214,7 +220,7 @@ impl EdgeService<'_> {
         if cluster != self.cluster_id() {
             return Err(Refusal::Elsewhere(format!(
                 "this core belongs to cluster {}, and the edge to another one",
-                self.cluster.node.roster().cluster
+                self.cluster.node.membership().cluster
             )));
         }
         Ok(())
@@ -236,10 +242,11 @@ impl EdgeService<'_> {
 
     /// Sends the edge away if this core hears less than half of the cores: the edge may reach the others.
     fn check_majority(&self) -> Answered<()> {
-        let (node, roster) = (&self.cluster.node, self.cluster.node.roster());
+        let (node, membership) = (&self.cluster.node, self.cluster.node.membership());
         let heard =
             |core| !node.peer(core).is_ok_and(|peer| peer.silence() > 2 * node.election_timeout());
-        if 2 * roster.staying().filter(|(core, _)| heard(*core)).count() < roster.staying().count()
+        if 2 * membership.staying().filter(|(core, _)| heard(*core)).count()
+            < membership.staying().count()
         {
             return Err(Refusal::Elsewhere(NO_MAJORITY.into()));
         }
@@ -248,7 +255,7 @@ impl EdgeService<'_> {
 
     /// The id of the cluster, as edges send it.
     fn cluster_id(&self) -> [u8; 16] {
-        u128::from_str_radix(&self.cluster.node.roster().cluster, 16)
+        u128::from_str_radix(&self.cluster.node.membership().cluster, 16)
             .unwrap_or_default()
             .to_be_bytes()
     }

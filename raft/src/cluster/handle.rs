@@ -14,9 +14,9 @@ use crate::cluster::edge_reports::EdgeReports;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
-use crate::state::meta_command::MetaCommand;
+use crate::state::membership::{SkippedEntry, id_text};
+use crate::state::metadata_command::MetadataCommand;
 use crate::state::raft_group_id::RaftGroupId;
-use crate::state::roster::{SkippedEntry, id_text};
 
 #[derive(Clone)]
 pub struct Cluster {
@@ -50,37 +50,38 @@ impl Cluster {
                 "{core} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
             )));
         }
-        let roster = self.node.roster();
-        for other in roster.staying().map(|(other, _)| other).collect::<Vec<_>>() {
+        let membership = self.node.membership();
+        for other in membership.staying().map(|(other, _)| other).collect::<Vec<_>>() {
             if !force && !self.answers(other).await {
                 return Err(ChangeError::Refused(format!(
                     "{} is away, and the drain would wait for it: start or remove it first, or use --force",
-                    roster.name(other)
+                    membership.name(other)
                 )));
             }
         }
-        self.groups.change_state(&MetaCommand::DrainCore { id, force }).await?;
+        self.groups.change_state(&MetadataCommand::DrainCore { id, force }).await?;
         Ok(id_text(id))
     }
 
     /// Waits until an operator drains this core. The caller then empties the journal of the core's own edge, and proposes
-    /// [`MetaCommand::JournalSent`].
+    /// [`MetadataCommand::JournalSent`].
     pub async fn await_drain(&self) {
-        self.node.await_roster(|roster| roster.is_draining(self.node.id)).await;
+        self.node.await_membership(|membership| membership.is_draining(self.node.id)).await;
     }
 
     pub fn is_draining(&self) -> bool {
-        self.node.roster().is_draining(self.node.id)
+        self.node.membership().is_draining(self.node.id)
     }
 
     /// Begins to replace the replicas of the lost core with this name or id, and returns its id.
     pub async fn remove(&self, core: &str) -> Result<String, ChangeError> {
-        let enrolled = self.node.state().enrolments.nodes.get(&format!("core/{core}")).cloned();
-        let id = match (self.find_core(core), enrolled) {
+        let registered =
+            self.node.state().registrations.nodes.get(&format!("core/{core}")).cloned();
+        let id = match (self.find_core(core), registered) {
             // The others have replaced the core already, or it has never joined.
-            (Err(_), Some(enrolled)) => {
-                let end = MetaCommand::EndEnrolment {
-                    key: enrolled.key,
+            (Err(_), Some(registered)) => {
+                let end = MetadataCommand::EndRegistration {
+                    key: registered.key,
                     now_ms: self.node.clock.now_ms(),
                 };
                 return self.groups.change_state(&end).await.map(|()| String::new());
@@ -88,14 +89,14 @@ impl Cluster {
             (found, _) => found?,
         };
         self.check_removable(id).await.map_err(ChangeError::Refused)?;
-        self.groups.change_state(&MetaCommand::RemoveCore { id }).await?;
+        self.groups.change_state(&MetadataCommand::RemoveCore { id }).await?;
         Ok(id_text(id))
     }
 
     /// Checks that no core hears this one, and that each of its Raft groups has a majority without it.
     pub(super) async fn check_removable(&self, id: u64) -> Result<(), String> {
         let (status, state, name) =
-            (self.status().await, self.node.state(), self.node.roster().name(id));
+            (self.status().await, self.node.state(), self.node.membership().name(id));
         if is_heard(&status, id) || self.answers(id).await {
             return Err(format!("{name} is running: use 'tributary ctl node drain {name}'"));
         }
@@ -130,14 +131,15 @@ impl Cluster {
                 "a replica of shard {shard} has applied the entry {index}, so nothing was skipped. A replica that has stopped copies the shard from it"
             )));
         }
-        let (state, roster) = (self.node.state(), self.node.roster());
+        let (state, membership) = (self.node.state(), self.node.membership());
         let placement = state.placements.get(&RaftGroupId(shard.into()));
         let has_answered = |core: u64| replicas.iter().any(|replica| replica.node == id_text(core));
         let mut voters = placement.iter().flat_map(|placement| &placement.voters);
-        if let Some(away) = voters.find(|core| !has_answered(**core) && !roster.is_lost(**core)) {
+        if let Some(away) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
+        {
             return Err(ChangeError::Refused(format!(
                 "{} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl node remove'",
-                roster.name(*away)
+                membership.name(*away)
             )));
         }
         let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
@@ -147,13 +149,13 @@ impl Cluster {
             ))
         })?;
         let entry = SkippedEntry { shard, index, hash: entry.hash };
-        self.groups.change_state(&MetaCommand::SkipEntry(entry)).await
+        self.groups.change_state(&MetadataCommand::SkipEntry(entry)).await
     }
 
     /// Whether the node with this name, such as `edge/eu-1`, runs and is in touch with the cluster.
     pub async fn is_connected(&self, name: &str) -> bool {
         if let Some(core) = name.strip_prefix("core/") {
-            let Some(id) = self.node.roster().id_of(core) else { return false };
+            let Some(id) = self.node.membership().id_of(core) else { return false };
             return self.answers(id).await || is_heard(&self.status().await, id);
         }
         let (status, state) = (self.status().await, self.node.state());
@@ -168,14 +170,16 @@ impl Cluster {
     }
 
     fn find_core(&self, wanted: &str) -> Result<u64, ChangeError> {
-        let (roster, name) = (self.node.roster(), wanted.strip_prefix("core/").unwrap_or(wanted));
-        let any = roster.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
+        let (membership, name) =
+            (self.node.membership(), wanted.strip_prefix("core/").unwrap_or(wanted));
+        let any =
+            membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
         let unknown = || {
             ChangeError::Refused(format!(
                 "there is no core {wanted:?}: see 'tributary ctl node list'"
             ))
         };
-        roster.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
+        membership.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
     }
 
     /// The shard that a request of another node names.

@@ -19,7 +19,7 @@ use tributary_proto::Clock;
 use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
 
-use crate::adapter::meta_replica::META_FILE;
+use crate::adapter::metadata_replica::METADATA_FILE;
 use crate::adapter::runtime::Runtime;
 use crate::cluster::core_service::CoreService;
 use crate::cluster::membership_error::MembershipError;
@@ -28,7 +28,7 @@ use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
 use crate::state::checked_json;
-use crate::state::roster::{Departure, Roster};
+use crate::state::membership::{Departure, Membership};
 
 const STARTING: &str = "this core is starting";
 /// The pause between two attempts to join, and between two lines about them in the log.
@@ -55,24 +55,26 @@ impl LinkedCore {
     ) -> Result<Arc<Self>, MembershipError> {
         let stored: Option<NodeRecord> = match disk.read(NODE_FILE).await? {
             Some(stored) => Some(checked_json::decode(&stored).ok_or(MembershipError::Damaged)?),
-            None if disk.read(META_FILE).await?.is_some() => return Err(MembershipError::Damaged),
+            None if disk.read(METADATA_FILE).await?.is_some() => {
+                return Err(MembershipError::Damaged);
+            }
             None => None,
         };
         let mut new =
             stored.is_none().then(|| NodeRecord { id: random(), ..NodeRecord::default() });
-        if let Some(NodeRecord { id, roster: Some(roster), .. }) = &stored {
-            if links.is_none() && !roster.cores.keys().eq([id]) {
+        if let Some(NodeRecord { id, membership: Some(membership), .. }) = &stored {
+            if links.is_none() && !membership.cores.keys().eq([id]) {
                 return Err(MembershipError::NeedsLink);
             }
-            match check_membership(*id, &options, roster) {
+            match check_membership(*id, &options, membership) {
                 Err(MembershipError::Replaced) => {
                     info!(
                         "the cluster has replaced this core, which deletes its old replicas and joins under a new id"
                     );
-                    disk.remove(META_FILE).await?;
+                    disk.remove(METADATA_FILE).await?;
                     Store::erase(&*disk).await?;
                     let former_peers =
-                        roster.staying().map(|(_, core)| core.address.clone()).collect();
+                        membership.staying().map(|(_, core)| core.address.clone()).collect();
                     new = Some(NodeRecord { id: random(), former_peers, ..NodeRecord::default() });
                 }
                 checked => checked?,
@@ -98,22 +100,22 @@ impl LinkedCore {
 
     /// Finds the core's cluster. A core without data waits until it has joined or founded one. The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
-        let mut roster = match self.file.record().roster {
-            Some(roster) => roster,
+        let mut membership = match self.file.record().membership {
+            Some(membership) => membership,
             None => Box::pin(self.find_cluster()).await?,
         };
         if let Some(links) = &self.links {
-            if let Some(newer) = self.newer_roster(links, &roster).await? {
-                roster = newer;
-                self.file.update(|record| record.roster = Some(roster.clone())).await?;
+            if let Some(newer) = self.newer_membership(links, &membership).await? {
+                membership = newer;
+                self.file.update(|record| record.membership = Some(membership.clone())).await?;
             }
-            check_membership(self.id, &self.options, &roster)?;
-            self.check_no_twin(links, &roster.cores[&self.id].address).await?;
+            check_membership(self.id, &self.options, &membership)?;
+            self.check_no_twin(links, &membership.cores[&self.id].address).await?;
         }
         Ok(RaftNode::new(
             self.id,
             self.options.clone(),
-            roster,
+            membership,
             Some(self.file.clone()),
             self.links.clone(),
             clock,
@@ -125,7 +127,7 @@ impl LinkedCore {
         assert!(self.service.set(service).is_ok(), "a core has one service");
     }
 
-    async fn find_cluster(&self) -> Result<Roster, MembershipError> {
+    async fn find_cluster(&self) -> Result<Membership, MembershipError> {
         let (id, options) = (self.id, &self.options);
         // A folder that has shards but no roster was restored from an export. It begins alone, and others can join it.
         let restored_shards = Store::shard_count(&*self.file.disk).await?;
@@ -133,26 +135,27 @@ impl LinkedCore {
             Some(_) if restored_shards.is_some() => return Err(MembershipError::Restored),
             Some(links) => NodeRecord {
                 id,
-                roster: Some(self.ask_to_join(links).await?),
+                membership: Some(self.ask_to_join(links).await?),
                 ..NodeRecord::default()
             },
             None => {
                 let shards = restored_shards.unwrap_or(options.shards);
-                let roster = Roster::first(id, options.member(), shards, options.settings.clone());
+                let membership =
+                    Membership::first(id, options.member(), shards, options.settings.clone());
                 NodeRecord {
                     id,
-                    roster: Some(roster),
+                    membership: Some(membership),
                     lacks_first_replicas: true,
                     ..NodeRecord::default()
                 }
             }
         };
         self.file.update(|stored| *stored = record).await?;
-        Ok(self.file.record().roster.expect("it was just written"))
+        Ok(self.file.record().membership.expect("it was just written"))
     }
 
     /// Asks the peers until one of them has entered this core into its roster.
-    async fn ask_to_join(&self, links: &CoreLinks) -> Result<Roster, MembershipError> {
+    async fn ask_to_join(&self, links: &CoreLinks) -> Result<Membership, MembershipError> {
         let peers = &self.options.peers;
         let mut log_next = Instant::now() + LOG_EVERY;
         loop {
@@ -166,8 +169,8 @@ impl LinkedCore {
                 }
                 let join = Join { node: self.id, member: Some(self.options.member()) };
                 match links.to(address, ANSWER_TIMEOUT).ask(join, Bytes::new()).await {
-                    Ok(roster) => match checked_json::decode(&roster) {
-                        Some(roster) => return Ok(roster),
+                    Ok(membership) => match checked_json::decode(&membership) {
+                        Some(membership) => return Ok(membership),
                         None => problems
                             .push(format!("{address} has sent a roster that cannot be read")),
                     },
@@ -186,11 +189,11 @@ impl LinkedCore {
     }
 
     /// Returns the roster of the first other core that answers, if it is newer. The core does not wait for one to come up.
-    async fn newer_roster(
+    async fn newer_membership(
         &self,
         links: &CoreLinks,
-        own: &Roster,
-    ) -> Result<Option<Roster>, MembershipError> {
+        own: &Membership,
+    ) -> Result<Option<Membership>, MembershipError> {
         let others =
             own.cores.iter().filter(|(id, _)| **id != self.id).map(|(_, core)| &core.address);
         let ask = |address: String| {
@@ -201,10 +204,10 @@ impl LinkedCore {
                     .ok()
                     .filter(|core| core.node != self.id)
                     .ok_or(())?;
-                let roster: Roster = checked_json::decode(&core.roster).ok_or(())?;
+                let membership: Membership = checked_json::decode(&core.membership).ok_or(())?;
                 // The address of a former core may belong to a stranger by now, which must not keep the others from starting.
-                if roster.cluster == own.cluster || own.cores.len() == 1 {
-                    Ok((address, roster))
+                if membership.cluster == own.cluster || own.cores.len() == 1 {
+                    Ok((address, membership))
                 } else {
                     Err(())
                 }
@@ -216,10 +219,12 @@ impl LinkedCore {
             return Ok(None);
         }
         match select_ok(asked).await {
-            Ok(((address, roster), _)) if roster.cluster != own.cluster => {
+            Ok(((address, membership), _)) if membership.cluster != own.cluster => {
                 Err(MembershipError::OtherCluster { address })
             }
-            Ok(((_, roster), _)) => Ok((roster.version > own.version).then_some(roster)),
+            Ok(((_, membership), _)) => {
+                Ok((membership.version > own.version).then_some(membership))
+            }
             Err(()) => Ok(None),
         }
     }
@@ -235,8 +240,8 @@ impl LinkedCore {
     }
 
     fn identity(&self) -> CoreIdentity {
-        let roster = self.file.record().roster.as_ref().map(checked_json::encode);
-        CoreIdentity { node: self.id, boot: self.boot, roster: roster.unwrap_or_default() }
+        let membership = self.file.record().membership.as_ref().map(checked_json::encode);
+        CoreIdentity { node: self.id, boot: self.boot, membership: membership.unwrap_or_default() }
     }
 }
 
@@ -271,18 +276,18 @@ impl LinkService for LinkedCore {
 pub(super) fn check_membership(
     id: u64,
     options: &CoreOptions,
-    roster: &Roster,
+    membership: &Membership,
 ) -> Result<(), MembershipError> {
-    options.levels.check("this core", roster.level).map_err(MembershipError::Refused)?;
+    options.levels.check("this core", membership.level).map_err(MembershipError::Refused)?;
     let name = &options.name;
-    match (roster.cores.get(&id), roster.departures.get(&id)) {
+    match (membership.cores.get(&id), membership.departures.get(&id)) {
         // A single core may change its name, as it does between `tributary dev` and `tributary core`.
-        (Some(own), _) if own.name != *name && roster.cores.len() > 1 => {
+        (Some(own), _) if own.name != *name && membership.cores.len() > 1 => {
             Err(MembershipError::FolderOfOther { owner: own.name.clone(), name: name.clone() })
         }
         (None, Some(Departure::JournalSent)) => Err(MembershipError::Drained),
-        (None, _) if roster.id_of(name).is_some() => Err(MembershipError::NameTaken),
-        _ if roster.has_revoked(&options.key) => Err(MembershipError::Removed),
+        (None, _) if membership.id_of(name).is_some() => Err(MembershipError::NameTaken),
+        _ if membership.has_revoked(&options.key) => Err(MembershipError::Removed),
         (Some(_), _) => Ok(()),
         (None, _) => Err(MembershipError::Replaced),
     }

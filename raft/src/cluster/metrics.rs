@@ -47,8 +47,8 @@ impl Cluster {
     }
 
     fn clock_offsets(&self, now_ms: i64) -> Vec<Metric> {
-        let roster = self.node.roster();
-        let offsets = roster.staying().filter_map(|(id, core)| {
+        let membership = self.node.membership();
+        let offsets = membership.staying().filter_map(|(id, core)| {
             let offset_ms = self.node.report_of(id)?.now_ms.saturating_sub(now_ms);
             Some(Metric {
                 name: "tributary_core_clock_offset_seconds",
@@ -65,10 +65,10 @@ impl Cluster {
         let mut metrics = Vec::new();
         for (node, installation) in &state.rollout.nodes {
             metrics.push(Metric {
-                name: "tributary_rollout_has_turn",
+                name: "tributary_rollout_has_lock",
                 help: "Whether it is a node's turn to restart for another release.",
                 labels: vec![("node", node.clone())],
-                value: MetricValue::Gauge(f64::from(installation.turn_at(now_ms).is_some())),
+                value: MetricValue::Gauge(f64::from(installation.lock_at(now_ms).is_some())),
             });
             metrics.push(Metric {
                 name: "tributary_rollout_failed_releases",

@@ -125,7 +125,7 @@ impl OtherNodes for ShardReads {
                                 (part, error)
                             }
                         };
-                        let name = self.cluster.node.roster().name(core);
+                        let name = self.cluster.node.membership().name(core);
                         found.reason = format!("{name}: {error}");
                         failed.extend(lacking.into_iter().map(|shard| (core, shard)));
                     }

@@ -15,8 +15,8 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::warnings::warnings;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::RaftGroup;
+use crate::state::membership::{Departure, id_text, newest_level};
 use crate::state::raft_group_id::RaftGroupId;
-use crate::state::roster::{Departure, id_text, newest_level};
 
 /// How long another core may take to say how it is. A core that has been silent for this long is not asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,11 +28,11 @@ impl Cluster {
     /// The report of this core. Its list of shards includes the cluster's state.
     pub(crate) async fn own_status(&self) -> StatusAnswer {
         let (views, failures) = self.store.views_and_failures();
-        let roster = self.node.roster();
+        let membership = self.node.membership();
         let mut shards = Vec::new();
         for view in views {
             let bytes = view.total_bytes().await.unwrap_or(0);
-            let complete_to_ms = view.completeness().of_awaited(|edge| roster.is_awaited(edge));
+            let complete_to_ms = view.completeness().of_awaited(|edge| membership.is_awaited(edge));
             shards.push(ShardStatus {
                 bytes,
                 complete_to_ms,
@@ -56,12 +56,12 @@ impl Cluster {
         let round_trips_us = heard
             .filter_map(|peer| Some((id_text(peer.id), peer.round_trip()?.as_micros() as u64)))
             .collect();
-        let name = roster.name(self.node.id);
+        let name = membership.name(self.node.id);
         StatusAnswer {
             shards,
             cores: vec![CoreStatus {
                 round_trips_us,
-                directory_version: self.node.access.directory().version,
+                registry_version: self.node.access.tenant_registry().version,
                 ..CoreStatus::default()
             }],
             edges: self
@@ -76,8 +76,8 @@ impl Cluster {
 
     /// All cores, and the replicas of those that answer.
     pub async fn status(&self) -> StatusAnswer {
-        let roster = self.node.roster();
-        let asked: Vec<_> = roster.cores.keys().map(|id| self.report_of(*id)).collect();
+        let membership = self.node.membership();
+        let asked: Vec<_> = membership.cores.keys().map(|id| self.report_of(*id)).collect();
         let reports: Reports = join_all(asked).await.into_iter().collect();
         let mut shards = merge(
             self.groups.all().map(|group| group.id),
@@ -93,7 +93,7 @@ impl Cluster {
         });
         edges.dedup_by(|a, b| a.id == b.id);
         let meta = self.node.state();
-        let cores = roster.cores.iter().map(|(id, member)| {
+        let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
             let placements = meta.placements.range(..RaftGroupId::META);
             let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
@@ -105,31 +105,31 @@ impl Cluster {
                 newest_level: newest_level(member),
                 holds: placements.filter(|(_, placement)| placement.voters.contains(id)).count()
                     as u32,
-                leads: shards.iter().filter(|shard| shard.leader == node).count() as u32,
-                leads_state: state.as_ref().is_some_and(|state| state.leader == node),
+                leaderships: shards.iter().filter(|shard| shard.leader == node).count() as u32,
+                leads_metadata: state.as_ref().is_some_and(|state| state.leader == node),
                 problem: reports[id].as_ref().err().cloned().unwrap_or_default(),
-                leaving: in_words(roster.departures.get(id)).into(),
+                leaving: in_words(membership.departures.get(id)).into(),
                 round_trips_us: reported
                     .map(|core| core.round_trips_us.clone())
                     .unwrap_or_default(),
-                directory_version: reported.map_or(0, |core| core.directory_version),
+                registry_version: reported.map_or(0, |core| core.registry_version),
                 node,
             }
         });
         let mut cores: Vec<_> = cores.collect();
         cores.sort_by(|a, b| a.name.cmp(&b.name));
         StatusAnswer {
-            cluster: roster.cluster.clone(),
+            cluster: membership.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.node.id),
-            level: roster.level,
-            directory_version: meta.directory.version,
+            level: membership.level,
+            registry_version: meta.tenant_registry.version,
             evaluator: if meta.rules.evaluator.epoch > 0 {
                 id_text(meta.rules.evaluator.core)
             } else {
                 String::new()
             },
-            settings: roster.settings.0.clone(),
+            settings: membership.settings.0.clone(),
             warnings: warnings(&self.node, &cores, &shards),
             cores,
             shards,
@@ -172,11 +172,11 @@ impl Cluster {
                 Some(replica) if !replica.failure.is_empty() => "has a damaged replica",
                 Some(_) if shard.leader.is_empty() => "has no leader",
                 Some(_) => "is catching up",
-                None if topology.roster.is_lost(*core) => "was lost",
+                None if topology.membership.is_lost(*core) => "was lost",
                 None if reports.get(core).is_some_and(Result::is_ok) => "waits for a copy",
                 None => "is away",
             };
-            Some(format!("{} {fault}", topology.roster.name(*core)))
+            Some(format!("{} {fault}", topology.membership.name(*core)))
         };
         let mut faults: Vec<_> = voters.iter().filter_map(fault).collect();
         faults.sort();
@@ -196,11 +196,11 @@ fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) 
     let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
     let failure = failure.map(ToString::to_string).unwrap_or_default();
     let node = id_text(group.node.id);
-    let leads = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
+    let leaderships = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
     ShardStatus {
         shard: group.id.0,
         entries,
-        leader: if leads { node.clone() } else { String::new() },
+        leader: if leaderships { node.clone() } else { String::new() },
         replicas: vec![ReplicaStatus {
             node,
             entries,

@@ -9,7 +9,7 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::linked_core::check_membership;
 use crate::cluster::membership_error::MembershipError;
 use crate::state::checked_json;
-use crate::state::meta_command::MetaCommand;
+use crate::state::metadata_command::MetadataCommand;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -28,8 +28,8 @@ impl Cluster {
         tokio::select! {
             never = work => never,
             never = Box::pin(self.limit_groups()) => never,
-            () = node.await_roster(|roster| check_membership(node.id, &node.options, roster).is_err()) => {
-                check_membership(node.id, &node.options, &node.roster()).expect_err("a core never gets its place back")
+            () = node.await_membership(|membership| check_membership(node.id, &node.options, membership).is_err()) => {
+                check_membership(node.id, &node.options, &node.membership()).expect_err("a core never gets its place back")
             }
         }
     }
@@ -37,8 +37,9 @@ impl Cluster {
     /// Tells the cluster of a new address, zone or build.
     async fn announce(&self) {
         let (id, member) = (self.node.id, self.node.options.member());
-        if self.node.roster().cores.get(&id).is_some_and(|known| *known != member)
-            && let Err(error) = self.groups.change_state(&MetaCommand::PutCore { id, member }).await
+        if self.node.membership().cores.get(&id).is_some_and(|known| *known != member)
+            && let Err(error) =
+                self.groups.change_state(&MetadataCommand::PutCore { id, member }).await
         {
             debug!(%error, "the core's entry in the roster cannot be changed yet");
         }
@@ -46,19 +47,21 @@ impl Cluster {
 
     /// Asks the configured addresses while cores are missing. If all cores have moved at once, no other address is right.
     async fn look_for_moved_cores(&self) {
-        let (node, roster) = (&self.node, self.node.roster());
+        let (node, membership) = (&self.node, self.node.membership());
         let Some(links) =
-            node.links.as_ref().filter(|_| roster.staying().any(|(id, _)| !node.is_up(id)))
+            node.links.as_ref().filter(|_| membership.staying().any(|(id, _)| !node.is_up(id)))
         else {
             return;
         };
         for address in &node.options.peers {
-            let is_known =
-                roster.cores.iter().any(|(id, core)| core.address == *address && node.is_up(*id));
+            let is_known = membership
+                .cores
+                .iter()
+                .any(|(id, core)| core.address == *address && node.is_up(*id));
             if !is_known && let Ok(core) = links.identify(address).await {
                 node.suggest_address(core.node, address);
-                if let Some(theirs) = checked_json::decode(&core.roster) {
-                    node.offer_roster(&theirs);
+                if let Some(theirs) = checked_json::decode(&core.membership) {
+                    node.offer_membership(&theirs);
                 }
             }
         }
@@ -66,8 +69,9 @@ impl Cluster {
 
     /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of the cluster's state does so.
     async fn replace_dead_core(&self) {
-        let roster = self.node.roster();
-        let Some(after) = roster.settings.replace_after().filter(|_| self.groups.leads_state())
+        let membership = self.node.membership();
+        let Some(after) =
+            membership.settings.replace_after().filter(|_| self.groups.leads_metadata())
         else {
             return;
         };
@@ -76,10 +80,10 @@ impl Cluster {
             if peer.silence() >= after
                 && self.node.state().may_replace(id, |other| self.node.is_up(other)).is_ok()
                 && self.check_removable(id).await.is_ok()
-                && self.groups.change_state(&MetaCommand::ReplaceCore { id }).await.is_ok()
+                && self.groups.change_state(&MetadataCommand::ReplaceCore { id }).await.is_ok()
             {
                 warn!(
-                    core = roster.name(id),
+                    core = membership.name(id),
                     "a core has been silent for {} s, and the others take over its shards",
                     after.as_secs()
                 );

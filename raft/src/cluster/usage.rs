@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
-use tributary_access::DirectoryChange;
+use tributary_access::RegistryChange;
 use tributary_model::Tenant;
 use tributary_proto::admin::TenantUse;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
@@ -20,8 +20,8 @@ use tributary_proto::{Metric, MetricValue};
 use crate::cluster::handle::Cluster;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::peer::Traffic;
-use crate::state::meta_command::MetaCommand;
-use crate::state::roster::id_text;
+use crate::state::membership::id_text;
+use crate::state::metadata_command::MetadataCommand;
 
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a count is at least this many times as long as the count, which reads the index of each tenant.
@@ -102,11 +102,13 @@ impl Cluster {
     }
 
     async fn find_full_tenants(&self) {
-        let directory = self.node.access.directory();
-        let limits =
-            directory.tenants.iter().filter_map(|(name, spec)| Some((name, spec.limits.groups?)));
+        let tenant_registry = self.node.access.tenant_registry();
+        let limits = tenant_registry
+            .tenants
+            .iter()
+            .filter_map(|(name, spec)| Some((name, spec.limits.groups?)));
         let limits: BTreeMap<_, _> = limits.collect();
-        if limits.is_empty() && directory.full_tenants.is_empty() {
+        if limits.is_empty() && tenant_registry.full_tenants.is_empty() {
             return;
         }
         let usage = self.usage(limits.keys().map(ToString::to_string).collect()).await;
@@ -118,13 +120,13 @@ impl Cluster {
         let tenants: BTreeSet<_> =
             limits.into_iter().filter(is_full).map(|(name, _)| name.clone()).collect();
         *self.counted_groups.lock().expect("nothing panics while it is held") = usage.groups;
-        if tenants == directory.full_tenants {
+        if tenants == tenant_registry.full_tenants {
             return;
         }
-        for tenant in tenants.difference(&directory.full_tenants) {
+        for tenant in tenants.difference(&tenant_registry.full_tenants) {
             warn!(%tenant, "a tenant has reached its limit of groups for today, so new groups lose their names and dimensions");
         }
-        let change = MetaCommand::ChangeDirectory(DirectoryChange::SetFullTenants { tenants });
+        let change = MetadataCommand::ChangeRegistry(RegistryChange::SetFullTenants { tenants });
         if let Err(error) = self.groups.change_state(&change).await {
             debug!(%error, "the list of full tenants cannot be changed now");
         }
@@ -137,7 +139,7 @@ impl Cluster {
             return metrics;
         }
         let counted = self.counted_groups.lock().expect("nothing panics while it is held");
-        for (tenant, spec) in &self.node.access.directory().tenants {
+        for (tenant, spec) in &self.node.access.tenant_registry().tenants {
             metrics.extend(spec.limits.by_name().map(|(name, limit)| Metric {
                 name: "tributary_tenant_limit",
                 help: "A limit of a tenant.",

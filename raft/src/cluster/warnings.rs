@@ -3,7 +3,7 @@
 use tributary_proto::admin::{CoreStatus, ShardStatus};
 
 use crate::node::raft_node::RaftNode;
-use crate::state::roster::{Roster, id_text};
+use crate::state::membership::{Membership, id_text};
 use crate::state::settings::Settings;
 
 /// A clock may differ from that of the core that answers by this many milliseconds without a warning.
@@ -14,24 +14,24 @@ pub(super) fn warnings(
     cores: &[CoreStatus],
     shards: &[ShardStatus],
 ) -> Vec<String> {
-    let roster = node.roster();
-    let mut warnings = Vec::from_iter(about_round_trips(&roster.settings, cores));
+    let membership = node.membership();
+    let mut warnings = Vec::from_iter(about_round_trips(&membership.settings, cores));
     for ShardStatus { replicas, .. } in shards {
         let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
     }
-    if roster.staying().count() == 2 {
+    if membership.staying().count() == 2 {
         warnings.push(
             "every shard has only two replicas, and stops when one fails: add a third core".into(),
         );
     }
-    if roster.is_upgrading() {
+    if membership.is_upgrading() {
         warnings.push("an upgrade is under way: once all cores and edges run the new build, run 'tributary ctl upgrade finish'".into());
     }
-    for id in roster.cores.keys().copied().filter(|id| !roster.is_lost(*id)) {
-        let name = roster.name(id);
+    for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
+        let name = membership.name(id);
         if cores.iter().any(|status| status.node == id_text(id) && !status.problem.is_empty()) {
-            warnings.push(about_absence(node, &roster, id, &name));
+            warnings.push(about_absence(node, &membership, id, &name));
         }
         if node.is_low_on_space(id) {
             warnings.push(format!("the disk of {name} is nearly full: enlarge it, add cores, delete data or shorten the retention"));
@@ -41,7 +41,7 @@ pub(super) fn warnings(
         if offset_ms > MAX_CLOCK_OFFSET_MS {
             warnings.push(format!(
                 "the clocks of {name} and {} differ by {} s: correct the wrong one",
-                roster.name(node.id),
+                membership.name(node.id),
                 offset_ms / 1000
             ));
         }
@@ -60,14 +60,14 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
     ))
 }
 
-fn about_absence(node: &RaftNode, roster: &Roster, id: u64, name: &str) -> String {
+fn about_absence(node: &RaftNode, membership: &Membership, id: u64, name: &str) -> String {
     if let Err(reason) = node.state().may_replace(id, |other| node.is_up(other)) {
         return format!(
             "{name} is away, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
         );
     }
     let silence = node.peer(id).map(|peer| peer.silence()).unwrap_or_default();
-    let left = roster.settings.replace_after().unwrap_or_default().saturating_sub(silence);
+    let left = membership.settings.replace_after().unwrap_or_default().saturating_sub(silence);
     format!(
         "{name} is away: unless it returns, the others replace it in about {} s, if its shards have a majority",
         left.as_secs()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tributary_journal::disk::{self, Disk};
 
 use crate::state::checked_json;
-use crate::state::roster::Roster;
+use crate::state::membership::Membership;
 
 pub(crate) const NODE_FILE: &str = "NODE";
 
@@ -24,7 +24,7 @@ pub(crate) struct NodeFile {
 pub(crate) struct NodeRecord {
     pub(crate) id: u64,
     /// `None` until the core belongs to a cluster.
-    pub(crate) roster: Option<Roster>,
+    pub(crate) membership: Option<Membership>,
     /// Whether the core founds its cluster, and still has to create the first, empty replicas. It must never do that again,
     /// since it would forget its votes.
     pub(crate) lacks_first_replicas: bool,

@@ -17,8 +17,8 @@ use crate::node::core_links::CoreLinks;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, PeerReport, Traffic};
-use crate::state::meta_state::MetaState;
-use crate::state::roster::{Departure, Roster, id_text};
+use crate::state::cluster_metadata::ClusterMetadata;
+use crate::state::membership::{Departure, Membership, id_text};
 use crate::state::topology::Topology;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -43,9 +43,9 @@ pub struct RaftNode {
     /// The roster that is in use, and what follows from it.
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     /// The newest roster that the core has seen. It is used once it is saved.
-    newest_roster: watch::Sender<Arc<Roster>>,
+    newest_membership: watch::Sender<Arc<Membership>>,
     /// The cluster's state as the local replica has applied it. It is empty until a new core has its copy.
-    pub(crate) state: watch::Sender<Arc<MetaState>>,
+    pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The longest time that a task has lately waited for a processor, and when that was.
     lag: Mutex<(Duration, Instant)>,
@@ -57,12 +57,12 @@ impl RaftNode {
     pub(crate) fn new(
         id: u64,
         options: CoreOptions,
-        roster: Roster,
+        membership: Membership,
         file: Option<Arc<NodeFile>>,
         links: Option<CoreLinks>,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        let roster = Arc::new(roster);
+        let membership = Arc::new(membership);
         let node = RaftNode {
             id,
             access: Arc::default(),
@@ -70,24 +70,24 @@ impl RaftNode {
             file,
             links,
             clock,
-            topology: watch::Sender::new(Arc::new(Topology::new(roster.clone()))),
-            newest_roster: watch::Sender::new(roster.clone()),
+            topology: watch::Sender::new(Arc::new(Topology::new(membership.clone()))),
+            newest_membership: watch::Sender::new(membership.clone()),
             state: watch::Sender::default(),
             peers: Mutex::default(),
             lag: Mutex::new((Duration::ZERO, Instant::now())),
             is_low_on_space: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
         };
-        node.update_peers(&roster);
+        node.update_peers(&membership);
         Arc::new(node)
     }
 
-    pub fn state(&self) -> Arc<MetaState> {
+    pub fn state(&self) -> Arc<ClusterMetadata> {
         self.state.borrow().clone()
     }
 
-    pub fn roster(&self) -> Arc<Roster> {
-        self.topology.borrow().roster.clone()
+    pub fn membership(&self) -> Arc<Membership> {
+        self.topology.borrow().membership.clone()
     }
 
     pub(crate) fn topology(&self) -> Arc<Topology> {
@@ -95,26 +95,26 @@ impl RaftNode {
     }
 
     /// Waits until the roster meets a condition.
-    pub async fn await_roster(&self, is_met: impl Fn(&Roster) -> bool) {
+    pub async fn await_membership(&self, is_met: impl Fn(&Membership) -> bool) {
         // The sender is in `self`, so the wait cannot fail.
-        let _ = self.topology.subscribe().wait_for(|topology| is_met(&topology.roster)).await;
+        let _ = self.topology.subscribe().wait_for(|topology| is_met(&topology.membership)).await;
     }
 
     /// Whether this is the only core of its cluster.
     pub fn is_alone(&self) -> bool {
-        self.roster().cores.keys().eq([&self.id])
+        self.membership().cores.keys().eq([&self.id])
     }
 
     /// Why this core is leaving its cluster, if it is.
     pub fn departure(&self) -> Option<Departure> {
-        self.roster().departures.get(&self.id).copied()
+        self.membership().departures.get(&self.id).copied()
     }
 
     /// How long another core may be silent. An overloaded core allows more: it may be late itself, and elections would add to
     /// its load.
     pub(crate) fn election_timeout(&self) -> Duration {
         let (lag, _) = *self.lag.lock().expect("nothing panics while it is held");
-        self.roster().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
+        self.membership().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
     }
 
     /// Takes note that a task has woken this much too late.
@@ -146,47 +146,48 @@ impl RaftNode {
     }
 
     /// Has the core use a roster soon, if it is a newer one of this cluster.
-    pub(crate) fn offer_roster(&self, roster: &Roster) {
-        self.newest_roster.send_if_modified(|known| {
-            let is_newer = roster.cluster == known.cluster && roster.version > known.version;
+    pub(crate) fn offer_membership(&self, membership: &Membership) {
+        self.newest_membership.send_if_modified(|known| {
+            let is_newer =
+                membership.cluster == known.cluster && membership.version > known.version;
             if is_newer {
-                *known = Arc::new(roster.clone());
+                *known = Arc::new(membership.clone());
             }
             is_newer
         });
     }
 
     /// Saves each new roster, and puts it to use.
-    pub(crate) async fn follow_rosters(&self) {
-        let mut newest = self.newest_roster.subscribe();
+    pub(crate) async fn follow_memberships(&self) {
+        let mut newest = self.newest_membership.subscribe();
         loop {
-            let roster = newest.borrow_and_update().clone();
+            let membership = newest.borrow_and_update().clone();
             if let Some(file) =
-                self.file.as_ref().filter(|_| roster.version > self.roster().version)
+                self.file.as_ref().filter(|_| membership.version > self.membership().version)
             {
                 if let Err(error) =
-                    file.update(|record| record.roster = Some((*roster).clone())).await
+                    file.update(|record| record.membership = Some((*membership).clone())).await
                 {
                     warn!(%error, "the list of the cluster's cores cannot be saved");
                     // An old list does no harm, unless it makes the core believe after a restart that it is alone.
-                    if file.record().roster.is_none_or(|saved| saved.cores.len() == 1) {
+                    if file.record().membership.is_none_or(|saved| saved.cores.len() == 1) {
                         sleep(RETRY_PAUSE).await;
                         continue;
                     }
                 }
-                self.update_peers(&roster);
-                self.topology.send_replace(Arc::new(Topology::new(roster)));
+                self.update_peers(&membership);
+                self.topology.send_replace(Arc::new(Topology::new(membership)));
             }
             newest.changed().await.expect("the sender is in `self`");
         }
     }
 
-    fn update_peers(&self, roster: &Roster) {
+    fn update_peers(&self, membership: &Membership) {
         let Some(links) = &self.links else { return };
-        let before = self.roster();
+        let before = self.membership();
         let mut peers = self.lock_peers();
-        peers.retain(|id, _| roster.cores.contains_key(id));
-        for (id, core) in roster.cores.iter().filter(|(id, _)| **id != self.id) {
+        peers.retain(|id, _| membership.cores.contains_key(id));
+        for (id, core) in membership.cores.iter().filter(|(id, _)| **id != self.id) {
             let peer =
                 peers.entry(*id).or_insert_with(|| Peer::new(*id, &core.address, links.clone()));
             if before.cores.get(id).is_some_and(|known| known.address != core.address) {
@@ -240,17 +241,17 @@ impl RaftNode {
     /// The latest time that this core's clock and most clocks of the cluster have reached. It is `None` unless most cores
     /// answer. One clock that is ahead cannot move it.
     pub fn agreed_now_ms(&self) -> Option<i64> {
-        let (roster, own_ms) = (self.roster(), self.clock.now_ms());
-        let reports = roster.cores.keys().filter_map(|core| self.report_of(*core));
+        let (membership, own_ms) = (self.membership(), self.clock.now_ms());
+        let reports = membership.cores.keys().filter_map(|core| self.report_of(*core));
         let mut clocks: Vec<_> = reports.map(|report| report.now_ms).chain([own_ms]).collect();
         clocks.sort_unstable_by(|a, b| b.cmp(a));
-        clocks.get(roster.cores.len() / 2).map(|agreed_ms| own_ms.min(*agreed_ms))
+        clocks.get(membership.cores.len() / 2).map(|agreed_ms| own_ms.min(*agreed_ms))
     }
 
     /// Reports an error in a part of an answer that the link cannot check.
     pub(crate) fn report_protocol_error(&self, core: u64, what: &str) {
         if let Some(links) = &self.links {
-            links.protocol_errors.report(&self.roster().name(core), what);
+            links.protocol_errors.report(&self.membership().name(core), what);
         }
     }
 

@@ -25,7 +25,7 @@ use tributary_store::{LogPosition, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::{MEMBERS, RaftLog, VOTE};
-use crate::adapter::meta_replica::MetaCheckpoint;
+use crate::adapter::metadata_replica::MetadataCheckpoint;
 use crate::adapter::network::required_vote;
 use crate::adapter::types::{encode_vote, last_of};
 use crate::node::peer::{Peer, Traffic};
@@ -58,7 +58,7 @@ impl ReplicaCopy<'_> {
         let export = self.node.ask(self.from.id, Traffic::Bulk, request, Bytes::new()).await?;
         match self.replica {
             LocalReplica::Meta(meta) => {
-                let checkpoint: MetaCheckpoint =
+                let checkpoint: MetadataCheckpoint =
                     checked_json::decode(&export.content).ok_or("the export is damaged")?;
                 let metadata = self.metadata(&export, checkpoint.position())?;
                 meta.replace(checkpoint, metadata).await.map_err(|error| error.to_string())
@@ -105,7 +105,7 @@ impl ReplicaCopy<'_> {
         replaced.map_err(|error| error.to_string())?;
         self.metrics.copies.add(1);
         let (from, seconds) =
-            (self.node.roster().name(self.from.id), began.elapsed().as_secs_f64());
+            (self.node.membership().name(self.from.id), began.elapsed().as_secs_f64());
         info!(shard = replica.shard.0, from, entries, bytes, seconds, "the shard was copied");
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, id_from_wire, id_to_wire, required_vote, vote_to_wire};
 use crate::adapter::types::is_quorum;
 use crate::node::peer::Traffic;
-use crate::replication::leads::Leadership;
+use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
 
 /// The pause after a pre-vote that has failed.
@@ -116,14 +116,14 @@ impl RaftGroup {
             .filter(stays)
             .min_by_key(|voter| (!self.is_healthy(*voter), rank(*voter)));
         if let Some(successor) = successor
-            && let Err(reason) = self.hand_over(&leadership, successor).await
+            && let Err(reason) = self.transfer_leadership(&leadership, successor).await
         {
             debug!(reason, "the lead of {} cannot be handed over", self.id);
         }
     }
 
     /// Makes `successor` the leader. Proposals wait meanwhile, but no longer than an election would take.
-    pub(super) async fn hand_over(
+    pub(super) async fn transfer_leadership(
         &self,
         Leadership { instance, vote, .. }: &Leadership,
         successor: u64,

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_link::LinkError;
-use tributary_proto::link::{Heartbeat, HeartbeatAnswer, Lead};
+use tributary_proto::link::{Heartbeat, HeartbeatAnswer, LedGroup};
 
 use crate::node::peer::{Peer, Traffic};
 use crate::replication::raft_groups::RaftGroups;
@@ -38,7 +38,7 @@ impl RaftGroups {
     }
 
     async fn send_heartbeats_to(&self, peer: Arc<Peer>) {
-        let core = self.node.roster().name(peer.id);
+        let core = self.node.membership().name(peer.id);
         let mut elected = self.elected.subscribe();
         let mut is_logged = false;
         while self.node.peer(peer.id).is_ok() {
@@ -61,20 +61,20 @@ impl RaftGroups {
     }
 
     async fn send_heartbeat(&self, peer: &Peer) -> Result<(), LinkError> {
-        let roster = self.node.roster();
+        let membership = self.node.membership();
         let led: Vec<_> =
             self.all().filter_map(|group| Some((group, group.lead_for(peer.id)?))).collect();
         let heartbeat = Heartbeat {
-            cluster: roster.cluster.clone(),
+            cluster: membership.cluster.clone(),
             node: self.node.id,
             address: self.node.options.address.clone(),
-            roster_version: roster.version,
-            leads: led.iter().map(|(_, lead)| *lead).collect(),
+            membership_version: membership.version,
+            leaderships: led.iter().map(|(_, lead)| *lead).collect(),
         };
         let answer = peer.ask(Traffic::Control, heartbeat, Bytes::new()).await?;
         peer.note_answer(&answer);
-        if let Some(newer) = checked_json::decode(&answer.roster) {
-            self.node.offer_roster(&newer);
+        if let Some(newer) = checked_json::decode(&answer.membership) {
+            self.node.offer_membership(&newer);
         }
         for ((group, lead), state) in led.into_iter().zip(Vec::from_iter(answer.followers())) {
             group.note_follower(peer.id, &lead, state).await;
@@ -86,18 +86,22 @@ impl RaftGroups {
         &self,
         heartbeat: &Heartbeat,
     ) -> Result<HeartbeatAnswer, String> {
-        let (node, roster) = (&self.node, self.node.roster());
-        if heartbeat.cluster != roster.cluster {
-            return Err(format!("it belongs to another cluster, {}", roster.cluster));
+        let (node, membership) = (&self.node, self.node.membership());
+        if heartbeat.cluster != membership.cluster {
+            return Err(format!("it belongs to another cluster, {}", membership.cluster));
         }
         node.suggest_address(heartbeat.node, &heartbeat.address);
-        let follow = |lead: &Lead| {
+        let follow = |lead: &LedGroup| {
             Ok(self.by_number(lead.raft_group)?.answer_lead(heartbeat.node, lead).into())
         };
-        let is_newer = roster.version > heartbeat.roster_version;
+        let is_newer = membership.version > heartbeat.membership_version;
         Ok(HeartbeatAnswer {
-            followers: heartbeat.leads.iter().map(follow).collect::<Result<Vec<i32>, String>>()?,
-            roster: if is_newer { checked_json::encode(&*roster) } else { Bytes::new() },
+            followers: heartbeat
+                .leaderships
+                .iter()
+                .map(follow)
+                .collect::<Result<Vec<i32>, String>>()?,
+            membership: if is_newer { checked_json::encode(&*membership) } else { Bytes::new() },
             now_ms: node.clock.now_ms(),
             is_low_on_space: node.is_low_on_space(node.id),
             is_stopping: node.is_stopping(),

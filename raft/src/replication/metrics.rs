@@ -49,15 +49,16 @@ impl ReplicationMetrics {
         };
         let has_no_leader =
             |shard: &&RaftGroup| !node.is_alone() && !shard.activity.majority.is_recent();
-        let roster = node.roster();
-        let others = roster.staying().filter(|(id, _)| *id != node.id).map(|(id, core)| Metric {
-            labels: vec![("core", core.name.clone())],
-            ..gauge(
-                "tributary_core_up",
-                "Whether another core of the cluster answers this one.",
-                node.is_up(id).into(),
-            )
-        });
+        let membership = node.membership();
+        let others =
+            membership.staying().filter(|(id, _)| *id != node.id).map(|(id, core)| Metric {
+                labels: vec![("core", core.name.clone())],
+                ..gauge(
+                    "tributary_core_up",
+                    "Whether another core of the cluster answers this one.",
+                    node.is_up(id).into(),
+                )
+            });
         let ReplicationMetrics { leader_changes, copies, copied_bytes, bytes_to_copy, requests } =
             self;
         let requests = requests.lock().expect("nothing panics while it is held").clone();

@@ -2,7 +2,7 @@
 //!
 //! - `raft_group` is one Raft group as this core knows it, and `raft_groups` lists all. `proposals` brings entries to a leader.
 //! - `runner` starts and stops openraft for a local replica. `copy` and `exports` are the two ends of a copy.
-//! - `heartbeats` connects the cores, and `leads` is what a heartbeat says about one Raft group. `election` finds a leader.
+//! - `heartbeats` connects the cores, and `leaderships` is what a heartbeat says about one Raft group. `election` finds a leader.
 //! - A leader moves replicas: `plan` decides on the next step, and `rebalance` takes it.
 //! - `replicated_store` runs all of that beside the store.
 
@@ -10,7 +10,7 @@ pub(crate) mod copy;
 pub(crate) mod election;
 pub(crate) mod exports;
 pub(crate) mod heartbeats;
-pub(crate) mod leads;
+pub(crate) mod leaderships;
 pub(crate) mod metrics;
 pub(crate) mod plan;
 pub(crate) mod proposals;

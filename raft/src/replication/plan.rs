@@ -31,7 +31,7 @@ pub(super) enum Step {
     AddLearner(u64),
     RemoveLearner(u64),
     SetVoters(BTreeSet<u64>),
-    HandOver(u64),
+    TransferLeadership(u64),
 }
 
 impl Situation<'_> {
@@ -80,12 +80,12 @@ impl Situation<'_> {
             return Some(Step::SetVoters(next));
         }
         let staying = self.members.voter_ids().filter(|core| next.contains(core)).collect();
-        self.best_leader(&staying).map(Step::HandOver)
+        self.best_leader(&staying).map(Step::TransferLeadership)
     }
 
     fn balance(&self, voters: &BTreeSet<u64>) -> Option<Step> {
         let best = self.best_leader(voters).filter(|core| self.wanted_voters.contains(core))?;
-        (best != self.leader && !self.is_being_copied).then_some(Step::HandOver(best))
+        (best != self.leader && !self.is_being_copied).then_some(Step::TransferLeadership(best))
     }
 
     fn best_leader(&self, among: &BTreeSet<u64>) -> Option<u64> {
@@ -119,7 +119,7 @@ mod tests {
                 None => return (history, leader),
                 Some(Step::AddLearner(core)) => assert!(learners.insert(core)),
                 Some(Step::RemoveLearner(core)) => assert!(learners.remove(&core)),
-                Some(Step::HandOver(core)) => leader = core,
+                Some(Step::TransferLeadership(core)) => leader = core,
                 Some(Step::SetVoters(next)) => {
                     history.push(next.iter().copied().collect());
                     voters = next;

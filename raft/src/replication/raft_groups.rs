@@ -21,7 +21,7 @@ use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::{RaftGroup, Stage};
-use crate::state::meta_command::{MetaAnswer, MetaCommand};
+use crate::state::metadata_command::{MetadataAnswer, MetadataCommand};
 use crate::state::raft_group_id::RaftGroupId;
 
 /// An upper bound for the bytes that an entry adds to its commands in the log.
@@ -128,23 +128,26 @@ impl RaftGroups {
     }
 
     /// Whether this core leads the Raft group of the cluster's state.
-    pub fn leads_state(&self) -> bool {
+    pub fn leads_metadata(&self) -> bool {
         self.meta.leadership().is_some()
     }
 
     /// Changes the cluster's state, and waits until this core has the change, also in its roster.
-    pub async fn change_state(&self, command: &MetaCommand) -> Result<(), ChangeError> {
+    pub async fn change_state(&self, command: &MetadataCommand) -> Result<(), ChangeError> {
         let encoded = serde_json::to_vec(command).expect("text and numbers can be encoded");
         let entry = self.meta.propose(encoded.into()).await.map_err(ChangeError::Unavailable)?;
         let lags = || ChangeError::Unavailable("this core lags behind the others".into());
         if !self.meta.await_applied(entry.index, PROPOSE_TIMEOUT).await {
             return Err(lags());
         }
-        let version = self.node.state().roster.version;
-        timeout(PROPOSE_TIMEOUT, self.node.await_roster(|roster| roster.version >= version))
-            .await
-            .map_err(|_| lags())?;
-        let answer: MetaAnswer = serde_json::from_slice(&entry.meta).map_err(|error| {
+        let version = self.node.state().membership.version;
+        timeout(
+            PROPOSE_TIMEOUT,
+            self.node.await_membership(|membership| membership.version >= version),
+        )
+        .await
+        .map_err(|_| lags())?;
+        let answer: MetadataAnswer = serde_json::from_slice(&entry.meta).map_err(|error| {
             let what = format!("the answer to {command:?} cannot be read: {error}");
             self.node.report_protocol_error(self.meta.leader().unwrap_or_default(), &what);
             ChangeError::Unavailable(what)
@@ -153,7 +156,7 @@ impl RaftGroups {
     }
 
     /// Changes the cluster's state as soon as a majority takes part, however long that takes. An error is a refusal.
-    pub async fn change_state_eventually(&self, command: &MetaCommand) -> Result<(), String> {
+    pub async fn change_state_eventually(&self, command: &MetadataCommand) -> Result<(), String> {
         loop {
             match self.change_state(command).await {
                 Ok(()) => return Ok(()),
@@ -236,11 +239,11 @@ impl Consensus for RaftGroups {
     }
 
     fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool {
-        self.node.roster().has_skipped(shard, entry)
+        self.node.membership().has_skipped(shard, entry)
     }
 
     async fn await_skipped(&self, shard: ShardId, entry: EntryId) {
-        self.node.await_roster(|roster| roster.has_skipped(shard, entry)).await;
+        self.node.await_membership(|membership| membership.has_skipped(shard, entry)).await;
     }
 
     fn watermark_delay(&self) -> Duration {

@@ -8,13 +8,13 @@ use tracing::debug;
 use tributary_proto::link::FollowerState;
 
 use crate::adapter::instance::Instance;
-use crate::replication::leads::Leadership;
+use crate::replication::leaderships::Leadership;
 use crate::replication::plan::{Situation, Step};
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
-use crate::state::meta_command::MetaCommand;
-use crate::state::meta_state::Placement;
+use crate::state::cluster_metadata::Placement;
+use crate::state::metadata_command::MetadataCommand;
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ impl RaftGroups {
         let mut server = instance.server.clone();
         while server.wait_for(|server| server.state.is_leader()).await.is_ok() {
             if self.node.is_alone() && instance.members().nodes().count() == 1 {
-                self.node.await_roster(|roster| roster.cores.len() > 1).await;
+                self.node.await_membership(|membership| membership.cores.len() > 1).await;
             }
             match timeout(PROPOSE_TIMEOUT, self.take_next_step(group)).await {
                 Ok(Ok(true)) | Err(_) => {}
@@ -64,7 +64,9 @@ impl RaftGroups {
         };
         debug!(?step, "rebalancing {}", group.id);
         let change = match step {
-            Step::HandOver(core) => return group.hand_over(&leadership, core).await.map(|()| true),
+            Step::TransferLeadership(core) => {
+                return group.transfer_leadership(&leadership, core).await.map(|()| true);
+            }
             Step::AddLearner(core) => ChangeMembers::AddNodes([(core, EmptyNode {})].into()),
             Step::RemoveLearner(core) => ChangeMembers::RemoveNodes([core].into()),
             Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
@@ -92,7 +94,7 @@ impl RaftGroups {
             voters: members.voter_ids().collect(),
             learners: members.membership().learner_ids().collect(),
         };
-        let placed = MetaCommand::Placed { raft_group: group.id, placement };
+        let placed = MetadataCommand::Placed { raft_group: group.id, placement };
         self.change_state(&placed).await.map_err(|error| error.to_string())
     }
 }

@@ -13,7 +13,7 @@ use tributary_store::{Options, Store, StoreHandle};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::MEMBERS;
-use crate::adapter::meta_replica::MetaReplica;
+use crate::adapter::metadata_replica::MetadataReplica;
 use crate::adapter::types::{encode_members, first_members};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
@@ -21,8 +21,8 @@ use crate::replication::exports::release_leftovers;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
 use crate::replication::runner::{Runner, STOP_TIMEOUT};
-use crate::state::meta_state::{MetaState, Placement};
-use crate::state::roster::Roster;
+use crate::state::cluster_metadata::{ClusterMetadata, Placement};
+use crate::state::membership::Membership;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ pub struct ReplicatedStore {
     replicas: Vec<LocalReplica>,
     log: StreamsHandle,
     /// The state of a new cluster, if this core still has to create its first replicas.
-    first_state: Option<MetaState>,
+    first_state: Option<ClusterMetadata>,
 }
 
 /// The clock of a node that has no other cores to tell the time to.
@@ -52,11 +52,11 @@ impl ReplicatedStore {
         options: Options,
         node: Arc<RaftNode>,
     ) -> disk::Result<(Self, StoreHandle)> {
-        let options = Options { shards: node.roster().shards, ..options };
+        let options = Options { shards: node.membership().shards, ..options };
         let groups = RaftGroups::new(&options, node.clone());
         let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
         let first_state =
-            record.roster.filter(|_| record.lacks_first_replicas).map(MetaState::first);
+            record.membership.filter(|_| record.lacks_first_replicas).map(ClusterMetadata::first);
         let to_create: Vec<_> =
             (0..options.shards).map(ShardId).filter(|_| node.is_alone()).collect();
         let (store, handle, log, shards) =
@@ -65,7 +65,7 @@ impl ReplicatedStore {
         let mut replicas: Vec<_> =
             shards.into_iter().map(Arc::new).map(LocalReplica::Shard).collect();
         if let Some(file) = &node.file {
-            let meta = MetaReplica::open(
+            let meta = MetadataReplica::open(
                 node.clone(),
                 file.disk.clone(),
                 log.clone(),
@@ -82,9 +82,13 @@ impl ReplicatedStore {
         options: Options,
     ) -> disk::Result<(Self, StoreHandle)> {
         let core = CoreOptions::default();
-        let roster = Roster::first(1, core.member(), options.shards, core.settings.clone());
-        Self::open(disk, options, RaftNode::new(1, core, roster, None, None, Arc::new(UnusedClock)))
-            .await
+        let membership = Membership::first(1, core.member(), options.shards, core.settings.clone());
+        Self::open(
+            disk,
+            options,
+            RaftNode::new(1, core, membership, None, None, Arc::new(UnusedClock)),
+        )
+        .await
     }
 
     pub fn groups(&self) -> &Arc<RaftGroups> {
@@ -116,7 +120,7 @@ impl ReplicatedStore {
         tokio::select! {
             // Without the store, nothing can be acknowledged.
             ended = &mut store => panic!("the store has ended: {ended:?}"),
-            () = groups.node.follow_rosters() => {}
+            () = groups.node.follow_memberships() => {}
             () = groups.send_heartbeats() => {}
             () = replicate => {}
         }
@@ -129,7 +133,7 @@ impl ReplicatedStore {
 async fn create_first_replicas(
     node: &RaftNode,
     replicas: &[LocalReplica],
-    state: &MetaState,
+    state: &ClusterMetadata,
 ) -> Result<(), StreamError> {
     let writes = replicas.iter().filter_map(|replica| {
         let Placement { voters, learners, .. } = state.placements[&replica.id()].clone();

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// How long a turn lasts if its node never reports.
-const TURN_MS: i64 = 15 * 60_000;
+const LOCK_TIMEOUT_MS: i64 = 15 * 60_000;
 /// The number of failed releases that are remembered for each node.
 const MAX_FAILURES: usize = 8;
 
@@ -30,20 +30,20 @@ pub struct Installation {
     pub release: String,
     /// Whether a timer on the node installs what Terraform publishes.
     pub is_automatic: bool,
-    pub turn: Option<Turn>,
+    pub lock: Option<UpgradeLock>,
     /// The releases that have failed here, each with the reason. The latest one is last.
     pub failures: Vec<(String, String)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct UpgradeLock {
     pub release: String,
     until_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutChange {
-    TakeTurn { node: String, release: String, now_ms: i64 },
+    AcquireLock { node: String, release: String, now_ms: i64 },
     Installed { node: String, release: String, is_automatic: bool },
     Failed { node: String, release: String, reason: String },
     ForgetFailures,
@@ -51,27 +51,27 @@ pub enum RolloutChange {
 
 /// Why a node cannot take its turn.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TurnRefusal {
+pub enum LockRefusal {
     #[error(
         "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
     )]
     HasFailed { release: String, node: String, reason: String },
     #[error("it is the turn of {0}")]
-    OthersTurn(String),
+    HeldBy(String),
     #[error("{0} does not run this archive yet")]
     CoreIsBehind(String),
 }
 
 impl Installation {
     /// The node's turn, unless it has expired.
-    pub fn turn_at(&self, now_ms: i64) -> Option<&Turn> {
-        self.turn.as_ref().filter(|turn| turn.until_ms > now_ms)
+    pub fn lock_at(&self, now_ms: i64) -> Option<&UpgradeLock> {
+        self.lock.as_ref().filter(|lock| lock.until_ms > now_ms)
     }
 }
 
 impl Rollout {
     /// Checks all conditions for a turn but the health of the shards, which the cluster's state does not know.
-    pub fn check_turn(&self, node: &str, release: &str, now_ms: i64) -> Result<(), TurnRefusal> {
+    pub fn check_lock(&self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
         let relevant = || self.nodes.iter().filter(|(other, _)| is_core(other) || !is_core(node));
         for (other, installation) in relevant() {
             // Whatever the configuration of an edge is, it cannot get an archive that the cores have not got.
@@ -84,7 +84,7 @@ impl Rollout {
             if let Some((_, reason)) =
                 installation.failures.iter().find(|(failed, _)| is_same(failed))
             {
-                return Err(TurnRefusal::HasFailed {
+                return Err(LockRefusal::HasFailed {
                     release: release.into(),
                     node: other.clone(),
                     reason: reason.clone(),
@@ -92,28 +92,28 @@ impl Rollout {
             }
         }
         for (other, installation) in relevant().filter(|(other, _)| *other != node) {
-            if installation.turn_at(now_ms).is_some() {
-                return Err(TurnRefusal::OthersTurn(other.clone()));
+            if installation.lock_at(now_ms).is_some() {
+                return Err(LockRefusal::HeldBy(other.clone()));
             }
             if is_core(other)
                 && !is_core(node)
                 && archive_of(&installation.release) != archive_of(release)
             {
-                return Err(TurnRefusal::CoreIsBehind(other.clone()));
+                return Err(LockRefusal::CoreIsBehind(other.clone()));
             }
         }
         Ok(())
     }
 
-    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), TurnRefusal> {
+    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), LockRefusal> {
         match change {
-            RolloutChange::TakeTurn { node, release, now_ms } => {
-                self.check_turn(&node, &release, now_ms)?;
+            RolloutChange::AcquireLock { node, release, now_ms } => {
+                self.check_lock(&node, &release, now_ms)?;
                 if is_core(&node) {
                     self.latest.clone_from(&release);
                 }
-                self.nodes.entry(node).or_default().turn =
-                    Some(Turn { release, until_ms: now_ms + TURN_MS });
+                self.nodes.entry(node).or_default().lock =
+                    Some(UpgradeLock { release, until_ms: now_ms + LOCK_TIMEOUT_MS });
             }
             RolloutChange::Installed { node, release, is_automatic } => {
                 if is_core(&node) {
@@ -121,11 +121,11 @@ impl Rollout {
                 }
                 let known = self.nodes.entry(node).or_default();
                 known.failures.retain(|(failed, _)| *failed != release);
-                (known.release, known.is_automatic, known.turn) = (release, is_automatic, None);
+                (known.release, known.is_automatic, known.lock) = (release, is_automatic, None);
             }
             RolloutChange::Failed { node, release, reason } => {
                 let known = self.nodes.entry(node).or_default();
-                known.turn = None;
+                known.lock = None;
                 known.failures.retain(|(failed, _)| *failed != release);
                 // If the node runs this release, its other arguments were at fault.
                 known.failures.extend((release != known.release).then_some((release, reason)));
@@ -150,12 +150,12 @@ pub fn archive_of(release: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::TurnRefusal::*;
+    use super::LockRefusal::*;
     use super::*;
 
     impl Rollout {
-        fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), TurnRefusal> {
-            self.apply(RolloutChange::TakeTurn {
+        fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
+            self.apply(RolloutChange::AcquireLock {
                 node: node.into(),
                 release: release.into(),
                 now_ms,
@@ -190,22 +190,24 @@ mod tests {
     }
 
     #[test]
-    fn cores_take_turns_and_edges_follow_one_at_a_time() {
+    fn cores_upgrade_and_edges_follow_one_at_a_time() {
         let mut rollout = running("old");
         assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/1".into())));
         rollout.take("core/1", "new", 0).unwrap();
         rollout.take("core/1", "new", 0).expect("a node may repeat its request");
-        assert_eq!(rollout.take("core/2", "new", 0), Err(OthersTurn("core/1".into())));
+        assert_eq!(rollout.take("core/2", "new", 0), Err(HeldBy("core/1".into())));
         rollout.install("core/1", "new");
         assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/2".into())));
         rollout.take("core/2", "new", 0).unwrap();
         rollout.install("core/2", "new");
         rollout.take("edge/a", "new+edge", 0).unwrap();
         assert_eq!(
-            rollout.take("edge/b", "new+edge", TURN_MS - 1),
-            Err(OthersTurn("edge/a".into()))
+            rollout.take("edge/b", "new+edge", LOCK_TIMEOUT_MS - 1),
+            Err(HeldBy("edge/a".into()))
         );
-        rollout.take("edge/b", "new+edge", TURN_MS).expect("the turn of a silent node expires");
+        rollout
+            .take("edge/b", "new+edge", LOCK_TIMEOUT_MS)
+            .expect("the turn of a silent node expires");
     }
 
     #[test]
@@ -218,7 +220,7 @@ mod tests {
         }
         assert!(matches!(rollout.take("edge/a", "bad+edge", 0), Err(HasFailed { .. })));
         rollout.fail("core/2", "old");
-        rollout.check_turn("core/2", "old", 0).expect("the core runs this release");
+        rollout.check_lock("core/2", "old", 0).expect("the core runs this release");
         assert_eq!(rollout.latest, "bad");
         rollout.install("core/1", "old");
         assert_eq!(rollout.latest, "old");

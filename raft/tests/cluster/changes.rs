@@ -3,7 +3,7 @@
 use tokio::time::timeout;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::link::Levels;
-use tributary_raft::{MembershipError, MetaCommand, Settings};
+use tributary_raft::{MembershipError, MetadataCommand, Settings};
 
 use crate::support::{LONG, Node, TestCluster, send, settle, until};
 
@@ -18,7 +18,7 @@ async fn one_core_grows_to_four_and_is_drained() {
     first.cluster.drain("1", false).await.expect("three cores remain");
     first
         .groups
-        .change_state(&MetaCommand::JournalSent { id: first.id() })
+        .change_state(&MetadataCommand::JournalSent { id: first.id() })
         .await
         .expect("a majority runs");
     send(&[&second], 7..=9).await;
@@ -37,7 +37,7 @@ async fn a_core_with_a_new_disk_takes_its_own_place() {
     let second = cluster.start(2, MemoryDisk::new()).await;
     send(&[&second], 4..=6).await;
     settle(&[&first, &second, &third], 6).await;
-    until("the third core's roster", || third.groups.node.roster().cores.len() == 3).await;
+    until("the third core's roster", || third.groups.node.membership().cores.len() == 3).await;
     second.stop().await;
     assert!(cluster.refusal(2, old_disk).await.contains("has taken the place"));
 }
@@ -53,7 +53,7 @@ async fn a_dead_core_is_replaced_and_returns_under_a_new_id() {
     let (old_id, disk) = (second.id(), second.crash());
     settle(&[&first, &third, &fourth], 3).await;
     until("all rosters", || {
-        [&third, &fourth].iter().all(|node| node.groups.node.roster().cores.len() == 3)
+        [&third, &fourth].iter().all(|node| node.groups.node.membership().cores.len() == 3)
     })
     .await;
     assert!(cluster.refusal(2, disk.clone()).await.contains("under a new id"));
@@ -92,13 +92,13 @@ async fn all_cores_get_new_addresses_at_once() {
     settle(&[&first, &second, &third], 3).await;
     let is_new = |address| cluster.options.peers.contains(&address);
     until("the roster", || {
-        first.groups.node.roster().cores.values().all(|core| is_new(core.address.clone()))
+        first.groups.node.membership().cores.values().all(|core| is_new(core.address.clone()))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_core_hands_over_its_leads_before_it_stops_and_gets_them_back() {
+async fn a_core_transfers_its_leaderships_before_it_stops_and_gets_them_back() {
     let mut cluster = TestCluster::new(1000);
     // No election can take the place of the handover.
     cluster.options.settings.0.insert(Settings::MAX_ROUND_TRIP.into(), 100_000);
@@ -124,5 +124,5 @@ async fn a_build_that_does_not_read_the_level_joins_nothing() {
         assert!(cluster.refusal(3, disk.clone()).await.contains(fault));
         assert!(cluster.refusal(4, MemoryDisk::new()).await.contains(fault));
     }
-    assert_eq!(first.groups.node.roster().cores.len(), 3);
+    assert_eq!(first.groups.node.membership().cores.len(), 3);
 }

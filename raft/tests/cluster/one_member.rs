@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
-use tributary_raft::{CoreOptions, LinkedCore, MetaCommand, RaftGroups, ReplicatedStore};
+use tributary_raft::{CoreOptions, LinkedCore, MetadataCommand, RaftGroups, ReplicatedStore};
 use tributary_store::{Options, StoreHandle};
 
 use crate::support::{batch, join_edge};
@@ -120,7 +120,7 @@ async fn the_clusters_state_survives_and_an_edge_id_belongs_to_one_name() {
     }
     let node = Node::start(disk).await;
     node.groups
-        .change_state(&MetaCommand::RemoveEdges { ids: vec!["7".into()] })
+        .change_state(&MetadataCommand::RemoveEdges { ids: vec!["7".into()] })
         .await
         .expect("answers");
     assert_eq!(node.groups.node.state().edges.len(), 1799);

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_link::pki::{Authority, NodeKey, PeerName};
+use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Identity, LinkServer, LinkService, PeerIdentity, ProtocolErrors};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
@@ -24,7 +24,7 @@ use tributary_proto::{
 };
 use tributary_raft::{
     Cluster, CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MembershipError,
-    MetaCommand, RaftGroups, ReplicatedStore, Settings, ShardReader,
+    MetadataCommand, RaftGroups, ReplicatedStore, Settings, ShardReader,
 };
 use tributary_store::{Options, StoreHandle, View};
 
@@ -34,7 +34,7 @@ pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 /// The configuration of cores, which have numbers as their names. Core 1 founds the cluster.
 pub(crate) struct TestCluster {
-    authority: Authority,
+    ca: CertificateAuthority,
     /// The key of each core, by its number. Number 0 is that of an edge.
     keys: [NodeKey; 8],
     is_founded: AtomicBool,
@@ -115,7 +115,7 @@ impl TestCluster {
         let peers = addresses[1..=3].iter().map(ToString::to_string).collect();
         let settings = Settings([(Settings::MAX_ROUND_TRIP.into(), 100)].into());
         TestCluster {
-            authority: Authority::create(now_ms()).expect("makes keys"),
+            ca: CertificateAuthority::create(now_ms()).expect("makes keys"),
             keys: [(); 8].map(|()| NodeKey::generate()),
             is_founded: AtomicBool::new(false),
             addresses,
@@ -136,10 +136,10 @@ impl TestCluster {
         let name: PeerName = name.parse().expect("a valid name");
         let (key, lifetime) =
             (&self.keys[name.short().parse().unwrap_or(0)], Duration::from_secs(3600));
-        let own = self.authority.link_certificate(&name, &key.public(), now_ms(), lifetime);
+        let own = self.ca.link_certificate(&name, &key.public(), now_ms(), lifetime);
         CoreLinks {
             endpoint: Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a port is free"),
-            identity: Identity::new(&self.authority.certificate, &own.expect("signs"), key)
+            identity: Identity::new(&self.ca.certificate, &own.expect("signs"), key)
                 .expect("valid"),
             protocol_errors: self.protocol_errors.clone(),
         }
@@ -316,9 +316,9 @@ pub(crate) async fn settle(nodes: &[&Node], seq: u64) {
     }
 }
 
-pub(crate) fn join_edge(id: usize, name: &str) -> MetaCommand {
+pub(crate) fn join_edge(id: usize, name: &str) -> MetadataCommand {
     let member = EdgeMember { name: name.into(), region: String::new(), levels: Levels::SUPPORTED };
-    MetaCommand::JoinEdge { id: id.to_string(), member }
+    MetadataCommand::JoinEdge { id: id.to_string(), member }
 }
 
 /// A batch with one span, whose watermark is its number in seconds.

@@ -7,19 +7,19 @@ use madsim::rand::{Rng, thread_rng};
 use tributary_edge::{IngestError, TraceAnswer, TraceRequest};
 use tributary_model::Encoding;
 
+use crate::bug::InjectedBug;
 use crate::cluster::Life;
-use crate::plant::Plant;
 use crate::traffic::Sent;
 
 pub(super) struct Front {
-    plant: Option<Plant>,
+    bug: Option<InjectedBug>,
     /// How often each request is on its way just now.
     under_way: RefCell<BTreeMap<usize, usize>>,
 }
 
 impl Front {
-    pub(super) fn new(plant: Option<Plant>) -> Self {
-        Front { plant, under_way: RefCell::default() }
+    pub(super) fn new(bug: Option<InjectedBug>) -> Self {
+        Front { bug, under_way: RefCell::default() }
     }
 
     /// `is_repeat`: it was answered before.
@@ -31,7 +31,7 @@ impl Front {
         is_repeat: bool,
     ) -> Result<TraceAnswer, IngestError> {
         let _passing = Passing::new(self, request);
-        if self.plant == Some(Plant::WaiterAckedEarly)
+        if self.bug == Some(InjectedBug::WaiterAckedEarly)
             && self.under_way.borrow()[&request] > 1
             && let [answer] = sent.possible_answers()[..]
         {
@@ -40,11 +40,11 @@ impl Front {
         let (tenant, body) = (sent.tenant.clone(), sent.body.clone());
         let asked = TraceRequest { tenant, encoding: Encoding::Protobuf, body };
         let answer = life.handle.ingest(asked).await;
-        match self.plant {
-            Some(Plant::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
+        match self.bug {
+            Some(InjectedBug::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
                 answer.and_then(|_| Err(IngestError::Journal("planted".into())))
             }
-            Some(Plant::AnsweredAnew) if is_repeat => {
+            Some(InjectedBug::AnsweredAnew) if is_repeat => {
                 let possible = sent.possible_answers();
                 answer.map(|_| possible[thread_rng().gen_range(0..possible.len())])
             }

@@ -24,10 +24,10 @@ mod operator;
 pub(crate) use habit::Habit;
 pub(crate) use operator::{Entry, Operator};
 
+use crate::bug::Scenario;
 use crate::cluster::{EdgeNode, Life};
 use crate::invariants::Observed;
 use crate::oracle::Oracle;
-use crate::plant::Course;
 use crate::trace::Trace;
 use crate::traffic;
 use exporter::Exporter;
@@ -59,17 +59,17 @@ impl Clients {
         observed: Observed,
         edges: [EdgeNode; 2],
         memory: Duration,
-        course: Course,
+        scenario: Scenario,
     ) -> Self {
-        let oracle = Oracle::new(course.is_damaged);
+        let oracle = Oracle::new(scenario.is_damaged);
         Clients {
             trace,
             observed,
             edges,
             oracle: RefCell::new(oracle),
-            front: Front::new(course.plant),
-            is_damaged: course.is_damaged,
-            shards: course.shards(),
+            front: Front::new(scenario.bug),
+            is_damaged: scenario.is_damaged,
+            shards: scenario.shards(),
             memory,
             requests: Cell::new(0),
             exporters: RefCell::default(),

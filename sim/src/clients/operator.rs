@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use madsim::rand::seq::{IteratorRandom, SliceRandom};
 use madsim::rand::{Rng, thread_rng};
-use tributary_access::{DirectoryChange, Fingerprint, Key, Role, Scope};
+use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope};
 use tributary_model::Tenant;
-use tributary_raft::MetaCommand;
+use tributary_raft::MetadataCommand;
 
 use crate::cluster::CoreNode;
 
@@ -31,7 +31,7 @@ impl Operator {
         let Some(life) = core.life() else { return false };
         let (entry, exists, change) = self.draw();
         self.promised.borrow_mut().remove(&entry);
-        let command = MetaCommand::ChangeDirectory(change);
+        let command = MetadataCommand::ChangeRegistry(change);
         let answer =
             core.machine.run(async move { life.cluster.groups.change_state(&command).await });
         let is_acknowledged = matches!(answer.await, Some(Ok(())));
@@ -42,13 +42,13 @@ impl Operator {
     }
 
     /// Returns an entry, whether it exists after the change, and the change.
-    fn draw(&self) -> (Entry, bool, DirectoryChange) {
+    fn draw(&self) -> (Entry, bool, RegistryChange) {
         let promised = self.promised.borrow();
         let existing = promised.iter().filter(|(_, exists)| **exists).choose(&mut thread_rng());
         if let Some((entry, _)) = existing.filter(|_| thread_rng().gen_ratio(1, 3)) {
             let change = match entry.clone() {
-                Entry::Tenant(name) => DirectoryChange::DeleteTenant { name },
-                Entry::Key(fingerprint) => DirectoryChange::RevokeKey { fingerprint },
+                Entry::Tenant(name) => RegistryChange::DeleteTenant { name },
+                Entry::Key(fingerprint) => RegistryChange::RevokeKey { fingerprint },
             };
             return (entry.clone(), false, change);
         }
@@ -58,17 +58,13 @@ impl Operator {
             return (
                 Entry::Tenant(name.clone()),
                 true,
-                DirectoryChange::PutTenant { name, spec: Box::default() },
+                RegistryChange::PutTenant { name, spec: Box::default() },
             );
         }
         let role =
             Role::Tenants { tenants: [Tenant::default()].into(), scopes: [Scope::Write].into() };
         let (fingerprint, key) =
             (Fingerprint::of(&name), Key { name, role, created_ms: 0, expires_ms: None });
-        (
-            Entry::Key(fingerprint),
-            true,
-            DirectoryChange::PutKey { fingerprint, key, replace: false },
-        )
+        (Entry::Key(fingerprint), true, RegistryChange::PutKey { fingerprint, key, replace: false })
     }
 }

@@ -13,19 +13,19 @@ use tributary_model::Tenant;
 use tributary_proto::{OtherNodes, ShardId, Shutdown};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
-    Cluster, CoreLinks, CoreOptions, CoreService, LinkedCore, MembershipError, MetaCommand,
+    Cluster, CoreLinks, CoreOptions, CoreService, LinkedCore, MembershipError, MetadataCommand,
     ReplicatedStore, Settings, ShardReader, ShardReads,
 };
 use tributary_rules::{EvaluatorService, Rules};
 use tributary_store::{Options, StoreHandle};
 
-use super::identities::{Authority, core_address};
+use super::identities::{CertificateAuthority, core_address};
 use super::observed_service::ObservedService;
 use super::outage::{Machine, StopSlot};
+use crate::bug::Scenario;
 use crate::clock::SteppingClock;
 use crate::disk::SimDisk;
 use crate::invariants::{self, Observed};
-use crate::plant::Course;
 use crate::udp;
 
 /// The size of a shard's head. It is small, so that a life has many checkpoints.
@@ -36,7 +36,7 @@ const REPLACE_AFTER_MS: u64 = 15_000;
 pub(crate) struct CoreNode {
     pub(crate) machine: Machine,
     pub(crate) name: String,
-    authority: Authority,
+    ca: CertificateAuthority,
     state: Arc<Mutex<CoreState>>,
 }
 
@@ -70,14 +70,14 @@ impl CoreNode {
     pub(crate) fn start(
         number: u8,
         cores: u8,
-        authority: &Authority,
+        ca: &CertificateAuthority,
         observed: Observed,
-        course: Course,
+        scenario: Scenario,
     ) -> Self {
         let peers = (1..=cores).map(|core| core_address(core, false).to_string()).collect();
         let name = format!("core-{number}");
         let state = Arc::new(Mutex::new(CoreState {
-            identity: authority.issue(&format!("core/{name}")),
+            identity: ca.issue(&format!("core/{name}")),
             founds: number == 1,
             life: None,
             is_in_use: number <= cores,
@@ -85,13 +85,13 @@ impl CoreNode {
             has_moved: false,
             needs_restart: false,
         }));
-        let (disk, stop) = (SimDisk::new(course.plant), StopSlot::default());
+        let (disk, stop) = (SimDisk::new(scenario.bug), StopSlot::default());
         let setting = Setting {
             disk: disk.clone(),
             state: state.clone(),
             stop: stop.clone(),
             observed,
-            course,
+            scenario,
             number,
         };
         let world = Handle::current();
@@ -103,7 +103,7 @@ impl CoreNode {
         CoreNode {
             machine: Machine { node: node.build(), disk, stop },
             name,
-            authority: authority.clone(),
+            ca: ca.clone(),
             state,
         }
     }
@@ -112,8 +112,7 @@ impl CoreNode {
     pub(crate) async fn install_anew(&self) {
         self.machine.disk.erase().await;
         let mut state = self.state();
-        (state.identity, state.founds) =
-            (self.authority.issue(&format!("core/{}", self.name)), false);
+        (state.identity, state.founds) = (self.ca.issue(&format!("core/{}", self.name)), false);
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, CoreState> {
@@ -154,7 +153,7 @@ struct Setting {
     state: Arc<Mutex<CoreState>>,
     stop: StopSlot,
     observed: Observed,
-    course: Course,
+    scenario: Scenario,
     number: u8,
 }
 
@@ -177,7 +176,7 @@ impl Setting {
     }
 
     async fn run(&self) -> Result<(), MembershipError> {
-        let Setting { disk, observed, course, number, .. } = self.clone();
+        let Setting { disk, observed, scenario, number, .. } = self.clone();
         let identity = lock(&self.state).identity.clone();
         let _home = DataDir::take(&disk).await.expect("the disk is sound");
         let address = core_address(number, lock(&self.state).has_moved);
@@ -194,7 +193,7 @@ impl Setting {
             core: core.clone(),
             store: Default::default(),
             observed,
-            plant: course.plant,
+            bug: scenario.bug,
         });
         let (sender, stopped) = Shutdown::channel();
         *lock(&self.stop) = Some(sender);
@@ -205,8 +204,10 @@ impl Setting {
             node = core.join(clock.clone()) => node?,
             () = stopped.requested() => return Ok(()),
         };
-        let options =
-            Options { head_bytes: usize::from(course.shards()) * HEAD_BYTES, ..Options::default() };
+        let options = Options {
+            head_bytes: usize::from(scenario.shards()) * HEAD_BYTES,
+            ..Options::default()
+        };
         let (replicated, store) = ReplicatedStore::open(&disk, options, node).await?;
         let cluster = Cluster::new(store.clone(), replicated.groups().clone());
         let running = tokio::spawn(replicated.run(stopped.clone()));
@@ -216,8 +217,8 @@ impl Setting {
         service.store.get_or_init(|| store.clone());
         core.serve(CoreService::new(cluster.clone(), Arc::new(Reader(reader.clone()))));
         let others =
-            course.is_replicated.then(|| ShardReads::new(cluster.clone()) as Arc<dyn OtherNodes>);
-        if let Some(others) = others.clone().filter(|_| course.has_rules) {
+            scenario.is_replicated.then(|| ShardReads::new(cluster.clone()) as Arc<dyn OtherNodes>);
+        if let Some(others) = others.clone().filter(|_| scenario.has_rules) {
             let own_alerts = Some((Tenant::system(), invariants::RULES));
             let rules = Rules::new(
                 cluster.clone(),
@@ -237,7 +238,7 @@ impl Setting {
             cluster.await_drain().await;
             cluster
                 .groups
-                .change_state_eventually(&MetaCommand::JournalSent { id: cluster.node.id })
+                .change_state_eventually(&MetadataCommand::JournalSent { id: cluster.node.id })
                 .await
         };
         tokio::select! {
@@ -252,7 +253,7 @@ impl Setting {
     }
 
     fn options(&self) -> CoreOptions {
-        let replace_after_ms = if self.course.is_changing { REPLACE_AFTER_MS } else { 0 };
+        let replace_after_ms = if self.scenario.is_changing { REPLACE_AFTER_MS } else { 0 };
         let settings = [
             (Settings::MAX_ROUND_TRIP.into(), 100),
             (Settings::REPLACE_AFTER.into(), replace_after_ms),
@@ -265,7 +266,7 @@ impl Setting {
             key: state.identity.key().to_string(),
             founds: state.founds,
             peers: state.peers.clone(),
-            shards: self.course.shards(),
+            shards: self.scenario.shards(),
             settings: Settings(settings.into()),
             entries_kept: *[0, 20, usual.entries_kept].choose(&mut thread_rng()).expect("some"),
             ..usual

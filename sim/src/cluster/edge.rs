@@ -17,11 +17,11 @@ use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 
 use super::identities::edge_ip;
 use super::outage::{Machine, StopSlot};
+use crate::bug::InjectedBug;
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
 use crate::invariants::{self, Observed};
 use crate::oracle::{FUTURE_S, LATENESS_S};
-use crate::plant::Plant;
 use crate::udp;
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
@@ -80,11 +80,11 @@ impl EdgeNode {
         cores: Vec<String>,
         identity: Identity,
         observed: Observed,
-        plant: Option<Plant>,
+        bug: Option<InjectedBug>,
     ) -> Self {
         let clock = SteppingClock::new(thread_rng().gen_range(-2_000..=2_000));
         let setting = Setting {
-            disk: SimDisk::new(plant),
+            disk: SimDisk::new(bug),
             slot: LifeSlot::default(),
             stop: StopSlot::default(),
             identity,

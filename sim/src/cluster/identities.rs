@@ -24,11 +24,11 @@ pub(crate) fn edge_ip(number: u8) -> Ipv4Addr {
 
 /// Issues certificates of an authority of this world's own.
 #[derive(Clone)]
-pub(crate) struct Authority(pki::Authority);
+pub(crate) struct CertificateAuthority(pki::CertificateAuthority);
 
-impl Authority {
+impl CertificateAuthority {
     pub(crate) fn new() -> Self {
-        Authority(pki::Authority::create(now_ms()).expect("makes keys"))
+        CertificateAuthority(pki::CertificateAuthority::create(now_ms()).expect("makes keys"))
     }
 
     /// Makes a new key and its certificate.

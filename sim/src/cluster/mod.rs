@@ -8,5 +8,5 @@ mod outage;
 
 pub(crate) use self::core::{CoreLife, CoreNode};
 pub(crate) use edge::{EdgeNode, GRACE, Life, SEGMENT_BYTES};
-pub(crate) use identities::{Authority, core_address};
+pub(crate) use identities::{CertificateAuthority, core_address};
 pub(crate) use outage::{Machine, Outage};

@@ -14,8 +14,8 @@ use tributary_proto::{
 use tributary_raft::LinkedCore;
 use tributary_store::StoreHandle;
 
+use crate::bug::InjectedBug;
 use crate::invariants::Observed;
-use crate::plant::Plant;
 
 /// The service of production, behind a front that sees all answers.
 pub(super) struct ObservedService {
@@ -23,7 +23,7 @@ pub(super) struct ObservedService {
     /// The core's store, once it is open.
     pub(super) store: OnceLock<StoreHandle>,
     pub(super) observed: Observed,
-    pub(super) plant: Option<Plant>,
+    pub(super) bug: Option<InjectedBug>,
 }
 
 #[async_trait]
@@ -33,7 +33,7 @@ impl LinkService for ObservedService {
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        if self.plant == Some(Plant::WrongAnswer)
+        if self.bug == Some(InjectedBug::WrongAnswer)
             && matches!(request, RequestKind::Hello(_))
             && thread_rng().gen_bool(0.5)
         {
@@ -51,7 +51,8 @@ impl LinkService for ObservedService {
         };
         let mut were_closed = Vec::new();
         for (shard, message) in &messages {
-            if self.plant == Some(Plant::DuplicateApplied) && self.observed.is_counted(message) {
+            if self.bug == Some(InjectedBug::DuplicateApplied) && self.observed.is_counted(message)
+            {
                 self.count_again(*shard, message).await;
             }
             were_closed.push(self.observed.is_closed(*shard, message));
@@ -66,7 +67,7 @@ impl LinkService for ObservedService {
                 AnswerKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
                 other => Err(ProposeError::Unavailable { shard, reason: format!("{other:?}") }),
             };
-            self.observed.judge(shard, &message, were_closed[position], &ack);
+            self.observed.check_answer(shard, &message, were_closed[position], &ack);
         }
         answer
     }

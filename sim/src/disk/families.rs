@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tributary_journal::disk::{Batch, Families, FamilyId, Op, Result, Snapshot};
 
 use super::SimDisk;
-use crate::plant::Plant;
+use crate::bug::InjectedBug;
 
 pub(super) struct SimFamilies {
     memory: Arc<dyn Families>,
@@ -39,8 +39,8 @@ impl SimFamilies {
 impl Families for SimFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
         self.disk.trap.step(&self.dir).await;
-        match self.disk.plant {
-            Some(Plant::WatermarkApart) => self.write_apart(batch).await?,
+        match self.disk.bug {
+            Some(InjectedBug::WatermarkApart) => self.write_apart(batch).await?,
             _ => self.memory.write(batch).await?,
         }
         self.disk.trap.step(&self.dir).await;

@@ -22,7 +22,7 @@ mod trouble;
 pub(crate) use trap::Trap;
 pub(crate) use trouble::Trouble;
 
-use crate::plant::Plant;
+use crate::bug::InjectedBug;
 
 /// The folder of an edge's journal.
 pub(crate) const JOURNAL: &str = "edge/journal";
@@ -34,7 +34,7 @@ pub(crate) struct SimDisk {
     memory: MemoryDisk,
     trap: Trap,
     health: Arc<Mutex<Health>>,
-    plant: Option<Plant>,
+    bug: Option<InjectedBug>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,8 +46,8 @@ enum Health {
 }
 
 impl SimDisk {
-    pub(crate) fn new(plant: Option<Plant>) -> Self {
-        SimDisk { memory: MemoryDisk::new(), trap: Trap::default(), health: Arc::default(), plant }
+    pub(crate) fn new(bug: Option<InjectedBug>) -> Self {
+        SimDisk { memory: MemoryDisk::new(), trap: Trap::default(), health: Arc::default(), bug }
     }
 
     /// Returns the disk for the next start of the node.
@@ -80,7 +80,7 @@ impl SimDisk {
 
     /// Removes what a planted bug loses at each start of the node.
     pub(crate) async fn lie_at_start(&self) -> Result<()> {
-        if self.plant == Some(Plant::FingerprintsForgotten) {
+        if self.bug == Some(InjectedBug::FingerprintsForgotten) {
             self.memory.remove_dir(FINGERPRINTS).await?;
         }
         Ok(())
@@ -99,11 +99,11 @@ impl SimDisk {
 
     /// Whether a file's sync does nothing.
     fn skips_sync(&self, path: &str) -> bool {
-        self.plant == Some(Plant::AckBeforeSync) || self.carries_nothing(path)
+        self.bug == Some(InjectedBug::AckBeforeSync) || self.carries_nothing(path)
     }
 
     fn carries_nothing(&self, path: &str) -> bool {
-        self.plant == Some(Plant::TrimBeforeCarry) && path.starts_with(FINGERPRINTS)
+        self.bug == Some(InjectedBug::TrimBeforeCarry) && path.starts_with(FINGERPRINTS)
     }
 
     /// The power goes: what was not synced is dropped, torn or kept.

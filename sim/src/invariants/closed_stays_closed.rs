@@ -11,7 +11,7 @@ use super::{Observed, Violation, violated};
 
 const NAME: &str = "a closed producer stays closed";
 
-pub(super) fn judge(
+pub(super) fn check(
     was_closed: bool,
     shard: ShardId,
     entry: &ProducerMessage,

@@ -7,7 +7,7 @@ use super::{Violation, violated};
 
 const NAME: &str = "never forked";
 
-pub(super) fn judge(
+pub(super) fn check(
     shard: ShardId,
     entry: &ProducerMessage,
     answer: &Result<Ack, ProposeError>,

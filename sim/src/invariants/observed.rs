@@ -57,7 +57,7 @@ impl Observed {
     ) -> Result<Ack, ProposeError> {
         let was_closed = self.is_closed(shard, &entry);
         let answer = store.propose(shard, entry.clone()).await;
-        self.judge(shard, &entry, was_closed, &answer);
+        self.check_answer(shard, &entry, was_closed, &answer);
         answer
     }
 
@@ -72,7 +72,7 @@ impl Observed {
     }
 
     /// Records and checks an answer. `was_closed`: whether the shard had closed the producer before.
-    pub(crate) fn judge(
+    pub(crate) fn check_answer(
         &self,
         shard: ShardId,
         entry: &ProducerMessage,
@@ -85,11 +85,11 @@ impl Observed {
             brief_answer(answer)
         ));
         let forked =
-            if self.is_damaged { Ok(()) } else { never_forked::judge(shard, entry, answer) };
-        let judged =
-            forked.and_then(|()| closed_stays_closed::judge(was_closed, shard, entry, answer));
+            if self.is_damaged { Ok(()) } else { never_forked::check(shard, entry, answer) };
+        let checked =
+            forked.and_then(|()| closed_stays_closed::check(was_closed, shard, entry, answer));
         let mut inner = self.locked();
-        if let Err(violation) = judged {
+        if let Err(violation) = checked {
             inner.violation.get_or_insert(violation);
         }
         if matches!(answer, Ok(Ack::Applied | Ack::Duplicate)) {
@@ -124,7 +124,7 @@ impl Observed {
 
     /// The first violation that was observed.
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        protocol_is_kept::judge(&self.protocol_errors)?;
+        protocol_is_kept::check(&self.protocol_errors)?;
         self.locked().violation.clone().map_or(Ok(()), Err)
     }
 

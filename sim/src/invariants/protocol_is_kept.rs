@@ -4,6 +4,6 @@ use tributary_link::ProtocolErrors;
 
 use super::{Violation, violated};
 
-pub(super) fn judge(errors: &ProtocolErrors) -> Result<(), Violation> {
+pub(super) fn check(errors: &ProtocolErrors) -> Result<(), Violation> {
     errors.first().map_or(Ok(()), |first| violated("the protocol is kept", first))
 }

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use tributary_query::span_series::SpanSeries;
 
 use super::summary::Summary;
+use crate::bug::Scenario;
 use crate::clock::{SteppingClock, now_ms};
-use crate::cluster::{Authority, CoreNode, Outage};
+use crate::cluster::{CertificateAuthority, CoreNode, Outage};
 use crate::invariants::{self, Observed, Violation};
-use crate::plant::Course;
 use crate::trace::Trace;
 use crate::weather;
 
@@ -25,12 +25,15 @@ const WARM_UP: Duration = Duration::from_secs(24);
 /// How long they get to catch up after the last one.
 const CATCH_UP: Duration = Duration::from_secs(15);
 
-pub(crate) async fn run(course: Course, trace: &Trace, summary: &Summary) -> Result<(), Violation> {
-    let (observed, authority) = (Observed::new(trace.clone(), false), Authority::new());
+pub(crate) async fn run(
+    scenario: Scenario,
+    trace: &Trace,
+    summary: &Summary,
+) -> Result<(), Violation> {
+    let (observed, ca) = (Observed::new(trace.clone(), false), CertificateAuthority::new());
     let count = *[3, 3, 5].choose(&mut thread_rng()).expect("some");
     let cores = Vec::from_iter(
-        (1..=count)
-            .map(|number| CoreNode::start(number, count, &authority, observed.clone(), course)),
+        (1..=count).map(|number| CoreNode::start(number, count, &ca, observed.clone(), scenario)),
     );
     let settles = || {
         invariants::settles(&cores, |status| {

@@ -15,13 +15,15 @@ use tributary_store::{StoreHandle, View};
 
 use super::changes;
 use super::summary::Summary;
+use crate::bug::{InjectedBug, Scenario};
 use crate::clients::{Clients, Habit, Operator};
 use crate::clock::{LONGEST_STEP_S, now_ms};
-use crate::cluster::{Authority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage, core_address};
+use crate::cluster::{
+    CertificateAuthority, CoreNode, EdgeNode, GRACE, Life, Machine, Outage, core_address,
+};
 use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
 use crate::invariants::{self, Counted, Healed, Observed, RECOVERY, Violation};
 use crate::oracle::{Tally, tally_of};
-use crate::plant::{Course, Plant};
 use crate::trace::Trace;
 use crate::weather;
 
@@ -42,8 +44,12 @@ struct World {
     summary: Summary,
 }
 
-pub(crate) async fn run(course: Course, trace: &Trace, summary: &Summary) -> Result<(), Violation> {
-    let world = Rc::new(World::start(course, trace, summary));
+pub(crate) async fn run(
+    scenario: Scenario,
+    trace: &Trace,
+    summary: &Summary,
+) -> Result<(), Violation> {
+    let world = Rc::new(World::start(scenario, trace, summary));
     let verdict = tokio::select! {
         verdict = Box::pin(storm_and_heal(Rc::clone(&world))) => verdict,
         () = changes::restart_replaced_cores(&world.cores, trace) => unreachable!("it never ends"),
@@ -67,7 +73,7 @@ async fn storm_and_heal(world: Rc<World>) -> Result<(), Violation> {
         spawn_local(Rc::clone(&world.clients).send_on_and_on()),
         spawn_local(Rc::clone(&world).step_clocks_on_and_on()),
         spawn_local(Rc::clone(&world).cut_on_and_on()),
-        spawn_local(Rc::clone(&world).change_directory_on_and_on()),
+        spawn_local(Rc::clone(&world).change_registry_on_and_on()),
     ];
     let troubles = (0..2).map(|edge| spawn_local(Rc::clone(&world).trouble_on_and_on(edge)));
     storm.extend(troubles);
@@ -90,34 +96,42 @@ async fn storm_and_heal(world: Rc<World>) -> Result<(), Violation> {
 }
 
 impl World {
-    fn start(course: Course, trace: &Trace, summary: &Summary) -> Self {
-        let observed = Observed::new(trace.clone(), course.is_damaged);
-        let (plant, authority) = (course.plant, Authority::new());
+    fn start(scenario: Scenario, trace: &Trace, summary: &Summary) -> Self {
+        let observed = Observed::new(trace.clone(), scenario.is_damaged);
+        let (bug, ca) = (scenario.bug, CertificateAuthority::new());
         // A bug is planted either in the cores or in the edges.
-        let is_of_core = |plant: &Plant| {
-            matches!(plant, Plant::WatermarkApart | Plant::DuplicateApplied | Plant::WrongAnswer)
+        let is_of_core = |bug: &InjectedBug| {
+            matches!(
+                bug,
+                InjectedBug::WatermarkApart
+                    | InjectedBug::DuplicateApplied
+                    | InjectedBug::WrongAnswer
+            )
         };
-        let of_core = plant.filter(is_of_core);
-        let count =
-            if course.is_replicated { *[3, 5].choose(&mut thread_rng()).expect("some") } else { 1 };
-        let machines = if course.is_changing { changes::MACHINES } else { count };
+        let of_core = bug.filter(is_of_core);
+        let count = if scenario.is_replicated {
+            *[3, 5].choose(&mut thread_rng()).expect("some")
+        } else {
+            1
+        };
+        let machines = if scenario.is_changing { changes::MACHINES } else { count };
         let core = |number| {
             CoreNode::start(
                 number,
                 count,
-                &authority,
+                &ca,
                 observed.clone(),
-                Course { plant: of_core, ..course },
+                Scenario { bug: of_core, ..scenario },
             )
         };
         let cores = (1..=machines).map(core).collect();
         let addresses =
             |has_moved| (1..=machines).map(move |core| core_address(core, has_moved).to_string());
         let addresses: Vec<_> =
-            addresses(false).chain(addresses(true).filter(|_| course.is_changing)).collect();
+            addresses(false).chain(addresses(true).filter(|_| scenario.is_changing)).collect();
         let memory = *MEMORIES.choose(&mut thread_rng()).expect("some");
         let edges = [(1, "north"), (2, "south")].map(|(number, region)| {
-            let identity = authority.issue(&format!("edge/{region}"));
+            let identity = ca.issue(&format!("edge/{region}"));
             EdgeNode::start(
                 region,
                 memory,
@@ -125,15 +139,15 @@ impl World {
                 addresses.clone(),
                 identity,
                 observed.clone(),
-                plant,
+                bug,
             )
         });
-        let clients = Clients::new(trace.clone(), observed.clone(), edges, memory, course);
+        let clients = Clients::new(trace.clone(), observed.clone(), edges, memory, scenario);
         let (trace, summary) = (trace.clone(), summary.clone());
-        let is_damaged = course.is_damaged;
+        let is_damaged = scenario.is_damaged;
         World {
             is_damaged,
-            is_changing: course.is_changing,
+            is_changing: scenario.is_changing,
             trace,
             observed,
             cores,
@@ -192,11 +206,11 @@ impl World {
         self.trace.event(format_args!("{name}: up"));
     }
 
-    async fn change_directory_on_and_on(self: Rc<Self>) {
+    async fn change_registry_on_and_on(self: Rc<Self>) {
         loop {
             pause(1..3_000).await;
             if self.operator.change(&self.cores).await {
-                self.summary.count(|counts| &mut counts.directory_changes);
+                self.summary.count(|counts| &mut counts.registry_changes);
             }
         }
     }
@@ -386,15 +400,15 @@ impl World {
             invariants::closed_refuses_batches(&self.observed, &life.store).await?;
             invariants::promql_agrees(life, &exact, complete_to_ms).await?;
         }
-        let directories = || {
+        let registries = || {
             let of_cores = self
                 .cores
                 .iter()
                 .filter_map(CoreNode::life)
-                .map(|life| life.cluster.node.state().directory.clone());
-            of_cores.chain(lives.iter().map(|life| life.access.directory())).collect()
+                .map(|life| life.cluster.node.state().tenant_registry.clone());
+            of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
-        invariants::directories_agree(directories, self.operator.promised.take()).await?;
+        invariants::registries_agree(registries, self.operator.promised.take()).await?;
         invariants::replicas_are_alike(&stores).await
     }
 

@@ -9,7 +9,7 @@ output "grafana_data_source" {
 }
 
 output "fetch_operator_key" {
-  description = "Shell commands that write ./authority.pem and prepare the shell for `tributary ctl`."
+  description = "Shell commands that write ./ca.pem and prepare the shell for `tributary ctl`."
   value       = module.cores.fetch_operator_key
 }
 

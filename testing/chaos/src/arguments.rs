@@ -19,7 +19,7 @@ pub(crate) enum Task {
     /// Rounds of load and fault, with comparisons; fails on any difference
     Run(RunArguments),
     /// Bugs on purpose, each of which must be found
-    Plants(PlantsArguments),
+    InjectedBugs(InjectedBugsArguments),
     /// The memory limit under hostile clients, and what they cost a healthy one
     Abuse(AbuseArguments),
     /// Those clients, in a process of their own
@@ -42,7 +42,7 @@ pub(crate) struct RunArguments {
 }
 
 #[derive(Args)]
-pub(crate) struct PlantsArguments {
+pub(crate) struct InjectedBugsArguments {
     /// Rounds in which each must be found
     #[arg(long, default_value_t = 60)]
     pub(crate) rounds: u64,
@@ -137,7 +137,7 @@ pub(crate) struct Setup {
     pub(crate) json: Option<PathBuf>,
 }
 
-/// The options of `run` and `plants`.
+/// The options of `run` and `injected_bugs`.
 #[derive(Args)]
 pub(crate) struct Common {
     /// Rounds between two comparisons
@@ -152,7 +152,7 @@ pub(crate) struct Common {
     pub(crate) setup: Setup,
 }
 
-impl PlantsArguments {
+impl InjectedBugsArguments {
     pub(crate) fn options(&self, mode: Mode) -> Options {
         Options {
             at_least_once: self.at_least_once,
@@ -176,7 +176,7 @@ impl Common {
             clients: self.clients,
             at_least_once: false,
             tearing: self.tear.unwrap_or(Tear::All),
-            plant: None,
+            bug: None,
         }
     }
 }

@@ -17,11 +17,11 @@
 pub mod abuse;
 mod disk;
 mod http_link;
-mod judge;
+pub mod injected_bugs;
 mod load;
 pub mod options;
+mod oracle;
 mod place;
-pub mod plants;
 pub mod report;
 pub mod rounds;
 mod server;

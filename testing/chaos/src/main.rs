@@ -1,4 +1,4 @@
-//! `tributary-chaos run`, `tributary-chaos plants` and `tributary-chaos abuse`.
+//! `tributary-chaos run`, `tributary-chaos injected_bugs` and `tributary-chaos abuse`.
 
 mod arguments;
 
@@ -11,12 +11,14 @@ use clap::Parser;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 use tributary_chaos::abuse;
+use tributary_chaos::injected_bugs::{self, Injected};
 use tributary_chaos::options::{Mode, Options};
-use tributary_chaos::plants::{self, Planted};
 use tributary_chaos::report::{Report, summary};
 use tributary_chaos::rounds;
 
-use crate::arguments::{AbuseArguments, Arguments, Common, PlantsArguments, RunArguments, Task};
+use crate::arguments::{
+    AbuseArguments, Arguments, Common, InjectedBugsArguments, RunArguments, Task,
+};
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
@@ -24,7 +26,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let ended = runtime.block_on(until_a_signal(async {
         match arguments.task {
             Task::Run(task) => run(&task).await,
-            Task::Plants(task) => run_plants(&task).await,
+            Task::InjectedBugs(task) => run_injected_bugs(&task).await,
             Task::Abuse(task) => run_abuse(&task).await,
             Task::Crowd(task) => abuse::join(task.options()).await.map(|()| true),
         }
@@ -75,16 +77,18 @@ async fn run(task: &RunArguments) -> anyhow::Result<bool> {
     Ok(reports.iter().all(Report::is_sound))
 }
 
-async fn run_plants(task: &PlantsArguments) -> anyhow::Result<bool> {
+async fn run_injected_bugs(task: &InjectedBugsArguments) -> anyhow::Result<bool> {
     let common = &task.common;
-    let chosen: Vec<&Planted> = plants::ALL
+    let chosen: Vec<&Injected> = injected_bugs::ALL
         .iter()
-        .filter(|planted| task.only.is_empty() || task.only.iter().any(|name| name == planted.name))
+        .filter(|injected| {
+            task.only.is_empty() || task.only.iter().any(|name| name == injected.name)
+        })
         .collect();
     anyhow::ensure!(!chosen.is_empty(), "no plant is named so: {}", task.only.join(", "));
     let mut lines = Vec::new();
     let mut is_good = true;
-    let mut modes: Vec<Mode> = chosen.iter().map(|planted| planted.mode).collect();
+    let mut modes: Vec<Mode> = chosen.iter().map(|injected| injected.mode).collect();
     modes.dedup();
     for mode in Mode::ALL.into_iter().filter(|mode| modes.contains(mode)) {
         let options = task.options(mode);
@@ -99,15 +103,15 @@ async fn run_plants(task: &PlantsArguments) -> anyhow::Result<bool> {
             println!("{report}");
         }
     }
-    for planted in chosen {
-        println!("planted: {}", planted.name);
-        let options = task.options(planted.mode);
+    for injected in chosen {
+        println!("planted: {}", injected.name);
+        let options = task.options(injected.mode);
         let report =
-            in_folder(common, planted.name, async |dir| planted.run(&options, dir).await).await?;
+            in_folder(common, injected.name, async |dir| injected.run(&options, dir).await).await?;
         is_good &= !report.is_sound();
         let verdict = if report.is_sound() { "**NOT CAUGHT**" } else { "caught" };
-        let mode = planted.mode.name();
-        lines.push(format!("| {} | {mode} | {verdict} | {} |", planted.name, report.findings()));
+        let mode = injected.mode.name();
+        lines.push(format!("| {} | {mode} | {verdict} | {} |", injected.name, report.findings()));
         println!("{report}");
     }
     println!("| plant | mode | verdict | {} |", Report::FINDINGS);

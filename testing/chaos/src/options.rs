@@ -44,7 +44,7 @@ pub enum Tear {
 
 /// A bug on purpose, which the judge has to find.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Plant {
+pub enum InjectedBug {
     /// The disk ignores syncs of the journal.
     SyncSkipped,
     /// The disk ignores syncs of folders.
@@ -68,5 +68,5 @@ pub struct Options {
     /// without an answer may. Clients do not hang up then, so that few tries have no answer.
     pub at_least_once: bool,
     pub tearing: Tear,
-    pub plant: Option<Plant>,
+    pub bug: Option<InjectedBug>,
 }

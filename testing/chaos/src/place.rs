@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::disk::Disk;
-use crate::options::{Mode, Options, Plant, Tear};
+use crate::options::{InjectedBug, Mode, Options, Tear};
 use crate::tmpfs::Tmpfs;
 
 /// The shards' databases set room aside: 4 MiB each, and as much again while they roll over.
@@ -32,9 +32,9 @@ impl Place {
                 disk.power().faults(|faults| {
                     faults.sync_latency = std::time::Duration::from_millis(3);
                     faults.tear_only = (options.tearing == Tear::Journal).then_some(LOGS);
-                    match options.plant {
-                        Some(Plant::SyncSkipped) => faults.ignore_sync = Some("journal/"),
-                        Some(Plant::FolderNotSynced) => faults.ignore_folder_sync = true,
+                    match options.bug {
+                        Some(InjectedBug::SyncSkipped) => faults.ignore_sync = Some("journal/"),
+                        Some(InjectedBug::FolderNotSynced) => faults.ignore_folder_sync = true,
                         _ => {}
                     }
                 });

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::disk;
-use crate::judge::Verdict;
 use crate::load;
+use crate::oracle::Verdict;
 
 const SHOWN_DIFFERENCES: usize = 20;
 

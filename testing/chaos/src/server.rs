@@ -21,7 +21,7 @@ const STANDARD_PORTS: [u16; 6] = [4317, 4318, 9090, 8428, 8888, 13133];
 const READY_LIMIT: Duration = Duration::from_secs(60);
 const SCRAPE_LIMIT: Duration = Duration::from_millis(500);
 /// The variable by which a build with planted bugs is told which to have.
-const PLANT_VARIABLE: &str = "TRIBUTARY_PLANT";
+const BUG_VARIABLE: &str = "TRIBUTARY_INJECTED_BUG";
 const LOG_TAIL_LINES: usize = 12;
 
 /// The product did not get ready.
@@ -38,7 +38,7 @@ pub(crate) struct Server {
     data: PathBuf,
     log: PathBuf,
     offset: u16,
-    plant: Option<String>,
+    bug: Option<String>,
     config: Option<PathBuf>,
     running: Option<Running>,
     pub(crate) lives: u64,
@@ -57,11 +57,11 @@ impl Server {
         binary: PathBuf,
         data: PathBuf,
         log: PathBuf,
-        plant: Option<String>,
+        bug: Option<String>,
     ) -> anyhow::Result<Server> {
         // Not by the seed: two runs of one seed may go side by side.
         let offset = free_offset(&mut rand::thread_rng())?;
-        Ok(Server { binary, data, log, offset, plant, config: None, running: None, lives: 0 })
+        Ok(Server { binary, data, log, offset, bug, config: None, running: None, lives: 0 })
     }
 
     /// Runs it by a configuration file.
@@ -101,9 +101,9 @@ impl Server {
             command.arg("--config").arg(config);
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).kill_on_drop(true);
-        match &self.plant {
-            Some(plant) => command.env(PLANT_VARIABLE, plant),
-            None => command.env_remove(PLANT_VARIABLE),
+        match &self.bug {
+            Some(bug) => command.env(BUG_VARIABLE, bug),
+            None => command.env_remove(BUG_VARIABLE),
         };
         let name = self.binary.display();
         let mut child = command.spawn().with_context(|| {
@@ -145,11 +145,11 @@ impl Server {
     }
 
     /// A product that has no such bug, and one that refuses its name, must not pass for one that has it.
-    pub(crate) fn check_plant(&self) -> anyhow::Result<()> {
-        let Some(plant) = &self.plant else { return Ok(()) };
+    pub(crate) fn check_bug(&self) -> anyhow::Result<()> {
+        let Some(bug) = &self.bug else { return Ok(()) };
         let log = std::fs::read_to_string(&self.log)?;
-        let is_told = log.contains(&format!("plant={plant}"));
-        anyhow::ensure!(is_told, "{} has no bug {plant}", self.binary.display());
+        let is_told = log.contains(&format!("bug={bug}"));
+        anyhow::ensure!(is_told, "{} has no bug {bug}", self.binary.display());
         Ok(())
     }
 

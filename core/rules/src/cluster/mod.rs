@@ -12,7 +12,9 @@ use thiserror::Error;
 use tracing::error;
 use tributary_model::{Layout, Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
-use tributary_raft::{ChangeError, Cluster, DocumentChanges, Documents, MetaCommand, RuleChange};
+use tributary_raft::{
+    ChangeError, Cluster, DocumentChanges, Documents, MetadataCommand, RuleChange,
+};
 
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
@@ -123,7 +125,7 @@ impl Rules {
     }
 
     pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
-        self.cluster.groups.change_state(&MetaCommand::Barrier).await?;
+        self.cluster.groups.change_state(&MetadataCommand::Barrier).await?;
         for name in names {
             check_name(name)?;
             if !self.cluster.node.state().rules.files.contains_key(&Kind::File.key(tenant, name)) {
@@ -239,7 +241,7 @@ impl Rules {
         from_ms: i64,
         to_ms: i64,
     ) -> Result<Backfill, RulesError> {
-        self.cluster.groups.change_state(&MetaCommand::Barrier).await?;
+        self.cluster.groups.change_state(&MetadataCommand::Barrier).await?;
         let (catalogue, ordered_ms) = (self.catalogue(), self.clock.now_ms());
         if !catalogue
             .groups
@@ -272,8 +274,9 @@ impl Rules {
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
         let state = self.cluster.node.state();
-        let tenants =
-            BTreeSet::from_iter(state.directory.tenants.keys().cloned().chain([Tenant::default()]));
+        let tenants = BTreeSet::from_iter(
+            state.tenant_registry.tenants.keys().cloned().chain([Tenant::default()]),
+        );
         let tenants = tenants
             .into_iter()
             .chain(Kind::File.all(&state.rules.files).map(|(tenant, ..)| tenant));
@@ -331,7 +334,7 @@ impl Rules {
     }
 
     async fn change(&self, change: RuleChange) -> Result<(), RulesError> {
-        Ok(self.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await?)
+        Ok(self.cluster.groups.change_state(&MetadataCommand::ChangeRules(change)).await?)
     }
 }
 

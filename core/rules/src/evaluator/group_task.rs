@@ -165,8 +165,9 @@ impl GroupTask {
         self.publish(is_current);
         if is_current {
             let cluster = self.context.rules.cluster.node.state();
-            let is_tenant =
-                |name: &str| cluster.directory.tenants.keys().any(|tenant| tenant.as_str() == name);
+            let is_tenant = |name: &str| {
+                cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
+            };
             let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
             self.context.notifier.notify(&self.context.role, due);
         }

@@ -58,7 +58,7 @@ impl EvaluatorService {
         let EvaluatorService { rules, source, notifier, metrics } = self;
         let cluster = &rules.cluster;
         loop {
-            if cluster.groups.leads_state()
+            if cluster.groups.leads_metadata()
                 && let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await
             {
                 info!("this core evaluates the rules");
@@ -71,7 +71,7 @@ impl EvaluatorService {
                     metrics.clone(),
                 );
                 let mut tasks = Tasks { context: Arc::new(context), running: BTreeMap::new() };
-                while cluster.groups.leads_state() && !role.has_ended() {
+                while cluster.groups.leads_metadata() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
                 }

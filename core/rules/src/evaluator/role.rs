@@ -10,7 +10,7 @@ use tributary_model::{
     GroupTable, Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant, WindowDeltas,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetaCommand, RuleChange};
+use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetadataCommand, RuleChange};
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -47,7 +47,7 @@ impl Role {
         let evaluator = Evaluator { core: cluster.node.id, epoch };
         cluster
             .groups
-            .change_state(&MetaCommand::ChangeRules(RuleChange::Claim(evaluator)))
+            .change_state(&MetadataCommand::ChangeRules(RuleChange::Claim(evaluator)))
             .await
             .ok()?;
         let (has_ended, confirmed, unsaved, turn) = Default::default();
@@ -186,7 +186,7 @@ impl Role {
 
     async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {
         let (began, mut has_ended) = (Instant::now(), self.0.has_ended.subscribe());
-        let command = MetaCommand::ChangeRules(RuleChange::PutStates {
+        let command = MetadataCommand::ChangeRules(RuleChange::PutStates {
             evaluator: Some(self.0.evaluator),
             states,
         });

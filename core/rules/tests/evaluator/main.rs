@@ -4,7 +4,7 @@ mod world;
 
 use tributary_model::{DeltaSet, Naming, Tenant};
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::{MetaCommand, RuleChange};
+use tributary_raft::{MetadataCommand, RuleChange};
 use tributary_rules::{RuleFilter, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
@@ -175,7 +175,7 @@ async fn late_edge_resolves_no_alert_and_a_backfill_repairs_the_values() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn edge_that_stays_away_holds_alerts_for_fifteen_minutes() {
+async fn edge_that_stays_down_holds_alerts_for_fifteen_minutes() {
     let mut world = World::with(&rules_of_failures()).await;
     run_with_cut(&mut world, 100..i64::MAX, 1100).await;
     assert_eq!(world.notified().last().map(|(_, ended, _)| *ended), Some(Some(1000)));
@@ -260,7 +260,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     world.stop_evaluator();
     let book = world.cluster.node.state().rules.clone();
     let change = async |change| {
-        world.cluster.groups.change_state(&MetaCommand::ChangeRules(change)).await.unwrap();
+        world.cluster.groups.change_state(&MetadataCommand::ChangeRules(change)).await.unwrap();
     };
     let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
     change(RuleChange::PutStates { evaluator: None, states }).await;

@@ -11,7 +11,7 @@ use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, EXPECT, RETRY_AFTER, WW
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
-use tributary_journal::plants::{self, Plant};
+use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::{Encoding, Tenant};
 
 use crate::receivers::body::{Body, Coding, DecodedBody};
@@ -43,7 +43,7 @@ pub(crate) async fn answer_http1(
     let encoding = encoding_of(&head.headers);
     let answered = catch_panic(async {
         let received = receive(service, &head, encoding, &mut body).await?;
-        if plants::is(Plant::CancelledRequestDropped) {
+        if injected_bugs::is(InjectedBug::CancelledRequestDropped) {
             return received.export(service).await;
         }
         let service = service.clone();

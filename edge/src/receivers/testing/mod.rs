@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::transport::Channel;
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, Shutdown};
@@ -131,7 +131,7 @@ impl Rig {
     }
 
     async fn open(options: Options, edge_options: EdgeOptions, hook: Hook) -> Self {
-        edge_options.access.offer(&Directory::first().into());
+        edge_options.access.offer(&TenantRegistry::first().into());
         let disk = MemoryDisk::new();
         let (store, shards) = ReplicatedStore::open_alone(
             &disk,

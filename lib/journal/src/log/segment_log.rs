@@ -12,7 +12,7 @@ use super::recover::{Recovered, recover};
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::{Index, LogError, LogReader, Options, Result};
 use crate::disk::{File, Files};
-use crate::plants::{self, Plant};
+use crate::injected_bugs::{self, InjectedBug};
 
 pub struct SegmentLog {
     files: Arc<dyn Files>,
@@ -177,7 +177,10 @@ impl SegmentLog {
         let file = Arc::clone(&target.file);
         self.unconfirmed = Some(UnconfirmedWrite { file: Arc::clone(&file), len: target.len });
         let mut written = file.append_sync(bytes).await;
-        if plants::is(Plant::FailedSyncRetried) && file.len() == end && written.is_err() {
+        if injected_bugs::is(InjectedBug::FailedSyncRetried)
+            && file.len() == end
+            && written.is_err()
+        {
             written = file.sync().await;
         }
         if target.is_new && written.is_ok() {

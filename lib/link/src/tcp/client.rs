@@ -22,16 +22,15 @@ use tributary_access::Fingerprint;
 use super::server::Alpn;
 use crate::tls::provider;
 
-/// Makes the handshake with a node that has a certificate of the `authority` for `server_name`. Errors say what is wrong.
+/// Makes the handshake with a node that has a certificate of the `ca` for `server_name`. Errors say what is wrong.
 pub async fn connect(
     stream: TcpStream,
-    authority: Fingerprint,
+    ca: Fingerprint,
     server_name: &'static str,
     alpn: Alpn,
 ) -> io::Result<TlsStream<TcpStream>> {
     let provider = provider();
-    let verifier =
-        PinnedAuthority { authority, algorithms: provider.signature_verification_algorithms };
+    let verifier = PinnedCa { ca, algorithms: provider.signature_verification_algorithms };
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(io::Error::other)?
@@ -62,12 +61,12 @@ fn explain(error: io::Error) -> io::Error {
 }
 
 #[derive(Debug)]
-struct PinnedAuthority {
-    authority: Fingerprint,
+struct PinnedCa {
+    ca: Fingerprint,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for PinnedAuthority {
+impl ServerCertVerifier for PinnedCa {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -76,9 +75,9 @@ impl ServerCertVerifier for PinnedAuthority {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let authority = others.iter().find(|other| Fingerprint::of(other) == self.authority);
+        let ca = others.iter().find(|other| Fingerprint::of(other) == self.ca);
         let mut roots = RootCertStore::empty();
-        roots.add(authority.ok_or(CertificateError::UnknownIssuer)?.clone())?;
+        roots.add(ca.ok_or(CertificateError::UnknownIssuer)?.clone())?;
         let own = ParsedCertificate::try_from(own)?;
         verify_server_cert_signed_by_trust_anchor(&own, &roots, &[], now, self.algorithms.all)?;
         verify_server_name(&own, server_name)?;

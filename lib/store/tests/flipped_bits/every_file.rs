@@ -10,9 +10,9 @@ use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 use tributary_proto::{ProducerMessage, Seq};
 
+use crate::check::check;
 use crate::copy;
 use crate::fixture::{PARTITION_MS, Running, Told, tables};
-use crate::judge::judge;
 use crate::support::producer;
 
 const GROUPS: u16 = 40;
@@ -50,7 +50,7 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
                     seen.not_opened += 1;
                 }
                 Ok(running) => {
-                    let answers = judge(&running, &told, PARTITION_MS + 90_000).await;
+                    let answers = check(&running, &told, PARTITION_MS + 90_000).await;
                     let answers = answers.unwrap_or_else(|error| panic!("{what}: {error}"));
                     *if answers { &mut seen.as_it_was } else { &mut seen.failed_later } += 1;
                     running.end().await;

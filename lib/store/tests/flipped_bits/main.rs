@@ -2,9 +2,9 @@
 
 #![cfg(feature = "rocksdb")]
 
+mod check;
 mod every_file;
 mod fixture;
-mod judge;
 mod one_of_many;
 #[path = "../support/mod.rs"]
 mod support;

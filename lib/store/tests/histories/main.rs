@@ -34,17 +34,17 @@ mod support;
 mod tally;
 mod wire;
 
-use many::{Course, Kind, histories, judge};
+use many::{Kind, Scenario, check, histories};
 
 #[test]
-fn every_answer_is_the_judges() {
-    let tally = judge(Course::Alone, Kind::Memory, histories(Kind::Memory));
+fn every_answer_is_the_oracles() {
+    let tally = check(Scenario::Alone, Kind::Memory, histories(Kind::Memory));
     assert_eq!(tally.too_rare(), Vec::<&str>::new(), "too little happened: {tally}");
 }
 
 #[test]
 fn two_stores_that_are_fed_alike_answer_alike() {
-    judge(Course::Pair, Kind::Memory, histories(Kind::Memory).div_ceil(10));
+    check(Scenario::Pair, Kind::Memory, histories(Kind::Memory).div_ceil(10));
 }
 
 #[test]
@@ -53,7 +53,8 @@ fn a_seed_tells_one_story() {
     for seed in 1..4 {
         let [one, other] = [(); 2].map(|()| {
             let history = history::History::draw(seed, &names);
-            let tally = many::one(&history, Course::Alone, Kind::Memory, &names).expect("it holds");
+            let tally =
+                many::one(&history, Scenario::Alone, Kind::Memory, &names).expect("it holds");
             (history.to_string(), tally.to_string())
         });
         assert_eq!(one, other);
@@ -65,12 +66,12 @@ mod rocksdb {
     use super::*;
 
     #[test]
-    fn every_answer_is_the_judges() {
-        judge(Course::Alone, Kind::RocksDb, histories(Kind::RocksDb));
+    fn every_answer_is_the_oracles() {
+        check(Scenario::Alone, Kind::RocksDb, histories(Kind::RocksDb));
     }
 
     #[test]
     fn a_store_in_memory_and_one_on_rocksdb_answer_alike() {
-        judge(Course::Pair, Kind::RocksDb, histories(Kind::RocksDb).div_ceil(2));
+        check(Scenario::Pair, Kind::RocksDb, histories(Kind::RocksDb).div_ceil(2));
     }
 }

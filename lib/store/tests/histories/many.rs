@@ -22,7 +22,7 @@ const ON_ROCKSDB: u64 = 4;
 const LONGEST_LABELS_EVERY: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Course {
+pub(crate) enum Scenario {
     /// Judged after each step.
     Alone,
     /// Two stores that are fed alike.
@@ -50,12 +50,12 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text:?} is not a number")))
 }
 
-pub(crate) fn judge(course: Course, kind: Kind, histories: u64) -> Tally {
+pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
     let first = number("SEED").unwrap_or(1);
-    println!("{course:?} on {kind:?}: seeds {first} to {}", first + histories - 1);
+    println!("{scenario:?} on {kind:?}: seeds {first} to {}", first + histories - 1);
     let (began, names) = (Instant::now(), Names::new());
     let seeds = Seeds { next: AtomicU64::new(first), end: AtomicU64::new(first + histories) };
-    let work = || work(&seeds, |history| one(history, course, kind, &names));
+    let work = || work(&seeds, |history| one(history, scenario, kind, &names));
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let (tally, failed) = thread::scope(|scope| {
         let working: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
@@ -71,10 +71,10 @@ pub(crate) fn judge(course: Course, kind: Kind, histories: u64) -> Tally {
         let seed = history.seed;
         println!("seed {seed} fails, the {}. of them: {wrong}", seed - first + 1);
         let (history, wrong) =
-            shrink(history, wrong, 400, |shorter| one(shorter, course, kind, &names).err());
+            shrink(history, wrong, 400, |shorter| one(shorter, scenario, kind, &names).err());
         panic!("{history}{wrong}\nagain, all of it: make histories HISTORIES=1 SEED={seed}");
     }
-    println!("{course:?} on {kind:?}: {tally}, {:.1?}", began.elapsed());
+    println!("{scenario:?} on {kind:?}: {tally}, {:.1?}", began.elapsed());
     tally
 }
 
@@ -91,7 +91,7 @@ struct Failed {
 
 fn work(
     seeds: &Seeds,
-    judge: impl Fn(&History) -> Result<Tally, String>,
+    check: impl Fn(&History) -> Result<Tally, String>,
 ) -> (Tally, Option<Failed>) {
     let (mut sum, names) = (Tally::default(), Names::new());
     loop {
@@ -100,7 +100,7 @@ fn work(
             return (sum, None);
         }
         let history = History::draw(seed, &names);
-        match judge(&history) {
+        match check(&history) {
             Ok(tally) => sum += tally,
             Err(wrong) => {
                 seeds.end.store(0, Ordering::Relaxed);
@@ -112,7 +112,7 @@ fn work(
 
 pub(crate) fn one(
     history: &History,
-    course: Course,
+    scenario: Scenario,
     kind: Kind,
     names: &Names,
 ) -> Result<Tally, String> {
@@ -123,18 +123,18 @@ pub(crate) fn one(
     let is_paused = matches!(kind, Kind::Memory);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().start_paused(is_paused).build().expect("a runtime");
-    let judged = catch_unwind(AssertUnwindSafe(|| {
+    let checked = catch_unwind(AssertUnwindSafe(|| {
         let ground = match kind {
             Kind::Memory => Ground::Memory(MemoryDisk::new()),
             #[cfg(feature = "rocksdb")]
             Kind::RocksDb => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
         };
-        match course {
-            Course::Alone => runtime.block_on(run::run(history, ground, names)),
-            Course::Pair => runtime.block_on(pair::run(history, ground, names)),
+        match scenario {
+            Scenario::Alone => runtime.block_on(run::run(history, ground, names)),
+            Scenario::Pair => runtime.block_on(pair::run(history, ground, names)),
         }
     }));
-    judged.unwrap_or_else(|panic| {
+    checked.unwrap_or_else(|panic| {
         let said = panic.downcast_ref::<String>().cloned();
         let said = said.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
         Err(format!("it panicked: {}", said.unwrap_or_default()))

@@ -75,11 +75,11 @@ pub(crate) async fn run(history: &History, ground: Ground, names: &Names) -> Res
     };
     for (number, drawn) in (1..).zip(&history.steps) {
         let mut rng = StdRng::seed_from_u64(drawn.dice);
-        let judged = async {
+        let checked = async {
             run.step(&drawn.step, &mut rng).await?;
             run.check(&mut rng, number % EVERYTHING == 0).await
         };
-        judged.await.map_err(|wrong| format!("step {number}: {wrong}"))?;
+        checked.await.map_err(|wrong| format!("step {number}: {wrong}"))?;
     }
     run.finish(history.seed).await.map_err(|wrong| format!("at the end: {wrong}"))?;
     run.tally.histories = 1;
@@ -175,7 +175,7 @@ impl Run<'_> {
         };
         let sending = send(subject, edges, names, said, pace, is_careful, &progress);
         let (answered, glimpses) = futures::join!(sending, watching);
-        judge_glimpses(&glimpses, &answered, &states, self.names, &mut self.tally)?;
+        check_glimpses(&glimpses, &answered, &states, self.names, &mut self.tally)?;
         self.believe(&answered)
     }
 
@@ -411,7 +411,7 @@ impl Run<'_> {
 
 /// What was told meanwhile is told by a state on the way, none earlier than the one before, and with
 /// everything that had been answered.
-fn judge_glimpses(
+fn check_glimpses(
     glimpses: &[Glimpse],
     answered: &[Answered],
     states: &[State],

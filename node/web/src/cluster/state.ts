@@ -6,7 +6,7 @@ export interface Core {
   zone: string;
   release: string;
   shards: number;
-  leads: number;
+  leaderships: number;
   round_trips_ms: Record<string, number>;
   leaving: string | null;
   problem: string | null;

@@ -45,7 +45,7 @@ export function Cores({ cores, shards }: ClusterState) {
           ["Release", (core) => core.release || "–", "wide-only"],
           ["Longest round trip", roundTrip, "number wide-only"],
           ["Replicas", (core) => core.shards, "number"],
-          ["Leads", (core) => core.leads, "number"],
+          ["Leads", (core) => core.leaderships, "number"],
         ]}
       />
       <details>

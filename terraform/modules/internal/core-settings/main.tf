@@ -54,7 +54,7 @@ output "grafana_data_source" {
           tlsAuthWithCACert: true
         secureJsonData:
           httpHeaderValue1: $TRIBUTARY_KEY
-          tlsCACert: $__file{/etc/grafana/tributary-authority.pem}
+          tlsCACert: $__file{/etc/grafana/tributary-ca.pem}
   YAML
 }
 
@@ -62,9 +62,9 @@ output "grafana_data_source" {
 output "fetch_operator_key" {
   value = <<-SHELL
     tributary_secret=$(${var.read_operator_key}) &&
-      printf %s "$tributary_secret" | jq -er .authority > authority.pem &&
+      printf %s "$tributary_secret" | jq -er .ca > ca.pem &&
       TRIBUTARY_KEY=$(printf %s "$tributary_secret" | jq -er .key) &&
-      export TRIBUTARY_KEY TRIBUTARY_CA="$PWD/authority.pem" TRIBUTARY_ADDRESS=${local.join[0]} &&
+      export TRIBUTARY_KEY TRIBUTARY_CA="$PWD/ca.pem" TRIBUTARY_ADDRESS=${local.join[0]} &&
       unset tributary_secret
   SHELL
 }

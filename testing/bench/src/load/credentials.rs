@@ -29,9 +29,9 @@ impl Credentials {
         let authorizations =
             keys.iter().flat_map(|keys| keys.lines()).map(|key| format!("Bearer {key}").parse());
         let mut tls = None;
-        if let Some(file) = &options.authority {
+        if let Some(file) = &options.ca {
             let mut roots = RootCertStore::empty();
-            roots.add(CertificateDer::from_pem_file(file).context("cannot read --authority")?)?;
+            roots.add(CertificateDer::from_pem_file(file).context("cannot read --ca")?)?;
             #[expect(deprecated, reason = "the nodes use the same provider")]
             let provider = rustls::crypto::ring::default_provider();
             let mut config = ClientConfig::builder_with_provider(provider.into())

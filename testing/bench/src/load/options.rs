@@ -22,7 +22,7 @@ pub struct Options {
     pub keys: Option<PathBuf>,
     /// Speaks gRPC over TLS, and trusts the certificate in this file
     #[arg(long, value_name = "FILE", conflicts_with = "protocol")]
-    pub authority: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// How long new requests are sent; then those in flight are awaited
     #[arg(long, default_value_t = 10.0)]
     pub seconds: f64,

@@ -11,7 +11,7 @@ use super::latency::{Latency, median};
 use super::options::{Kind, Options};
 use super::process::Memory;
 use super::rounds::Half;
-use crate::judge::Verdict;
+use crate::oracle::Verdict;
 
 /// The latency of the healthy client that is always acceptable under abuse.
 const ALLOWED_P99: Duration = Duration::from_millis(50);

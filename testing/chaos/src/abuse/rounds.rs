@@ -11,8 +11,8 @@ use super::latency::Latency;
 use super::options::{Kind, Options};
 use super::process::{Memory, Process, Watch, allow_open_files};
 use super::report::Report;
-use crate::judge::{Bounds, Judge};
 use crate::load::Groups;
+use crate::oracle::{Bounds, Oracle};
 use crate::server::Server;
 
 /// Until caches are warm and the first windows are flushed.
@@ -79,9 +79,9 @@ async fn measure(options: &Options, server: &Server) -> anyhow::Result<Report> {
     let seen = stage.healthy.stop().await?;
     let tally = seen.tally.clone();
     report.healthy = seen;
-    let judge = Judge::new(server.api_port(), groups);
+    let oracle = Oracle::new(server.api_port(), groups);
     let bounds = Bounds { least: tally.clone(), most: tally };
-    report.verdict = judge.judge(&bounds).await.context("asking the product")?;
+    report.verdict = oracle.oracle(&bounds).await.context("asking the product")?;
     report.peak_with_queries = edge.memory()?.peak;
     Ok(report)
 }

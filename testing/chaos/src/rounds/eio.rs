@@ -7,7 +7,7 @@ use rand::Rng;
 
 use super::{Run, power};
 use crate::disk::Failing;
-use crate::judge;
+use crate::oracle;
 
 pub(super) const JOURNAL: &str = "journal/";
 pub(super) const SHARDS: &str = "shards/";
@@ -30,7 +30,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     set(run, wrong)?;
     if wrong.within != JOURNAL {
         // They sync when windows are flushed.
-        tokio::time::sleep(judge::until_flush()).await;
+        tokio::time::sleep(oracle::until_flush()).await;
         run.pause(20, 400).await;
         set(run, Wrong::default())?;
         run.crew = Some(load.stop().await?);

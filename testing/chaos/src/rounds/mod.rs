@@ -21,9 +21,9 @@ use anyhow::Context;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::judge::{self, Bounds, Judge};
 use crate::load::{Crew, Groups};
-use crate::options::{Mode, Options, Plant};
+use crate::options::{InjectedBug, Mode, Options};
+use crate::oracle::{self, Bounds, Oracle};
 use crate::place::Place;
 use crate::report::Report;
 use crate::server::Server;
@@ -54,7 +54,7 @@ struct Run {
     server: Server,
     place: Place,
     crew: Option<Crew>,
-    judge: Judge,
+    oracle: Oracle,
     rng: StdRng,
     at_least_once: bool,
     /// What this life of the product recognized, when it was asked last.
@@ -67,19 +67,19 @@ impl Run {
         let mut rng = StdRng::seed_from_u64(options.seed ^ options.mode as u64);
         let groups = Groups::new(&format!("chaos-{}-{:08x}", options.seed, rand::random::<u32>()));
         let place = Place::make(options, dir, rng.r#gen())?;
-        let plant = match options.plant {
-            Some(Plant::InProduct(name)) => Some(name.to_owned()),
+        let bug = match options.bug {
+            Some(InjectedBug::InProduct(name)) => Some(name.to_owned()),
             _ => None,
         };
         let (binary, log) = (options.binary.clone(), dir.join("server.log"));
         let config = dir.join("config.yaml");
         std::fs::write(&config, CONFIGURATION)?;
-        let server = Server::new(binary, place.data(), log, plant)?.with_config(config);
+        let server = Server::new(binary, place.data(), log, bug)?.with_config(config);
         let crew = Some(Crew::new(options.clients, rng.r#gen(), &groups, !options.at_least_once));
-        let judge = Judge::new(server.api_port(), groups);
+        let oracle = Oracle::new(server.api_port(), groups);
         let report = Report { mode: options.mode.name(), seed: options.seed, ..Report::default() };
         let at_least_once = options.at_least_once;
-        Ok(Run { server, place, crew, judge, rng, at_least_once, duplicates: None, report })
+        Ok(Run { server, place, crew, oracle, rng, at_least_once, duplicates: None, report })
     }
 
     async fn rounds(&mut self, options: &Options) -> anyhow::Result<()> {
@@ -131,7 +131,7 @@ impl Run {
         self.report.cells = acked.deltas().count();
         let (least, most) = if self.at_least_once { tries } else { (acked.clone(), acked) };
         let bounds = Bounds { least, most };
-        let verdict = self.judge.judge(&bounds).await.context("asking the product")?;
+        let verdict = self.oracle.oracle(&bounds).await.context("asking the product")?;
         self.report.take(verdict);
         self.report.checks += 1;
         self.note_duplicates().await;
@@ -145,7 +145,7 @@ impl Run {
         }
         self.server.spawn()?;
         let ready = self.server.ready().await?;
-        self.server.check_plant()?;
+        self.server.check_bug()?;
         match ready {
             Ok(took) => self.report.slowest_start = self.report.slowest_start.max(took),
             Err(not_ready) => {
@@ -209,7 +209,7 @@ impl Run {
 
     /// Waits while a round's load lasts: mostly a short time, or until about the next flush if that is near.
     async fn pause_for_load(&mut self) {
-        let to_flush = judge::until_flush();
+        let to_flush = oracle::until_flush();
         if to_flush < NEAR_FLUSH && self.rng.gen_bool(0.5) {
             tokio::time::sleep(to_flush.saturating_sub(BEFORE_FLUSH)).await;
             self.pause(0, 500).await;

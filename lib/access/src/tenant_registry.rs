@@ -10,7 +10,7 @@ use crate::secret::Fingerprint;
 use crate::tenant::{Limits, TenantSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Directory {
+pub struct TenantRegistry {
     /// Zero stands for a node that has not received its cluster's directory yet.
     pub version: u64,
     /// The tenants that were applied. `default` and `system` exist without that.
@@ -21,7 +21,7 @@ pub struct Directory {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DirectoryChange {
+pub enum RegistryChange {
     /// Adds or changes a tenant. The revision in `spec` must be that which the tenant has now, and zero for a new one.
     PutTenant {
         name: Tenant,
@@ -45,10 +45,10 @@ pub enum DirectoryChange {
     },
 }
 
-impl Directory {
+impl TenantRegistry {
     /// The directory of a new cluster.
     pub fn first() -> Self {
-        Directory { version: 1, ..Directory::default() }
+        TenantRegistry { version: 1, ..TenantRegistry::default() }
     }
 
     pub fn has_tenant(&self, tenant: &Tenant) -> bool {
@@ -64,22 +64,22 @@ impl Directory {
     }
 
     /// The part that edges get. It lacks the operator keys that can change the cluster.
-    pub fn for_edges(&self) -> Directory {
+    pub fn for_edges(&self) -> TenantRegistry {
         let mut part = self.clone();
         part.keys.retain(|_, key| key.role != Role::Operator { is_read_only: false });
         part
     }
 
     /// An error is the reason why the change was refused. The directory is then as it was.
-    pub fn apply(&mut self, change: DirectoryChange) -> Result<(), String> {
+    pub fn apply(&mut self, change: RegistryChange) -> Result<(), String> {
         let has_changed = match change {
-            DirectoryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
-            DirectoryChange::DeleteTenant { name } => self.delete_tenant(&name),
-            DirectoryChange::PutKey { fingerprint, key, replace } => {
+            RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
+            RegistryChange::DeleteTenant { name } => self.delete_tenant(&name),
+            RegistryChange::PutKey { fingerprint, key, replace } => {
                 self.put_key(fingerprint, key, replace)?
             }
-            DirectoryChange::RevokeKey { fingerprint } => self.keys.remove(&fingerprint).is_some(),
-            DirectoryChange::SetFullTenants { tenants } => {
+            RegistryChange::RevokeKey { fingerprint } => self.keys.remove(&fingerprint).is_some(),
+            RegistryChange::SetFullTenants { tenants } => {
                 std::mem::replace(&mut self.full_tenants, tenants) != self.full_tenants
             }
         };
@@ -168,66 +168,69 @@ mod tests {
         Tenant::new(name).unwrap()
     }
 
-    fn put_tenant(name: &str, revision: u64, groups: u64) -> DirectoryChange {
+    fn put_tenant(name: &str, revision: u64, groups: u64) -> RegistryChange {
         let limits = Limits { groups: Some(groups), ..Limits::default() };
         let spec = Box::new(TenantSpec { revision, limits, ..TenantSpec::default() });
-        DirectoryChange::PutTenant { name: tenant(name), spec }
+        RegistryChange::PutTenant { name: tenant(name), spec }
     }
 
-    fn put_key(name: &str, secret: &str, tenants: &[&str]) -> DirectoryChange {
+    fn put_key(name: &str, secret: &str, tenants: &[&str]) -> RegistryChange {
         let tenants = tenants.iter().copied().map(tenant).collect();
         let role = Role::Tenants { tenants, scopes: [Scope::Write].into() };
         let key = Key { name: name.into(), role, created_ms: 0, expires_ms: None };
-        DirectoryChange::PutKey { fingerprint: Fingerprint::of(secret), key, replace: false }
+        RegistryChange::PutKey { fingerprint: Fingerprint::of(secret), key, replace: false }
     }
 
     /// Applies each change twice, as Raft may.
-    fn after(changes: impl IntoIterator<Item = DirectoryChange>) -> Directory {
-        let mut directory = Directory::first();
+    fn after(changes: impl IntoIterator<Item = RegistryChange>) -> TenantRegistry {
+        let mut tenant_registry = TenantRegistry::first();
         for change in changes {
-            let version = directory.version;
-            directory.apply(change.clone()).unwrap();
-            directory.apply(change).unwrap();
-            assert_eq!(directory.version, version + 1);
+            let version = tenant_registry.version;
+            tenant_registry.apply(change.clone()).unwrap();
+            tenant_registry.apply(change).unwrap();
+            assert_eq!(tenant_registry.version, version + 1);
         }
-        directory
+        tenant_registry
     }
 
     #[test]
     fn a_change_that_is_based_on_an_old_revision_is_refused() {
-        let mut directory = after([put_tenant("a", 0, 1), put_tenant("a", 2, 2)]);
+        let mut tenant_registry = after([put_tenant("a", 0, 1), put_tenant("a", 2, 2)]);
         for stale in [0, 2] {
             assert!(
-                directory.apply(put_tenant("a", stale, 3)).unwrap_err().contains("has changed")
+                tenant_registry
+                    .apply(put_tenant("a", stale, 3))
+                    .unwrap_err()
+                    .contains("has changed")
             );
         }
-        assert_eq!(directory.limits(&tenant("a")).groups, Some(2));
+        assert_eq!(tenant_registry.limits(&tenant("a")).groups, Some(2));
     }
 
     #[test]
     fn the_keys_of_a_deleted_tenant_do_not_open_a_new_one_of_its_name() {
-        let directory = after([
+        let tenant_registry = after([
             put_tenant("a", 0, 1),
             put_key("own", "1", &["a"]),
             put_key("shared", "2", &["a", "default"]),
-            DirectoryChange::DeleteTenant { name: tenant("a") },
+            RegistryChange::DeleteTenant { name: tenant("a") },
             put_tenant("a", 0, 1),
         ]);
         let expected = after([put_key("shared", "2", &["default"])]);
-        assert_eq!(directory.keys, expected.keys);
+        assert_eq!(tenant_registry.keys, expected.keys);
     }
 
     #[test]
     fn keys_need_known_tenants_and_names_and_secrets_of_their_own() {
-        let mut directory = after([put_key("first", "1", &["default"])]);
+        let mut tenant_registry = after([put_key("first", "1", &["default"])]);
         for (change, reason) in [
             (put_key("second", "2", &["a"]), "no tenant a"),
             (put_key("second", "2", &["system"]), "only read"),
             (put_key("first", "2", &["default"]), "another name"),
             (put_key("second", "1", &["default"]), "as first"),
         ] {
-            assert!(directory.apply(change).unwrap_err().contains(reason), "{reason}");
+            assert!(tenant_registry.apply(change).unwrap_err().contains(reason), "{reason}");
         }
-        assert_eq!((directory.version, directory.keys.len()), (2, 1));
+        assert_eq!((tenant_registry.version, tenant_registry.keys.len()), (2, 1));
     }
 }

@@ -1,11 +1,11 @@
 use tributary_access::Fingerprint;
 use tributary_proto::link::{CoreMember, Levels};
 
-use super::enrolments::{Applicant, Token};
-use super::meta_command::MetaCommand;
-use super::meta_command::MetaCommand::*;
-use super::meta_state::{EdgeMember, MetaState};
-use super::roster::{Departure, Roster};
+use super::cluster_metadata::{ClusterMetadata, EdgeMember};
+use super::membership::{Departure, Membership};
+use super::metadata_command::MetadataCommand;
+use super::metadata_command::MetadataCommand::*;
+use super::registrations::{Applicant, Token};
 use super::settings::Settings;
 
 fn core(number: u64, zone: char, newest: u32) -> CoreMember {
@@ -20,14 +20,17 @@ fn core(number: u64, zone: char, newest: u32) -> CoreMember {
 }
 
 /// A cluster of level 1 with a core for each letter, which is its zone. The ids begin at 1.
-fn cluster(zones: &str) -> MetaState {
+fn cluster(zones: &str) -> ClusterMetadata {
     let cores = (1..).zip(zones.chars()).map(|(id, zone)| (id, core(id, zone, 1))).collect();
     let settings = Settings([(Settings::REPLACE_AFTER.into(), 1000)].into());
-    MetaState::first(Roster { cores, ..Roster::first(1, core(1, 'a', 1), 16, settings) })
+    ClusterMetadata::first(Membership {
+        cores,
+        ..Membership::first(1, core(1, 'a', 1), 16, settings)
+    })
 }
 
-fn report_that_all_has_moved(state: &mut MetaState) {
-    for (raft_group, placement) in MetaState::first(state.roster.clone()).placements {
+fn report_that_all_has_moved(state: &mut ClusterMetadata) {
+    for (raft_group, placement) in ClusterMetadata::first(state.membership.clone()).placements {
         state.apply(Placed { raft_group, placement }).unwrap();
     }
 }
@@ -36,11 +39,11 @@ fn report_that_all_has_moved(state: &mut MetaState) {
 fn a_new_disk_replaces_the_old_id_which_never_returns() {
     let mut state = cluster("abc");
     state.apply(PutCore { id: 9, member: core(2, 'b', 1) }).unwrap();
-    assert_eq!(state.roster.departures, [(2, Departure::Lost)].into());
-    assert!(state.roster.cores.contains_key(&2), "the Raft groups still have it");
+    assert_eq!(state.membership.departures, [(2, Departure::Lost)].into());
+    assert!(state.membership.cores.contains_key(&2), "the Raft groups still have it");
     report_that_all_has_moved(&mut state);
     state.apply(PutCore { id: 2, member: core(2, 'b', 1) }).unwrap_err();
-    assert_eq!(Vec::from_iter(state.roster.cores.into_keys()), [1, 3, 9]);
+    assert_eq!(Vec::from_iter(state.membership.cores.into_keys()), [1, 3, 9]);
 }
 
 #[test]
@@ -49,9 +52,9 @@ fn a_draining_core_stays_until_its_journal_is_sent() {
     state.apply(DrainCore { id: 4, force: false }).unwrap();
     state.apply(DrainCore { id: 3, force: false }).unwrap_err();
     report_that_all_has_moved(&mut state);
-    assert_eq!(state.roster.cores.len(), 4);
+    assert_eq!(state.membership.cores.len(), 4);
     state.apply(JournalSent { id: 4 }).unwrap();
-    assert_eq!(state.roster.cores.len(), 3);
+    assert_eq!(state.membership.cores.len(), 3);
 }
 
 #[test]
@@ -61,13 +64,13 @@ fn a_draining_core_can_lose_its_disk_or_die() {
         state.apply(DrainCore { id: 4, force: false }).unwrap();
         state.apply(loss).unwrap();
         report_that_all_has_moved(&mut state);
-        assert!(!state.roster.cores.contains_key(&4));
+        assert!(!state.membership.cores.contains_key(&4));
     }
 }
 
 #[test]
 fn a_dead_core_is_replaced_only_where_that_is_safe() {
-    let refusal = |state: &mut MetaState, id| state.apply(ReplaceCore { id }).unwrap_err();
+    let refusal = |state: &mut ClusterMetadata, id| state.apply(ReplaceCore { id }).unwrap_err();
     assert_eq!(refusal(&mut cluster("aaa"), 1), "fewer than three cores would remain");
     let mut state = cluster("aabbc");
     assert_eq!(refusal(&mut state, 5), "its shards would be in fewer zones");
@@ -76,7 +79,7 @@ fn a_dead_core_is_replaced_only_where_that_is_safe() {
     report_that_all_has_moved(&mut state);
     state.apply(PutCore { id: 2, member: core(2, 'a', 2) }).unwrap();
     assert_eq!(refusal(&mut state, 3), "an upgrade is under way");
-    state.roster.settings = Settings::default();
+    state.membership.settings = Settings::default();
     assert_eq!(refusal(&mut state, 3), "cluster.replace_after is off");
 }
 
@@ -114,14 +117,14 @@ fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
     for command in [edge(1, 2), put(2, 2), FinishUpgrade] {
         state.apply(command).unwrap();
     }
-    assert_eq!(state.roster.level, 2);
+    assert_eq!(state.membership.level, 2);
     for command in [edge(1, 1), put(2, 1), put(3, 1)] {
         assert!(state.apply(command).unwrap_err().contains("too old"));
     }
 }
 
 /// Adds a token that expires at the time 10.
-fn create_token(secret: &str, token: Token) -> MetaCommand {
+fn create_token(secret: &str, token: Token) -> MetadataCommand {
     CreateToken {
         fingerprint: Fingerprint::of(secret),
         token: Token { expires_ms: 10, ..token },
@@ -135,7 +138,7 @@ fn applicant(secret: &str, key: &str) -> Applicant {
 }
 
 #[test]
-fn a_token_enrols_as_many_keys_as_it_allows_each_under_a_free_name() {
+fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
     let mut state = cluster("a");
     let create =
         create_token("t", Token { uses_left: 2, location: "eu".into(), ..Token::default() });
@@ -145,18 +148,18 @@ fn a_token_enrols_as_many_keys_as_it_allows_each_under_a_free_name() {
         (Applicant { now_ms: 10, ..applicant("t", "k1") }, "expired"),
         (Applicant { is_core: true, ..applicant("t", "k1") }, "other role"),
     ] {
-        assert!(state.apply(Enrol(wrong)).unwrap_err().contains(reason), "{reason}");
+        assert!(state.apply(Join(wrong)).unwrap_err().contains(reason), "{reason}");
     }
     for key in ["k1", "k1", "k2", "k1"] {
-        state.apply(Enrol(applicant("t", key))).unwrap();
+        state.apply(Join(applicant("t", key))).unwrap();
     }
     state.apply(create).unwrap();
-    assert!(state.apply(Enrol(applicant("t", "k3"))).unwrap_err().contains("used up"));
+    assert!(state.apply(Join(applicant("t", "k3"))).unwrap_err().contains("used up"));
     assert_eq!(
-        Vec::from_iter(state.enrolments.nodes.keys()),
+        Vec::from_iter(state.registrations.nodes.keys()),
         ["core/core-1", "edge/host", "edge/host-k2"]
     );
-    assert_eq!(state.enrolments.nodes["edge/host"].location, "eu");
+    assert_eq!(state.registrations.nodes["edge/host"].location, "eu");
 }
 
 #[test]
@@ -170,15 +173,15 @@ fn a_node_whose_name_was_given_to_another_stays_out() {
             ..Token::default()
         };
         state.apply(create_token(name, token)).unwrap();
-        let enrol = |key| Enrol(Applicant { is_core, ..applicant(name, key) });
-        state.apply(enrol(old_key)).unwrap();
-        state.apply(enrol(name)).unwrap();
-        assert!(state.apply(enrol(old_key)).unwrap_err().contains("was removed"), "{name}");
+        let join = |key| Join(Applicant { is_core, ..applicant(name, key) });
+        state.apply(join(old_key)).unwrap();
+        state.apply(join(name)).unwrap();
+        assert!(state.apply(join(old_key)).unwrap_err().contains("was removed"), "{name}");
     }
 }
 
 #[test]
-fn only_an_operator_ends_the_enrolment_of_a_core() {
+fn only_an_operator_ends_the_registration_of_a_core() {
     let mut state = cluster("abcdef");
     for command in [
         ReplaceCore { id: 4 },

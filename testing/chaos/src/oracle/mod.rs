@@ -23,7 +23,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 const MAX_GAP_WINDOWS: i64 = 30;
 const MAX_STEPS: i64 = 200;
 
-pub(crate) struct Judge {
+pub(crate) struct Oracle {
     api: Api,
     groups: Groups,
 }
@@ -40,13 +40,13 @@ pub(crate) struct Verdict {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Judge {
+impl Oracle {
     pub(crate) fn new(api_port: u16, groups: Groups) -> Self {
-        Judge { api: Api::new(api_port, groups.services()), groups }
+        Oracle { api: Api::new(api_port, groups.services()), groups }
     }
 
     /// Waits until all that was sent must be visible, then compares. Nothing may be under way.
-    pub(crate) async fn judge(&self, bounds: &Bounds) -> anyhow::Result<Verdict> {
+    pub(crate) async fn oracle(&self, bounds: &Bounds) -> anyhow::Result<Verdict> {
         let Some(last) = bounds.least.windows().last().copied() else {
             return Ok(Verdict::default());
         };

@@ -2,21 +2,21 @@
 
 use std::path::Path;
 
-use crate::options::{Mode, Options, Plant};
+use crate::options::{InjectedBug, Mode, Options};
 use crate::report::Report;
 use crate::rounds;
 
-pub struct Planted {
+pub struct Injected {
     pub name: &'static str,
     pub mode: Mode,
-    plant: Plant,
+    bug: InjectedBug,
 }
 
 /// What the disk does by itself comes first; the rest is in a build of the product with the feature
-/// `plants`.
-pub const ALL: [Planted; 7] = [
-    Planted { name: "sync-skipped", mode: Mode::Power, plant: Plant::SyncSkipped },
-    Planted { name: "directory-not-synced", mode: Mode::Power, plant: Plant::FolderNotSynced },
+/// `injected_bugs`.
+pub const ALL: [Injected; 7] = [
+    Injected { name: "sync-skipped", mode: Mode::Power, bug: InjectedBug::SyncSkipped },
+    Injected { name: "directory-not-synced", mode: Mode::Power, bug: InjectedBug::FolderNotSynced },
     in_product("fingerprints-forgotten", Mode::Kill),
     in_product("waiter-acked-early", Mode::Power),
     in_product("failed-sync-retried", Mode::Eio),
@@ -24,15 +24,14 @@ pub const ALL: [Planted; 7] = [
     in_product("trim-before-apply", Mode::Power),
 ];
 
-const fn in_product(name: &'static str, mode: Mode) -> Planted {
-    Planted { name, mode, plant: Plant::InProduct(name) }
+const fn in_product(name: &'static str, mode: Mode) -> Injected {
+    Injected { name, mode, bug: InjectedBug::InProduct(name) }
 }
 
-impl Planted {
+impl Injected {
     /// Runs its mode with the bug in it.
     pub async fn run(&self, options: &Options, dir: &Path) -> anyhow::Result<Report> {
-        let options =
-            Options { mode: self.mode, plant: Some(self.plant.clone()), ..options.clone() };
+        let options = Options { mode: self.mode, bug: Some(self.bug.clone()), ..options.clone() };
         rounds::run(&options, dir).await
     }
 }

@@ -15,52 +15,52 @@ use tributary_store::{Leader, LogPosition, ReplicaState};
 use crate::adapter::types::{Proposal, Response, TypeConfig, leader_of};
 use crate::node::raft_node::RaftNode;
 use crate::state::checked_json;
-use crate::state::meta_state::MetaState;
+use crate::state::cluster_metadata::ClusterMetadata;
 use crate::state::raft_group_id::RaftGroupId;
 
-pub(crate) const META_FILE: &str = "META";
+pub(crate) const METADATA_FILE: &str = "META";
 const STREAM: StreamId = StreamId(RaftGroupId::META.0);
 /// The most entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
 
-pub(crate) struct MetaReplica {
+pub(crate) struct MetadataReplica {
     node: Arc<RaftNode>,
     disk: Arc<dyn Disk>,
     pub(crate) log: StreamsHandle,
     /// `None` while the replica is absent or damaged.
     pub(crate) state: watch::Sender<Option<ReplicaState>>,
-    applied: Mutex<MetaCheckpoint>,
+    applied: Mutex<MetadataCheckpoint>,
 }
 
 /// The cluster's state after a number of entries, the last of which is from the leader `node` in `term`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct MetaCheckpoint {
+pub(crate) struct MetadataCheckpoint {
     entries: u64,
     term: u64,
     node: u64,
-    state: MetaState,
+    state: ClusterMetadata,
 }
 
-impl MetaCheckpoint {
+impl MetadataCheckpoint {
     pub(crate) fn position(&self) -> LogPosition {
         LogPosition { entries: self.entries, leader: Leader { term: self.term, node: self.node } }
     }
 }
 
-impl MetaReplica {
+impl MetadataReplica {
     /// Reads the last checkpoint. The founder of a new cluster passes its `first` state instead.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
         log: StreamsHandle,
-        first: Option<MetaState>,
+        first: Option<ClusterMetadata>,
     ) -> disk::Result<Self> {
         if let Some(state) = first {
-            let checkpoint = MetaCheckpoint { state, ..MetaCheckpoint::default() };
-            disk.replace(META_FILE, checked_json::encode(&checkpoint)).await?;
+            let checkpoint = MetadataCheckpoint { state, ..MetadataCheckpoint::default() };
+            disk.replace(METADATA_FILE, checked_json::encode(&checkpoint)).await?;
         }
-        let stored = disk.read(META_FILE).await?;
-        let replica = MetaReplica {
+        let stored = disk.read(METADATA_FILE).await?;
+        let replica = MetadataReplica {
             node,
             disk,
             log,
@@ -85,7 +85,7 @@ impl MetaReplica {
         entries: Vec<Entry<TypeConfig>>,
     ) -> serde_json::Result<Vec<Response>> {
         let mut applied = self.applied.lock().await;
-        let directory_version = applied.state.directory.version;
+        let registry_version = applied.state.tenant_registry.version;
         let mut responses = Vec::new();
         for entry in entries {
             let mut response = Response::default();
@@ -101,12 +101,12 @@ impl MetaReplica {
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
         // A core that starts while it is cut off applies nothing behind its checkpoint, and must not accept a revoked key.
-        let has_new_keys = applied.state.directory.version != directory_version;
+        let has_new_keys = applied.state.tenant_registry.version != registry_version;
         if has_new_keys
             || applied.entries - checkpoint.entries
                 > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
         {
-            match self.disk.replace(META_FILE, checked_json::encode(&*applied)).await {
+            match self.disk.replace(METADATA_FILE, checked_json::encode(&*applied)).await {
                 Ok(()) => checkpoint = applied.position(),
                 Err(error) => {
                     warn!(%error, "the cluster's state cannot be written to its file; will retry");
@@ -117,7 +117,7 @@ impl MetaReplica {
         Ok(responses)
     }
 
-    /// Returns the number of applied entries, and an encoded [`MetaCheckpoint`] that contains them.
+    /// Returns the number of applied entries, and an encoded [`MetadataCheckpoint`] that contains them.
     pub(crate) async fn export(&self) -> (u64, Bytes) {
         let applied = self.applied.lock().await;
         (applied.entries, checked_json::encode(&*applied))
@@ -127,12 +127,12 @@ impl MetaReplica {
     /// replica counts as damaged.
     pub(crate) async fn replace(
         &self,
-        checkpoint: MetaCheckpoint,
+        checkpoint: MetadataCheckpoint,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> tributary_journal::log::streams::Result<()> {
         self.state.send_replace(None);
         self.log.drop_stream(STREAM).await?;
-        self.disk.replace(META_FILE, checked_json::encode(&checkpoint)).await?;
+        self.disk.replace(METADATA_FILE, checked_json::encode(&checkpoint)).await?;
         self.log.restart(STREAM, Index(checkpoint.entries)).await?;
         for (key, value) in metadata {
             self.log.put_metadata(STREAM, key, value).await?;
@@ -141,16 +141,16 @@ impl MetaReplica {
         Ok(())
     }
 
-    async fn begin_at(&self, checkpoint: MetaCheckpoint) {
+    async fn begin_at(&self, checkpoint: MetadataCheckpoint) {
         let mut applied = self.applied.lock().await;
         *applied = checkpoint;
         self.publish(&applied, applied.position());
     }
 
-    fn publish(&self, applied: &MetaCheckpoint, checkpoint: LogPosition) {
-        self.node.offer_roster(&applied.state.roster);
+    fn publish(&self, applied: &MetadataCheckpoint, checkpoint: LogPosition) {
+        self.node.offer_membership(&applied.state.membership);
         self.node.state.send_replace(Arc::new(applied.state.clone()));
-        self.node.access.offer(&applied.state.directory);
+        self.node.access.offer(&applied.state.tenant_registry);
         self.state.send_replace(Some(ReplicaState {
             stream: STREAM,
             applied: applied.position(),

@@ -6,7 +6,7 @@ use tributary_store::Projection;
 use crate::fixture::{OfGroup, Running, Told};
 
 /// Whether the shard answers; an error is an answer that is wrong.
-pub(crate) async fn judge(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
+pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
     let tenant = Tenant::default();
     let Some(view) = running.handle.views().pop() else { return Ok(false) };
     let groups =

@@ -14,10 +14,10 @@ const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
 const REMEMBER_EXPIRED_MS: i64 = 7 * DAY_MS;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Enrolments {
+pub struct Registrations {
     pub tokens: BTreeMap<Fingerprint, Token>,
     /// The nodes by their names, such as `edge/eu-1`.
-    pub nodes: BTreeMap<String, Enrolment>,
+    pub nodes: BTreeMap<String, Registration>,
     /// The keys of removed edges, whose certificates may still be valid, each with the time of the removal.
     pub(crate) ended: BTreeMap<String, i64>,
 }
@@ -35,7 +35,7 @@ pub struct Token {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Enrolment {
+pub struct Registration {
     pub key: String,
     pub location: String,
     pub hosts: Vec<String>,
@@ -52,9 +52,9 @@ pub struct Applicant {
     pub now_ms: i64,
 }
 
-impl Enrolments {
+impl Registrations {
     /// The name and the enrolment of the node with this key.
-    pub fn of_key(&self, key: &str) -> Option<(&String, &Enrolment)> {
+    pub fn of_key(&self, key: &str) -> Option<(&String, &Registration)> {
         self.nodes.iter().find(|(_, node)| node.key == key)
     }
 
@@ -92,9 +92,9 @@ impl Enrolments {
     pub(crate) fn use_token(
         &mut self,
         applicant: &Applicant,
-    ) -> Result<(String, Enrolment), String> {
+    ) -> Result<(String, Registration), String> {
         let (name, Token { location, hosts, .. }) = self.admit(applicant)?;
-        let node = Enrolment {
+        let node = Registration {
             key: applicant.key.clone(),
             location: location.clone(),
             hosts: hosts.clone(),

@@ -11,10 +11,10 @@ use tonic::{Code, Response, Status};
 use tracing::{info, warn};
 use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
-use tributary_link::pki::{Authority, NodeKey, PeerName, check_host};
+use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
 use tributary_proto::Clock;
-use tributary_proto::admin::enrolment_client::EnrolmentClient;
-use tributary_proto::admin::{EnrolRequest, NodeCredentials};
+use tributary_proto::admin::registration_client::RegistrationClient;
+use tributary_proto::admin::{JoinRequest, NodeCredentials};
 
 use super::record::IdentityRecord;
 use super::token::JoinToken;
@@ -59,7 +59,7 @@ pub(crate) enum CallError {
 impl Joining {
     /// Returns the record of a node that is enrolled. It waits for as long as no core answers. A founder keeps `hosts`
     /// for its later starts, as other nodes keep those of their tokens.
-    pub(super) async fn enrolled(
+    pub(super) async fn registered(
         &self,
         role: Role,
         hosts: &[String],
@@ -73,29 +73,30 @@ impl Joining {
         let wanted_name = self.wanted_name()?;
         record.credentials = Some(if self.init {
             hosts.iter().try_for_each(|host| check_host(host))?;
-            record.is_founding = true;
-            let Authority { certificate, key } = Authority::create(SystemClock.now_ms())?;
+            record.is_bootstrapping = true;
+            let CertificateAuthority { certificate, key } =
+                CertificateAuthority::create(SystemClock.now_ms())?;
             let name = PeerName::Core(wanted_name).to_string();
             let location = self.zone.clone().unwrap_or_default();
             NodeCredentials {
                 name,
                 location,
                 hosts: hosts.to_vec(),
-                authority: certificate,
-                authority_key: key,
+                ca: certificate,
+                ca_key: key,
                 ..NodeCredentials::default()
             }
         } else {
             let token = self.token(role)?;
             record.save(files).await?;
-            let proof = Some(NodeKey::from_pem(&record.key)?.prove("Enrol", &token.secret)?);
-            let request = EnrolRequest {
+            let proof = Some(NodeKey::from_pem(&record.key)?.prove("Join", &token.secret)?);
+            let request = JoinRequest {
                 proof,
                 secret: token.secret,
                 is_core: role == Role::Core,
                 wanted_name,
             };
-            self.enrol(token.authority, request).await?
+            self.join(token.ca, request).await?
         });
         record.save(files).await?;
         Ok(record)
@@ -128,18 +129,14 @@ impl Joining {
         Ok(if name.is_empty() { "node".into() } else { name })
     }
 
-    async fn enrol(
-        &self,
-        authority: Fingerprint,
-        request: EnrolRequest,
-    ) -> Result<NodeCredentials> {
+    async fn join(&self, ca: Fingerprint, request: JoinRequest) -> Result<NodeCredentials> {
         let mut log_next = Instant::now() + LOG_EVERY / 2;
         loop {
-            let enrol = |mut core: EnrolmentClient<Channel>| {
+            let join = |mut core: RegistrationClient<Channel>| {
                 let request = request.clone();
-                async move { core.enrol(request).await }
+                async move { core.join(request).await }
             };
-            match call_any(&self.join, authority, enrol).await {
+            match call_any(&self.join, ca, join).await {
                 Ok(credentials) => {
                     info!(
                         name = credentials.name,
@@ -162,19 +159,19 @@ impl Joining {
 /// Calls the enrolment service of one core after the other, until one of them answers.
 pub(crate) async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
     addresses: &[String],
-    authority: Fingerprint,
-    call: impl Fn(EnrolmentClient<Channel>) -> F,
+    ca: Fingerprint,
+    call: impl Fn(RegistrationClient<Channel>) -> F,
 ) -> Result<A, CallError> {
     let mut problems = Vec::new();
     for address in addresses {
-        let channel = match Box::pin(connect(address, Some(authority))).await {
+        let channel = match Box::pin(connect(address, Some(ca))).await {
             Ok(channel) => channel,
             Err(error) => {
                 problems.push(format!("{error:#}"));
                 continue;
             }
         };
-        match timeout(ANSWER_TIMEOUT, Box::pin(call(EnrolmentClient::new(channel)))).await {
+        match timeout(ANSWER_TIMEOUT, Box::pin(call(RegistrationClient::new(channel)))).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status))
                 if matches!(status.code(), Code::PermissionDenied | Code::InvalidArgument) =>

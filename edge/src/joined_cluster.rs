@@ -26,7 +26,7 @@ impl fmt::Display for ClusterId {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Membership {
+pub struct JoinedCluster {
     pub cluster: ClusterId,
     /// The number of shards, which is fixed when the cluster is made.
     pub shards: u16,
@@ -34,14 +34,14 @@ pub struct Membership {
 
 const FILE: &str = "CLUSTER";
 
-impl Membership {
+impl JoinedCluster {
     pub async fn load(files: &dyn Files) -> disk::Result<Option<Self>> {
         let Some(text) = files.read(FILE).await? else { return Ok(None) };
         let text = String::from_utf8_lossy(&text);
         let mut words = text.split_whitespace();
         let mut parsed = || {
             let cluster = words.next()?.parse().ok()?;
-            Some(Membership { cluster, shards: words.next()?.parse().ok()? })
+            Some(JoinedCluster { cluster, shards: words.next()?.parse().ok()? })
         };
         let damaged = || {
             let reason = "it is damaged: restore the folder, or start with an empty one";
@@ -65,11 +65,11 @@ mod tests {
     #[tokio::test]
     async fn membership_is_remembered_and_damage_is_reported() {
         let disk = MemoryDisk::new();
-        assert!(Membership::load(&disk).await.expect("reads").is_none());
-        let membership = Membership { cluster: ClusterId([7; 16]), shards: 16 };
-        membership.save(&disk).await.expect("writes");
-        assert!(Membership::load(&disk).await.expect("reads") == Some(membership));
+        assert!(JoinedCluster::load(&disk).await.expect("reads").is_none());
+        let joined_cluster = JoinedCluster { cluster: ClusterId([7; 16]), shards: 16 };
+        joined_cluster.save(&disk).await.expect("writes");
+        assert!(JoinedCluster::load(&disk).await.expect("reads") == Some(joined_cluster));
         disk.replace(FILE, Bytes::from_static(b"07")).await.expect("writes");
-        assert!(Membership::load(&disk).await.is_err());
+        assert!(JoinedCluster::load(&disk).await.is_err());
     }
 }

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::state::settings::Settings;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roster {
+pub struct Membership {
     /// The id of the cluster, in 32 hexadecimal digits.
     pub cluster: String,
     pub version: u64,
@@ -55,17 +55,17 @@ pub enum Departure {
     Lost,
 }
 
-impl Roster {
+impl Membership {
     /// The roster of a new cluster. The random id of its founder makes the cluster's id.
-    pub(crate) fn first(id: u64, founder: CoreMember, shards: u16, settings: Settings) -> Self {
-        Roster {
+    pub(crate) fn first(id: u64, first_core: CoreMember, shards: u16, settings: Settings) -> Self {
+        Membership {
             cluster: format!("{:032x}", xxh3_128(&id.to_be_bytes())),
             version: 1,
             shards,
-            level: newest_level(&founder),
+            level: newest_level(&first_core),
             settings,
-            cores: [(id, founder)].into(),
-            ..Roster::default()
+            cores: [(id, first_core)].into(),
+            ..Membership::default()
         }
     }
 

@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 use tributary_proto::EdgeId;
 use tributary_proto::link::{CoreMember, Levels};
 
-use crate::state::enrolments::{Enrolment, Enrolments};
+use crate::state::membership::Membership;
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::registrations::{Registration, Registrations};
 use crate::state::rollout::Rollout;
-use crate::state::roster::Roster;
 use crate::state::rule_book::RuleBook;
 use crate::state::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MetaState {
-    pub(crate) roster: Roster,
+pub struct ClusterMetadata {
+    pub(crate) membership: Membership,
     /// The large parts are shared, since the state is copied after each entry.
-    pub directory: Arc<Directory>,
-    pub enrolments: Arc<Enrolments>,
+    pub tenant_registry: Arc<TenantRegistry>,
+    pub registrations: Arc<Registrations>,
     #[serde(default)]
     pub rollout: Arc<Rollout>,
     pub rules: Arc<RuleBook>,
@@ -55,31 +55,31 @@ impl EdgeMember {
     }
 }
 
-impl MetaState {
+impl ClusterMetadata {
     /// The state of a new cluster, in which each replica is where it should be.
-    pub(crate) fn first(roster: Roster) -> Self {
-        let topology = Topology::new(Arc::new(roster.clone()));
+    pub(crate) fn first(membership: Membership) -> Self {
+        let topology = Topology::new(Arc::new(membership.clone()));
         let place = |(id, voters): (&RaftGroupId, &Vec<u64>)| {
             let learners =
                 topology.holders(*id).into_iter().filter(|core| !voters.contains(core)).collect();
             (*id, Placement { entries: 0, voters: voters.iter().copied().collect(), learners })
         };
-        let mut state = MetaState {
-            roster,
-            directory: Arc::new(Directory::first()),
+        let mut state = ClusterMetadata {
+            membership,
+            tenant_registry: Arc::new(TenantRegistry::first()),
             placements: topology.voters.iter().map(place).collect(),
-            ..MetaState::default()
+            ..ClusterMetadata::default()
         };
-        topology.roster.cores.values().for_each(|core| state.note_founder(core));
+        topology.membership.cores.values().for_each(|core| state.note_first_core(core));
         state
     }
 
     /// Enrols a core that has needed no token, since it has founded the cluster.
-    pub(crate) fn note_founder(&mut self, core: &CoreMember) {
+    pub(crate) fn note_first_core(&mut self, core: &CoreMember) {
         let name = format!("core/{}", core.name);
-        if !core.key.is_empty() && !self.enrolments.nodes.contains_key(&name) {
-            let enrolment = Enrolment { key: core.key.clone(), ..Enrolment::default() };
-            Arc::make_mut(&mut self.enrolments).nodes.insert(name, enrolment);
+        if !core.key.is_empty() && !self.registrations.nodes.contains_key(&name) {
+            let registration = Registration { key: core.key.clone(), ..Registration::default() };
+            Arc::make_mut(&mut self.registrations).nodes.insert(name, registration);
         }
     }
 

@@ -5,33 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_access::Directory;
+use tributary_access::TenantRegistry;
 
 use super::{RECOVERY, Violation, violated};
 use crate::clients::Entry;
 
 const NAME: &str = "directories agree";
 
-pub(crate) async fn directories_agree(
-    of_all_nodes: impl Fn() -> Vec<Arc<Directory>>,
+pub(crate) async fn registries_agree(
+    of_all_nodes: impl Fn() -> Vec<Arc<TenantRegistry>>,
     promised: BTreeMap<Entry, bool>,
 ) -> Result<(), Violation> {
     let began = Instant::now();
-    let directory = loop {
+    let tenant_registry = loop {
         let mut all = of_all_nodes();
-        if all.iter().all(|directory| *directory == all[0]) {
+        if all.iter().all(|tenant_registry| *tenant_registry == all[0]) {
             break all.swap_remove(0);
         }
         if began.elapsed() > RECOVERY {
-            let versions = Vec::from_iter(all.iter().map(|directory| directory.version));
+            let versions =
+                Vec::from_iter(all.iter().map(|tenant_registry| tenant_registry.version));
             return violated(NAME, format!("the nodes have the versions {versions:?}"));
         }
         sleep(Duration::from_millis(100)).await;
     };
     for (entry, must_exist) in promised {
         let exists = match &entry {
-            Entry::Tenant(name) => directory.has_tenant(name),
-            Entry::Key(fingerprint) => directory.keys.contains_key(fingerprint),
+            Entry::Tenant(name) => tenant_registry.has_tenant(name),
+            Entry::Key(fingerprint) => tenant_registry.keys.contains_key(fingerprint),
         };
         if exists != must_exist {
             return violated(NAME, format!("the acknowledged change of {entry:?} is lost"));

@@ -11,13 +11,13 @@ use tracing::{info, warn};
 use tributary_access::Fingerprint;
 use tributary_link::pki::{PeerName, PublicKey};
 use tributary_proto::Clock;
-use tributary_proto::admin::enrolment_server::Enrolment;
+use tributary_proto::admin::registration_server::Registration;
 use tributary_proto::admin::{
-    DirectoryChanged, EnrolRequest, FindArchiveRequest, KeyProof, NodeCredentials,
-    RecoverKeyRequest, RenewRequest, ReportReleaseRequest, RolloutAnswer, ServedArchive,
-    TakeTurnRequest,
+    AcquireLockRequest, FindArchiveRequest, JoinRequest, KeyProof, NodeCredentials,
+    RecoverKeyRequest, RegistryChanged, RenewRequest, ReportReleaseRequest, RolloutAnswer,
+    ServedArchive,
 };
-use tributary_raft::{Applicant, ChangeError, Cluster, MetaCommand};
+use tributary_raft::{Applicant, ChangeError, Cluster, MetadataCommand};
 
 use super::archive::{Archive, NO_ARCHIVE};
 use super::changes::{change, refusal};
@@ -32,7 +32,7 @@ const MAX_WANTED_NAME_BYTES: usize = 54;
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 const WAS_REMOVED: &str = "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
-pub(crate) struct EnrolmentService {
+pub(crate) struct RegistrationService {
     cluster: Cluster,
     identity: Arc<NodeIdentity>,
     archive: Arc<Archive>,
@@ -41,13 +41,13 @@ pub(crate) struct EnrolmentService {
 }
 
 #[async_trait]
-impl Enrolment for EnrolmentService {
-    async fn enrol(
+impl Registration for RegistrationService {
+    async fn join(
         &self,
-        request: Request<EnrolRequest>,
+        request: Request<JoinRequest>,
     ) -> Result<Response<NodeCredentials>, Status> {
-        let EnrolRequest { proof, secret, is_core, wanted_name } = request.into_inner();
-        let key = proven(proof, "Enrol", &secret)?;
+        let JoinRequest { proof, secret, is_core, wanted_name } = request.into_inner();
+        let key = proven(proof, "Join", &secret)?;
         if wanted_name.len() > MAX_WANTED_NAME_BYTES
             || format!("edge/{wanted_name}").parse::<PeerName>().is_err()
         {
@@ -78,12 +78,12 @@ impl Enrolment for EnrolmentService {
     async fn recover_key(
         &self,
         request: Request<RecoverKeyRequest>,
-    ) -> Result<Response<DirectoryChanged>, Status> {
+    ) -> Result<Response<RegistryChanged>, Status> {
         let RecoverKeyRequest { proof, sha256 } = request.into_inner();
         let key = proven(proof, "RecoverKey", &sha256)?.fingerprint().to_string();
-        let roster = self.cluster.node.roster();
+        let membership = self.cluster.node.membership();
         let Some((_, core)) =
-            roster.staying().find(|(_, core)| core.key == key && !roster.has_revoked(&key))
+            membership.staying().find(|(_, core)| core.key == key && !membership.has_revoked(&key))
         else {
             return Err(Status::permission_denied(
                 "the data folder is not that of a core of this cluster",
@@ -97,13 +97,13 @@ impl Enrolment for EnrolmentService {
         put_operator_key(&self.cluster, fingerprint).await.map(Response::new)
     }
 
-    async fn take_turn(
+    async fn acquire_lock(
         &self,
-        request: Request<TakeTurnRequest>,
+        request: Request<AcquireLockRequest>,
     ) -> Result<Response<RolloutAnswer>, Status> {
-        let TakeTurnRequest { proof, release } = request.into_inner();
-        let node = self.name_of(&proven(proof, "TakeTurn", &release)?).await?;
-        rollout::take_turn(&self.cluster, node, release).await.map(Response::new)
+        let AcquireLockRequest { proof, release } = request.into_inner();
+        let node = self.name_of(&proven(proof, "AcquireLock", &release)?).await?;
+        rollout::acquire_lock(&self.cluster, node, release).await.map(Response::new)
     }
 
     async fn report_release(
@@ -129,20 +129,20 @@ impl Enrolment for EnrolmentService {
     }
 }
 
-impl EnrolmentService {
+impl RegistrationService {
     pub(crate) fn new(
         cluster: Cluster,
         identity: Arc<NodeIdentity>,
         archive: Arc<Archive>,
     ) -> Self {
-        EnrolmentService { cluster, identity, archive, caught_up: Mutex::default() }
+        RegistrationService { cluster, identity, archive, caught_up: Mutex::default() }
     }
 
     /// The name of the enrolled node that has this key.
     async fn name_of(&self, key: &PublicKey) -> Result<String, Status> {
         let key = key.fingerprint().to_string();
         let find =
-            || self.cluster.node.state().enrolments.of_key(&key).map(|(name, _)| name.clone());
+            || self.cluster.node.state().registrations.of_key(&key).map(|(name, _)| name.clone());
         if find().is_none() {
             self.catch_up().await?;
         }
@@ -151,21 +151,21 @@ impl EnrolmentService {
 
     /// Enters an applicant into the cluster's state, unless it is there.
     async fn enter(&self, applicant: Applicant) -> Result<(), Status> {
-        if !self.cluster.node.state().enrolments.tokens.contains_key(&applicant.token) {
+        if !self.cluster.node.state().registrations.tokens.contains_key(&applicant.token) {
             self.catch_up().await?;
         }
-        let enrolments = self.cluster.node.state().enrolments.clone();
-        if enrolments.of_key(&applicant.key).is_some() {
+        let registrations = self.cluster.node.state().registrations.clone();
+        if registrations.of_key(&applicant.key).is_some() {
             return Ok(());
         }
-        let (name, _) = enrolments.admit(&applicant).map_err(Status::permission_denied)?;
-        if enrolments.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
+        let (name, _) = registrations.admit(&applicant).map_err(Status::permission_denied)?;
+        if registrations.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
             return Err(Status::unavailable(format!(
                 "{name} is connected, and its name cannot be taken until it has been silent for a while"
             )));
         }
         info!(name, "a node enrols");
-        self.cluster.groups.change_state(&MetaCommand::Enrol(applicant)).await.map_err(|error| {
+        self.cluster.groups.change_state(&MetadataCommand::Join(applicant)).await.map_err(|error| {
             match error {
                 ChangeError::Refused(reason) => Status::permission_denied(reason),
                 ChangeError::Unavailable(_) => refusal(error),
@@ -181,31 +181,31 @@ impl EnrolmentService {
         if caught_up.is_none_or(|began| began < asked) {
             sleep(CATCH_UP_PAUSE).await;
             let began = Instant::now();
-            change(&self.cluster, MetaCommand::Barrier).await?;
+            change(&self.cluster, MetadataCommand::Barrier).await?;
             *caught_up = Some(began);
         }
         Ok(())
     }
 
-    /// Issues certificates for a key that is enrolled. Only a call of `Enrol` by a core gets the authority's key.
+    /// Issues certificates for a key that is enrolled. Only a call of `Join` by a core gets the authority's key.
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, Status> {
-        let (state, roster) = (self.cluster.node.state(), self.cluster.node.roster());
-        let enrolled = state.enrolments.of_key(&key.fingerprint().to_string());
-        let Some((name, enrolment)) =
-            enrolled.filter(|(name, _)| name.starts_with("core/") == is_core)
+        let (state, membership) = (self.cluster.node.state(), self.cluster.node.membership());
+        let registered = state.registrations.of_key(&key.fingerprint().to_string());
+        let Some((name, registration)) =
+            registered.filter(|(name, _)| name.starts_with("core/") == is_core)
         else {
             return Err(Status::permission_denied(WAS_REMOVED));
         };
-        let authority = self.identity.issuer();
+        let ca = self.identity.issuer();
         let node = NodeCredentials {
             name: name.clone(),
-            location: enrolment.location.clone(),
-            hosts: enrolment.hosts.clone(),
-            authority_key: if is_core { authority.key.clone() } else { String::new() },
-            cores: roster.addresses(),
+            location: registration.location.clone(),
+            hosts: registration.hosts.clone(),
+            ca_key: if is_core { ca.key.clone() } else { String::new() },
+            cores: membership.addresses(),
             ..NodeCredentials::default()
         };
-        issue_credentials(&authority, node, key, roster.settings.certificate_lifetime())
+        issue_credentials(&ca, node, key, membership.settings.certificate_lifetime())
             .map_err(|error| Status::internal(error.to_string()))
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use openraft::{LogIdOptionExt, Vote};
 use tokio::time::Instant;
-use tributary_proto::link::{FollowerState, Lead, Role};
+use tributary_proto::link::{FollowerState, LedGroup, Role};
 
 use crate::adapter::instance::Instance;
 use crate::adapter::types::{StoredMembers, is_quorum};
@@ -61,7 +61,7 @@ impl RaftGroup {
     }
 
     /// The part of a heartbeat to `core`, if this core leads.
-    pub(super) fn lead_for(&self, core: u64) -> Option<Lead> {
+    pub(super) fn lead_for(&self, core: u64) -> Option<LedGroup> {
         let leadership = self.leadership()?;
         let role = if leadership.members.membership().get_node(&core).is_some() {
             Role::Member
@@ -73,11 +73,16 @@ impl RaftGroup {
             Role::Outsider
         };
         let term = leadership.vote.leader_id.term;
-        Some(Lead { raft_group: self.id.0, term, applied: leadership.applied, role: role.into() })
+        Some(LedGroup {
+            raft_group: self.id.0,
+            term,
+            applied: leadership.applied,
+            role: role.into(),
+        })
     }
 
     /// Takes note of how a core has answered `lead`.
-    pub(super) async fn note_follower(&self, core: u64, lead: &Lead, state: FollowerState) {
+    pub(super) async fn note_follower(&self, core: u64, lead: &LedGroup, state: FollowerState) {
         let before = self.heard().followers.insert(core, (state, Instant::now()));
         if before.is_none_or(|(before, _)| before != state) {
             self.follower_changed.notify_one();
@@ -113,7 +118,7 @@ impl RaftGroup {
 
 /// The side of every other core.
 impl RaftGroup {
-    pub(super) fn answer_lead(&self, leader: u64, lead: &Lead) -> FollowerState {
+    pub(super) fn answer_lead(&self, leader: u64, lead: &LedGroup) -> FollowerState {
         let vote = Vote::new_committed(lead.term, leader);
         self.note_leader(vote);
         if *self.leaders_vote.borrow() == Some(vote) && lead.applied.is_some() {
@@ -144,7 +149,7 @@ impl RaftGroup {
         self.order.send_replace(Some(order));
     }
 
-    fn follow(&self, instance: &Instance, vote: Vote<u64>, lead: &Lead) -> FollowerState {
+    fn follow(&self, instance: &Instance, vote: Vote<u64>, lead: &LedGroup) -> FollowerState {
         if vote >= instance.vote() {
             self.activity.leader.record();
         }
@@ -154,8 +159,8 @@ impl RaftGroup {
         let Some(applied) = lead.applied else { return FollowerState::Behind };
         // A follower of a busy shard is always a little behind the latest heartbeat, so the one before counts.
         let before = self.heard().applied.replace((applied, Instant::now()));
-        let before =
-            before.filter(|(_, at)| at.elapsed() < self.node.roster().settings.election_timeout());
+        let before = before
+            .filter(|(_, at)| at.elapsed() < self.node.membership().settings.election_timeout());
         if instance.applied().entries < before.map_or(applied, |(before, _)| before) {
             return FollowerState::Behind;
         }

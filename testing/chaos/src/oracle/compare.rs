@@ -217,13 +217,13 @@ mod tests {
     fn between_once_and_every_try_is_allowed_where_it_is_said_so() {
         let most = tally(&[SENT[0], SENT[0], SENT[1]]);
         let bounds = Bounds { least: tally(&SENT), most };
-        let judge = |counted: &[(i64, u64)]| {
+        let oracle = |counted: &[(i64, u64)]| {
             let answers = answers(&tally(counted), &[10_000, 20_000]);
             compare(&bounds, &answers, &Groups::new("run"))
         };
-        assert!(judge(&[SENT[0], SENT[0], SENT[1]]).differences.is_empty());
-        assert_eq!(judge(&[SENT[0], SENT[1], SENT[1]]).surplus_spans, 0, "within the sum");
-        assert_eq!(judge(&[SENT[0]; 3]).surplus_spans, 1);
-        assert_eq!(judge(&[SENT[1]]).lost_spans, 1);
+        assert!(oracle(&[SENT[0], SENT[0], SENT[1]]).differences.is_empty());
+        assert_eq!(oracle(&[SENT[0], SENT[1], SENT[1]]).surplus_spans, 0, "within the sum");
+        assert_eq!(oracle(&[SENT[0]; 3]).surplus_spans, 1);
+        assert_eq!(oracle(&[SENT[1]]).lost_spans, 1);
     }
 }

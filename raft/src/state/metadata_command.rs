@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tributary_access::{DirectoryChange, Fingerprint};
+use tributary_access::{Fingerprint, RegistryChange};
 use tributary_proto::link::CoreMember;
 use tributary_ring::REPLICAS;
 
-use crate::state::enrolments::{Applicant, Token};
-use crate::state::meta_state::{EdgeMember, MetaState, Placement};
+use crate::state::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use crate::state::membership::{Departure, SkippedEntry, newest_level};
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::registrations::{Applicant, Token};
 use crate::state::rollout::RolloutChange;
-use crate::state::roster::{Departure, SkippedEntry, newest_level};
 use crate::state::rule_book::RuleChange;
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
@@ -21,7 +21,7 @@ const MAX_REGION_BYTES: usize = 1024;
 const MAX_FOLDERS_OF_EDGE: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MetaCommand {
+pub enum MetadataCommand {
     /// Changes nothing. A core that has applied it knows all earlier changes.
     Barrier,
     /// Adds an edge, or changes the region or the levels of the same edge.
@@ -65,7 +65,7 @@ pub enum MetaCommand {
     },
     /// Raises the format level to the newest one that any core reads, if all nodes read it.
     FinishUpgrade,
-    ChangeDirectory(DirectoryChange),
+    ChangeRegistry(RegistryChange),
     CreateToken {
         fingerprint: Fingerprint,
         token: Token,
@@ -75,9 +75,9 @@ pub enum MetaCommand {
         fingerprint: Fingerprint,
     },
     /// Enrols a node, and ends the enrolment of an earlier one with its name.
-    Enrol(Applicant),
+    Join(Applicant),
     /// Ends the enrolment of the node with this key.
-    EndEnrolment {
+    EndRegistration {
         key: String,
         now_ms: i64,
     },
@@ -88,80 +88,83 @@ pub enum MetaCommand {
 }
 
 /// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
-pub(crate) type MetaAnswer = Result<(), String>;
+pub(crate) type MetadataAnswer = Result<(), String>;
 
-impl MetaState {
-    pub(crate) fn apply(&mut self, command: MetaCommand) -> MetaAnswer {
-        let before = self.roster.clone();
+impl ClusterMetadata {
+    pub(crate) fn apply(&mut self, command: MetadataCommand) -> MetadataAnswer {
+        let before = self.membership.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
         self.forget_releases_of_removed_nodes();
-        self.roster.version += u64::from(self.roster != before);
+        self.membership.version += u64::from(self.membership != before);
         Ok(())
     }
 
-    fn carry_out(&mut self, command: MetaCommand) -> MetaAnswer {
+    fn carry_out(&mut self, command: MetadataCommand) -> MetadataAnswer {
         match command {
-            MetaCommand::Barrier => {}
-            MetaCommand::JoinEdge { id, member } => {
+            MetadataCommand::Barrier => {}
+            MetadataCommand::JoinEdge { id, member } => {
                 self.check_edge(&id, &member)?;
-                self.roster.edges_of_cores.extend(member.is_core().then(|| id.clone()));
+                self.membership.edges_of_cores.extend(member.is_core().then(|| id.clone()));
                 self.edges.insert(id, member);
             }
-            MetaCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
-            MetaCommand::PutCore { id, member } => self.put_core(id, member)?,
-            MetaCommand::DrainCore { id, .. } if self.roster.is_lost(id) => {
+            MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
+            MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
+            MetadataCommand::DrainCore { id, .. } if self.membership.is_lost(id) => {
                 return Err("the core is being replaced already: wait until it has joined again under a new id".into());
             }
-            MetaCommand::DrainCore { id, .. } if self.roster.departures.contains_key(&id) => {}
-            MetaCommand::DrainCore { id, force } => {
-                if !force && self.roster.staying().count() <= REPLICAS {
+            MetadataCommand::DrainCore { id, .. }
+                if self.membership.departures.contains_key(&id) => {}
+            MetadataCommand::DrainCore { id, force } => {
+                if !force && self.membership.staying().count() <= REPLICAS {
                     return Err("fewer than three cores would remain, and the next failure would stop the cluster: add a core first, or use --force".into());
                 }
                 self.depart(id, Departure::Draining)?;
             }
-            MetaCommand::JournalSent { id } => {
-                if let Some(departure @ Departure::Draining) = self.roster.departures.get_mut(&id) {
+            MetadataCommand::JournalSent { id } => {
+                if let Some(departure @ Departure::Draining) =
+                    self.membership.departures.get_mut(&id)
+                {
                     *departure = Departure::JournalSent;
                 }
             }
-            MetaCommand::RemoveCore { id } => {
+            MetadataCommand::RemoveCore { id } => {
                 self.depart(id, Departure::Lost)?;
-                if let Some(core) = self.roster.cores.get(&id) {
+                if let Some(core) = self.membership.cores.get(&id) {
                     self.revoke_core(core.key.clone());
                 }
             }
-            MetaCommand::ReplaceCore { id } => {
+            MetadataCommand::ReplaceCore { id } => {
                 self.may_replace(id, |_| true)?;
                 self.depart(id, Departure::Lost)?;
             }
-            MetaCommand::Placed { raft_group, placement } => {
+            MetadataCommand::Placed { raft_group, placement } => {
                 let known = self.placements.entry(raft_group).or_default();
                 if placement.entries >= known.entries {
                     *known = placement;
                 }
             }
-            MetaCommand::ChangeSettings { from, to } => {
-                if ![&from, &to].contains(&&self.roster.settings) {
+            MetadataCommand::ChangeSettings { from, to } => {
+                if ![&from, &to].contains(&&self.membership.settings) {
                     return Err("the settings were changed meanwhile: try again".into());
                 }
-                self.roster.settings = to;
+                self.membership.settings = to;
             }
-            MetaCommand::FinishUpgrade => self.finish_upgrade()?,
-            MetaCommand::ChangeDirectory(change) => {
-                Arc::make_mut(&mut self.directory).apply(change)?;
+            MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
+            MetadataCommand::ChangeRegistry(change) => {
+                Arc::make_mut(&mut self.tenant_registry).apply(change)?;
             }
-            MetaCommand::CreateToken { fingerprint, token, now_ms } => {
-                Arc::make_mut(&mut self.enrolments).add_token(fingerprint, token, now_ms);
+            MetadataCommand::CreateToken { fingerprint, token, now_ms } => {
+                Arc::make_mut(&mut self.registrations).add_token(fingerprint, token, now_ms);
             }
-            MetaCommand::RevokeToken { fingerprint } => {
-                Arc::make_mut(&mut self.enrolments).tokens.remove(&fingerprint);
+            MetadataCommand::RevokeToken { fingerprint } => {
+                Arc::make_mut(&mut self.registrations).tokens.remove(&fingerprint);
             }
-            MetaCommand::Enrol(applicant) => self.enrol(&applicant)?,
-            MetaCommand::EndEnrolment { key, now_ms } => self.end_enrolment(&key, now_ms),
-            MetaCommand::ChangeRules(change) => Arc::make_mut(&mut self.rules).apply(change)?,
-            MetaCommand::SkipEntry(entry) => _ = self.roster.skipped_entries.insert(entry),
-            MetaCommand::ChangeRollout(change) => {
+            MetadataCommand::Join(applicant) => self.join(&applicant)?,
+            MetadataCommand::EndRegistration { key, now_ms } => self.end_registration(&key, now_ms),
+            MetadataCommand::ChangeRules(change) => Arc::make_mut(&mut self.rules).apply(change)?,
+            MetadataCommand::SkipEntry(entry) => _ = self.membership.skipped_entries.insert(entry),
+            MetadataCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout)
                     .apply(change)
                     .map_err(|refusal| refusal.to_string())?;
@@ -170,39 +173,41 @@ impl MetaState {
         Ok(())
     }
 
-    fn enrol(&mut self, applicant: &Applicant) -> MetaAnswer {
+    fn join(&mut self, applicant: &Applicant) -> MetadataAnswer {
         let Applicant { key, now_ms, .. } = applicant;
-        if self.enrolments.of_key(key).is_some() {
+        if self.registrations.of_key(key).is_some() {
             return Ok(());
         }
-        if self.roster.has_revoked(key) || self.enrolments.ended.contains_key(key) {
+        if self.membership.has_revoked(key) || self.registrations.ended.contains_key(key) {
             return Err(
                 "this node was removed from the cluster: start it with an empty data folder".into(),
             );
         }
-        let (name, node) = Arc::make_mut(&mut self.enrolments).use_token(applicant)?;
-        if let Some(earlier) = self.enrolments.nodes.get(&name).map(|earlier| earlier.key.clone()) {
-            self.end_enrolment(&earlier, *now_ms);
+        let (name, node) = Arc::make_mut(&mut self.registrations).use_token(applicant)?;
+        if let Some(earlier) =
+            self.registrations.nodes.get(&name).map(|earlier| earlier.key.clone())
+        {
+            self.end_registration(&earlier, *now_ms);
         }
-        Arc::make_mut(&mut self.enrolments).nodes.insert(name, node);
+        Arc::make_mut(&mut self.registrations).nodes.insert(name, node);
         Ok(())
     }
 
-    fn end_enrolment(&mut self, key: &str, now_ms: i64) {
-        match self.enrolments.of_key(key).map(|(name, _)| name.clone()) {
+    fn end_registration(&mut self, key: &str, now_ms: i64) {
+        match self.registrations.of_key(key).map(|(name, _)| name.clone()) {
             Some(name) if name.starts_with("core/") => self.revoke_core(key.to_owned()),
             Some(name) => {
-                let enrolments = Arc::make_mut(&mut self.enrolments);
-                enrolments.nodes.remove(&name);
-                enrolments.end_edge(key.to_owned(), now_ms);
+                let registrations = Arc::make_mut(&mut self.registrations);
+                registrations.nodes.remove(&name);
+                registrations.end_edge(key.to_owned(), now_ms);
             }
             None => {}
         }
     }
 
     fn revoke_core(&mut self, key: String) {
-        Arc::make_mut(&mut self.enrolments).nodes.retain(|_, node| node.key != key);
-        self.roster.revoked_keys.insert(key);
+        Arc::make_mut(&mut self.registrations).nodes.retain(|_, node| node.key != key);
+        self.membership.revoked_keys.insert(key);
     }
 
     /// Checks that an edge may send under this id, and that its build fits the cluster.
@@ -210,7 +215,7 @@ impl MetaState {
         &self,
         id: &str,
         EdgeMember { name, region, levels }: &EdgeMember,
-    ) -> MetaAnswer {
+    ) -> MetadataAnswer {
         if region.len() > MAX_REGION_BYTES {
             return Err(format!("the region of {name} is longer than {MAX_REGION_BYTES} bytes"));
         }
@@ -225,36 +230,36 @@ impl MetaState {
             Some(EdgeMember { name: owner, .. }) if owner != name => Err(format!(
                 "the data folder of {name} is a copy of that of {owner}: start {name} with an empty folder and a new token"
             )),
-            Some(_) | None => levels.check(name, self.roster.level),
+            Some(_) | None => levels.check(name, self.membership.level),
         }
     }
 
-    fn put_core(&mut self, id: u64, member: CoreMember) -> MetaAnswer {
-        let roster = &mut self.roster;
-        member.levels.unwrap_or_default().check(&member.name, roster.level)?;
-        if roster.has_revoked(&member.key) {
+    fn put_core(&mut self, id: u64, member: CoreMember) -> MetadataAnswer {
+        let membership = &mut self.membership;
+        member.levels.unwrap_or_default().check(&member.name, membership.level)?;
+        if membership.has_revoked(&member.key) {
             return Err(format!(
                 "{} was removed from the cluster: start it with an empty data folder and a new token",
                 member.name
             ));
         }
-        if !roster.cores.contains_key(&id) {
-            if roster.departures.contains_key(&id) {
+        if !membership.cores.contains_key(&id) {
+            if membership.departures.contains_key(&id) {
                 return Err(format!(
                     "{} has left the cluster: start it with an empty data folder",
                     member.name
                 ));
             }
-            if let Some(earlier) = roster.id_of(&member.name) {
-                roster.departures.insert(earlier, Departure::Lost);
+            if let Some(earlier) = membership.id_of(&member.name) {
+                membership.departures.insert(earlier, Departure::Lost);
             }
-            if roster.cores.len() == 1 {
+            if membership.cores.len() == 1 {
                 // A single core may have replaced the data of a shard, whose log has then begun again.
                 self.placements.values_mut().for_each(|placement| placement.entries = 0);
             }
         }
-        self.note_founder(&member);
-        self.roster.cores.insert(id, member);
+        self.note_first_core(&member);
+        self.membership.cores.insert(id, member);
         Ok(())
     }
 
@@ -264,27 +269,27 @@ impl MetaState {
         dead: u64,
         is_up: impl Fn(u64) -> bool,
     ) -> Result<(), &'static str> {
-        let roster = &self.roster;
-        roster.may_replace(dead, is_up)?;
-        if !roster.cores.keys().any(|id| roster.is_lost(*id)) {
+        let membership = &self.membership;
+        membership.may_replace(dead, is_up)?;
+        if !membership.cores.keys().any(|id| membership.is_lost(*id)) {
             return Ok(());
         }
         // Cores are replaced one at a time, unless the earlier replacement waits for this dead core to take a replica.
-        let wanted = Topology::new(Arc::new(roster.clone())).voters;
+        let wanted = Topology::new(Arc::new(membership.clone())).voters;
         let waits_for_dead = self.placements.iter().any(|(id, Placement { voters, .. })| {
-            voters.iter().any(|voter| roster.is_lost(*voter))
+            voters.iter().any(|voter| membership.is_lost(*voter))
                 && wanted[id].contains(&dead)
                 && !voters.contains(&dead)
         });
         waits_for_dead.then_some(()).ok_or("another core is being replaced")
     }
 
-    fn depart(&mut self, id: u64, departure: Departure) -> MetaAnswer {
-        if self.roster.staying().all(|(other, _)| other == id) {
+    fn depart(&mut self, id: u64, departure: Departure) -> MetadataAnswer {
+        if self.membership.staying().all(|(other, _)| other == id) {
             return Err("the last core of a cluster cannot leave".into());
         }
-        if self.roster.cores.contains_key(&id) {
-            self.roster.departures.insert(id, departure);
+        if self.membership.cores.contains_key(&id) {
+            self.membership.departures.insert(id, departure);
         }
         Ok(())
     }
@@ -298,27 +303,27 @@ impl MetaState {
                     || (*id != RaftGroupId::META && placement.learners.contains(core))
             })
         };
-        let has_left = |id: &u64, _: &mut CoreMember| match self.roster.departures.get(id) {
+        let has_left = |id: &u64, _: &mut CoreMember| match self.membership.departures.get(id) {
             None | Some(Departure::Draining) => false,
             Some(Departure::JournalSent | Departure::Lost) => !is_needed(id),
         };
-        for (id, core) in Vec::from_iter(self.roster.cores.extract_if(.., has_left)) {
+        for (id, core) in Vec::from_iter(self.membership.cores.extract_if(.., has_left)) {
             // A core that the others have replaced by themselves may come back.
-            if !self.roster.is_lost(id) {
+            if !self.membership.is_lost(id) {
                 self.revoke_core(core.key);
             }
         }
     }
 
     fn forget_releases_of_removed_nodes(&mut self) {
-        let is_enrolled = |name: &String| self.enrolments.nodes.contains_key(name);
-        if !self.rollout.nodes.keys().all(is_enrolled) {
-            Arc::make_mut(&mut self.rollout).nodes.retain(|name, _| is_enrolled(name));
+        let is_registered = |name: &String| self.registrations.nodes.contains_key(name);
+        if !self.rollout.nodes.keys().all(is_registered) {
+            Arc::make_mut(&mut self.rollout).nodes.retain(|name, _| is_registered(name));
         }
     }
 
-    fn finish_upgrade(&mut self) -> MetaAnswer {
-        let cores = self.roster.cores.values().map(|core| (&*core.name, newest_level(core)));
+    fn finish_upgrade(&mut self) -> MetadataAnswer {
+        let cores = self.membership.cores.values().map(|core| (&*core.name, newest_level(core)));
         let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
         let edges = self.edges.values().filter(|edge| !edge.is_core());
         let nodes = cores.chain(edges.map(|edge| (&*edge.name, edge.levels.newest)));
@@ -330,7 +335,7 @@ impl MetaState {
                 behind.join(", ")
             ));
         }
-        self.roster.level = self.roster.level.max(level);
+        self.membership.level = self.membership.level.max(level);
         Ok(())
     }
 }

@@ -15,7 +15,7 @@
 //! | wrong answer | the core's front answers a report of an edge now and then as if it were another request |
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plant {
+pub enum InjectedBug {
     AckBeforeSync,
     WatermarkApart,
     DuplicateApplied,
@@ -29,8 +29,8 @@ pub enum Plant {
 
 /// The settings of a run other than its seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Course {
-    pub plant: Option<Plant>,
+pub struct Scenario {
+    pub bug: Option<InjectedBug>,
     /// Whether bits of edges' journals flip. Then spans may be missing, as the edges say, and a request that
     /// was sent again may count again.
     pub is_damaged: bool,
@@ -42,37 +42,37 @@ pub struct Course {
     pub has_rules: bool,
 }
 
-impl Course {
+impl Scenario {
     /// One core has as many shards as `tributary dev`.
     pub(crate) fn shards(self) -> u16 {
         if self.is_replicated { 4 } else { 16 }
     }
 }
 
-impl Plant {
-    pub const ALL: [Plant; 9] = [
-        Plant::AckBeforeSync,
-        Plant::WatermarkApart,
-        Plant::DuplicateApplied,
-        Plant::FingerprintsForgotten,
-        Plant::TrimBeforeCarry,
-        Plant::WaiterAckedEarly,
-        Plant::RefusedAfterWritten,
-        Plant::AnsweredAnew,
-        Plant::WrongAnswer,
+impl InjectedBug {
+    pub const ALL: [InjectedBug; 9] = [
+        InjectedBug::AckBeforeSync,
+        InjectedBug::WatermarkApart,
+        InjectedBug::DuplicateApplied,
+        InjectedBug::FingerprintsForgotten,
+        InjectedBug::TrimBeforeCarry,
+        InjectedBug::WaiterAckedEarly,
+        InjectedBug::RefusedAfterWritten,
+        InjectedBug::AnsweredAnew,
+        InjectedBug::WrongAnswer,
     ];
 
     pub fn name(self) -> &'static str {
         match self {
-            Plant::AckBeforeSync => "ack-before-sync",
-            Plant::WatermarkApart => "watermark-apart",
-            Plant::DuplicateApplied => "duplicate-applied",
-            Plant::FingerprintsForgotten => "fingerprints-forgotten",
-            Plant::TrimBeforeCarry => "trim-before-carry",
-            Plant::WaiterAckedEarly => "waiter-acked-early",
-            Plant::RefusedAfterWritten => "refused-after-written",
-            Plant::AnsweredAnew => "answered-anew",
-            Plant::WrongAnswer => "wrong-answer",
+            InjectedBug::AckBeforeSync => "ack-before-sync",
+            InjectedBug::WatermarkApart => "watermark-apart",
+            InjectedBug::DuplicateApplied => "duplicate-applied",
+            InjectedBug::FingerprintsForgotten => "fingerprints-forgotten",
+            InjectedBug::TrimBeforeCarry => "trim-before-carry",
+            InjectedBug::WaiterAckedEarly => "waiter-acked-early",
+            InjectedBug::RefusedAfterWritten => "refused-after-written",
+            InjectedBug::AnsweredAnew => "answered-anew",
+            InjectedBug::WrongAnswer => "wrong-answer",
         }
     }
 }
