@@ -1,4 +1,4 @@
-//! The cluster to which an edge belongs, in the file `CLUSTER` of its data folder. A core has it in the cluster's state.
+//! The cluster to which an edge belongs, in the file `CLUSTER` of its data folder. A core has it in the cluster metadata.
 
 use std::fmt;
 use std::num::ParseIntError;

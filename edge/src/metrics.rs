@@ -56,7 +56,7 @@ pub struct EdgeMetrics {
     pub refused_journal: Counter,
     pub refused_unfinished: Counter,
     pub refused_memory: Counter,
-    /// The request had no valid key for what it asked.
+    /// The request had no valid API key for what it asked.
     pub refused_key: Counter,
     pub refused_tenant_limit: Counter,
     /// Items of unsupported signals: metric points and log records.
@@ -105,7 +105,7 @@ pub(crate) struct RequestCounts {
     pub(crate) clamped: u64,
     /// Spans that count in an overflow group.
     pub(crate) overflowed: u64,
-    /// Spans that the rules of their tenant leave out.
+    /// Spans that their tenant's span processing drops.
     pub(crate) left_out: u64,
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
@@ -117,7 +117,7 @@ pub(crate) struct RequestCounts {
 pub(crate) struct AckSeconds(pub(crate) Histogram);
 
 impl Default for AckSeconds {
-    /// The bounds tell a handover from an election, and an election from an outage.
+    /// The bounds tell a leadership transfer from an election, and an election from an outage.
     fn default() -> Self {
         AckSeconds(Histogram::new(&[
             0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 10.0, 60.0,
@@ -280,7 +280,7 @@ impl EdgeMetrics {
             ),
             self.spans_left_out.metric(
                 "tributary_edge_spans_left_out_total",
-                "Accepted spans that the rules of their tenant leave out.",
+                "Accepted spans that their tenant's span processing drops.",
             ),
             self.spans_slow.metric(
                 "tributary_edge_spans_slow_total",

@@ -12,9 +12,9 @@ use crate::memory_limits::MemoryLimits;
 pub struct Options {
     /// The edge's folder on its disk.
     pub dir: String,
-    /// How spans are counted, unless their tenant has rules of its own.
+    /// How spans are counted, unless their tenant has its own span processing.
     pub config: Config,
-    /// The tenants, with their limits and rules.
+    /// The tenants, with their limits and span processing.
     pub access: Arc<Access>,
     /// Time between a window's end and its flush.
     pub grace: Duration,

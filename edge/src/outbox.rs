@@ -121,7 +121,7 @@ impl Outbox {
                         error!(
                             shard = shard.0,
                             bytes,
-                            "a batch is too large for the outbox: its counts are lost, and an empty batch takes its place"
+                            "a batch is too large for the outbox: its counts are lost, and an empty batch replaces it"
                         );
                         metrics.batches_dropped.add(1);
                         let empty = DeltaSet::default().encode();

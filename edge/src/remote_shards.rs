@@ -1,4 +1,4 @@
-//! A cluster as an edge sees it: its shards, its tenants and keys, and the addresses of its cores.
+//! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its cores.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,13 +41,13 @@ pub struct RemoteShards {
     cores: watch::Sender<Vec<CoreAddress>>,
 }
 
-/// The cluster has ended the edge's enrolment.
+/// The cluster has removed the edge's registration.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct Removed(String);
 
 impl RemoteShards {
-    /// `access` gets the directory that the edge has received last, and all later ones.
+    /// `access` gets the tenant registry that the edge has received last, and all later ones.
     pub async fn load(
         link: Arc<Link>,
         region: String,
@@ -75,7 +75,7 @@ impl RemoteShards {
         })
     }
 
-    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not hear of revoked keys any more.
+    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not hear of revoked API keys any more.
     pub async fn keep_in_touch(
         self: Arc<Self>,
         edge: EdgeId,
@@ -87,7 +87,7 @@ impl RemoteShards {
         }
     }
 
-    /// Follows the cluster's directory and its cores.
+    /// Follows the cluster's tenant registry and its cores.
     async fn watch(&self) -> Removed {
         let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
         let (mut membership_version, mut saved_version) =
@@ -111,11 +111,11 @@ impl RemoteShards {
                 self.cores.send_replace(answer.cores);
             }
             match serde_json::from_slice(&answer.tenant_registry) {
-                // The edge uses it even if its disk is full, since a key may have been revoked.
+                // The edge uses it even if its disk is full, since an API key may have been revoked.
                 Ok(tenant_registry) => self.access.offer(&tenant_registry),
                 Err(_) if answer.tenant_registry.is_empty() => {}
                 Err(error) => {
-                    error!(%error, "the cluster's tenants and keys cannot be read: run the same release on all nodes");
+                    error!(%error, "the tenant registry cannot be read: run the same release on all nodes");
                     sleep(LOG_EVERY).await;
                 }
             }
@@ -124,14 +124,14 @@ impl RemoteShards {
                 match registry_file::save(&*self.files, &tenant_registry).await {
                     Ok(()) => saved_version = tenant_registry.version,
                     Err(error) => {
-                        warn!(%error, "the cluster's tenants and keys cannot be saved; will retry");
+                        warn!(%error, "the tenant registry cannot be saved; will retry");
                     }
                 }
             }
         }
     }
 
-    /// Introduces the edge to its cluster, and reports how it is: every ten seconds, and when it has a new directory.
+    /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it has a new tenant registry.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
         loop {

@@ -257,7 +257,7 @@ impl ShardSender {
     /// whether the shard has it.
     async fn fill_gap(&self, producer: ProducerId, seq: Seq) -> bool {
         let (shard, payload) = (self.shard, DeltaSet::default());
-        warn!(shard = shard.0, %producer, %seq, "a batch was lost to damage; an empty one takes its place");
+        warn!(shard = shard.0, %producer, %seq, "a batch was lost to damage; an empty one replaces it");
         let (digest, payload) = (Digest(payload.digest()), payload.encode().into());
         let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms: i64::MIN, payload };
         let answer = self.shards.propose(shard, ProducerMessage::Batch(batch)).await;

@@ -1,6 +1,6 @@
-//! What an edge keeps for each tenant: the walkers with its rules, and its shares of what all tenants use.
+//! What an edge keeps for each tenant: the walkers with its span processing, and its shares of what all tenants use.
 //!
-//! The first request after a change of the directory applies that change, so no task has to follow the directory.
+//! The first request after a change of the tenant registry applies that change, so no task has to watch the registry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -21,7 +21,7 @@ pub(crate) const SHARE_RETRY_S: u64 = 2;
 
 pub(crate) struct Tenants {
     pub(crate) access: Arc<Access>,
-    /// The walkers of all tenants without rules of their own.
+    /// The walkers of all tenants without span processing of their own.
     usual_walkers: Arc<WalkerPool>,
     groups: Arc<GroupTable>,
     seed: u64,
@@ -36,12 +36,12 @@ pub(crate) struct Tenants {
 
 #[derive(Default)]
 struct Known {
-    /// The version of the directory that `GroupTable` has the limits of.
+    /// The version of the tenant registry whose limits `GroupTable` has.
     version: u64,
     by_name: BTreeMap<Tenant, Arc<EdgeTenant>>,
 }
 
-/// A tenant as of one version of the directory.
+/// A tenant as of one version of the tenant registry.
 pub(crate) struct EdgeTenant {
     version: u64,
     pub(crate) account: Arc<Account>,

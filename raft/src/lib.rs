@@ -1,15 +1,15 @@
-//! Replicates the shards of a store, and the state of the cluster, with openraft.
+//! Replicates the shards of a store, and the cluster metadata, with openraft.
 //!
 //! ```text
 //! proposer ── Consensus::propose ──▶ openraft ──▶ RaftLog: append ▸ sync ──▶ committed ──▶ state machine
 //!           ◀─────────────── answers ────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each shard is a **Raft group** of its own, and so is the state of the cluster ([`ClusterMetadata`]). All Raft groups of a core share
+//! Each shard is a **Raft group** of its own, and so is the cluster metadata ([`ClusterMetadata`]). All Raft groups of a core share
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
 //! election.
 //!
-//! - [`LinkedCore`] founds or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
+//! - [`LinkedCore`] bootstraps or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
 //! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.
 //! - [`Cluster`] has the status, and the changes that an operator makes. [`ShardReads`] reads shards through other cores.
 //!
@@ -19,8 +19,8 @@
 //! cluster        joining, the services of the link, status, what an operator does
 //! replication    the Raft groups: proposals, heartbeats, elections, copies, moving replicas
 //! adapter        the traits of openraft
-//! node           this core's id and roster, and its links to the others
-//! state          the cluster's state and its commands
+//! node           this core's id, the membership, and its links to the others
+//! state          the cluster metadata and its commands
 //! ```
 
 mod adapter;

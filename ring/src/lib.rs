@@ -1,6 +1,6 @@
 //! Which nodes hold which shard.
 //!
-//! Each node has many places on a ring of hashes, and a shard has one. The nodes that follow the shard's place hold its
+//! Each node has many positions on a ring of hashes, and a shard has one. The nodes that follow the shard's position hold its
 //! replicas, in distinct zones while there are enough. So a node that joins or leaves moves only its own share.
 //!
 //! The result depends on the shard and the members alone. Every node computes it, and leaders move replicas towards it.
@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The number of replicas of each shard.
 pub const REPLICAS: usize = 3;
-/// The number of places of each node. With more of them, nodes hold more equal numbers of shards.
+/// The number of ring positions of each node. With more of them, nodes hold more equal numbers of shards.
 const PLACES: usize = 128;
 
 pub struct Ring<'a> {
@@ -166,7 +166,7 @@ mod tests {
                     placement.iter().filter(|replicas| replicas[0] == id).count() as u64;
                 assert!(
                     leaderships.abs_diff(u64::from(SHARDS) / count) <= 2,
-                    "core {id} of {count} leads {leaderships}"
+                    "core {id} of {count} has {leaderships} leaderships"
                 );
             }
         }

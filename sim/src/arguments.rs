@@ -9,7 +9,7 @@ pub(crate) struct Arguments {
     pub(crate) start: u64,
     /// Each of these bugs has to be caught by one of the seeds.
     pub(crate) injected_bugs: Vec<InjectedBug>,
-    /// Whether the seeds also run without a planted bug.
+    /// Whether the seeds also run without an injected bug.
     pub(crate) without_bug: bool,
     /// Whether only the runs with damaged journals are made.
     pub(crate) damaged: bool,
@@ -28,13 +28,13 @@ pub(crate) struct Arguments {
 const USAGE: &str = "usage: tributary-sim [--seeds N] [--start S] [--bug NAME] [--damage] [--replicas] [--changes] [--rules] [--print] [--one SEED]
   --seeds N      seeds to run, each in two processes that must agree (default 20)
   --start S      the first seed (default 1)
-  --bug NAME   run with a planted bug instead, which one of the seeds must catch; 'none' plants none
+  --bug NAME     run with an injected bug instead, which one of the seeds must catch; 'none' injects none
                  (default: none, then none with damaged journals, with three cores, with a changing cluster and with rules,
-                 then each of them in turn)
-  --damage       run with damaged journals only, and no planted bug
-  --replicas     run with three or five cores only, and no planted bug
-  --changes      run with cores that join, leave, move and lose their disks only, and no planted bug
-  --rules        run with rules whose evaluator changes only, and no planted bug
+                 then each injected bug)
+  --damage       run with damaged journals only, and no injected bug
+  --replicas     run with three or five cores only, and no injected bug
+  --changes      run with cores that join, leave, move and lose their disks only, and no injected bug
+  --rules        run with rules whose evaluator changes only, and no injected bug
   --print        print every event
   --one SEED     one seed in this process";
 

@@ -1,7 +1,7 @@
 //! Runs two edges and one to six cores in a deterministic simulation.
 //!
 //! ```text
-//!  clients ─▶ edge north ─┐  QUIC: losses, cuts   ┌▶ core: Raft groups, store on its disk
+//!  clients ─▶ edge north ─┐  QUIC: loss, outages  ┌▶ core: Raft groups, store on its disk
 //!          ─▶ edge south ─┴───────────────────────┘
 //!                │                                          │
 //!             its disk                                   its disk

@@ -17,7 +17,7 @@ const WHOLE: [(&str, f64); 12] = [
     ("outages", 4.0),
     ("troubles", 5.0),
     ("steps", 2.0),
-    ("directory-changes", 8.0),
+    ("registry-changes", 8.0),
     ("trimmed", 150.0),
     ("forgotten", 0.4),
 ];
@@ -68,7 +68,7 @@ mod tests {
     }
 
     const USUAL: &str = "200 requests, 500 tries, 190 acked, 1 refused, 5 unknown, 111 remembered, 5 outages, \
-                         19 troubles, 8 steps, 0 damaged, 30 directory-changes, 566 trimmed, 5 forgotten";
+                         19 troubles, 8 steps, 0 damaged, 30 registry-changes, 566 trimmed, 5 forgotten";
 
     #[test]
     fn what_hardly_happens_is_told_once_there_are_enough_seeds() {

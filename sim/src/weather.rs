@@ -1,4 +1,4 @@
-//! How bad the network is: it loses datagrams, and cuts edges off for seconds.
+//! How bad the network is: it loses datagrams, and partitions edges from the cores for seconds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) fn set_storm(is_storm: bool) {
     });
 }
 
-/// Cuts a node off for a while. Dropping the future reconnects it.
+/// Partitions a node from the others for a while. Dropping the future reconnects it.
 pub(crate) async fn cut(node: &NodeHandle) {
     let _reconnect = Cut(NetSim::current(), node.id()).begin();
     let ms = if thread_rng().gen_bool(0.5) {

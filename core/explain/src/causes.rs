@@ -1,4 +1,4 @@
-//! Names the labels that hold each change of one service, in exact counts.
+//! Names the labels that account for each change of one service, in exact counts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,7 +44,7 @@ pub struct Cause {
     pub implied: Labels,
     /// Labels that only the failures have.
     pub outcome: Labels,
-    /// The part of the whole change that the cause holds.
+    /// The part of the whole change that the cause accounts for.
     pub share: f64,
     pub count: f64,
     pub requests: f64,

@@ -1,4 +1,4 @@
-//! Finds what has changed in the requests of services, and the labels that hold the change.
+//! Finds what has changed in the requests of services, and the labels that account for the change.
 //!
 //! ```text
 //! counts by service and step ─▶ History ─▶ Change: what, since when ──────────────────▶ overview

@@ -1,4 +1,4 @@
-//! Searches the set of up to three labels whose requests hold a change. No IO.
+//! Searches the set of up to three labels whose requests account for a change. No IO.
 //!
 //! A **row** has the requests of one combination of labels, and counts some of them: the slow ones, or those that fail with one outcome.
 //! Each set of labels gets Kulldorff's scan statistic for the rows that it selects, less a penalty for each label. The search scores
@@ -39,7 +39,7 @@ pub(crate) struct Found<'a> {
     pub(crate) labels: Vec<Label<'a>>,
     /// Further labels that all requests of the cause have, and others do not.
     pub(crate) implied: Vec<Label<'a>>,
-    /// The part of the whole change that the cause holds.
+    /// The part of the whole change that the cause accounts for.
     pub(crate) share: f64,
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
 }
 
 /// Finds where the count is above the expected one, while it is as expected in all other rows. A new version that takes over the requests
-/// of the old one is no such place.
+/// of the old one is not reported.
 pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
     let [all_count, all_expected] = [sum(rows, |row| row.now.count), sum(rows, |row| row.expected)];
     let rest_is_usual = |count: f64, expected: f64| {

@@ -161,7 +161,7 @@ pub const MAX_HOLD_MS: TimeMs = 60_000;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SeriesSet {
     pub series: Vec<Series>,
-    /// Warnings for the client, for example about an edge that lags behind.
+    /// Warnings for the client, for example about a lagging edge.
     pub warnings: Vec<String>,
     /// Notes for the client, for example about a lower resolution.
     pub infos: Vec<String>,

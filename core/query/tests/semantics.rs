@@ -114,7 +114,7 @@ async fn a_stale_marker_ends_a_series_until_its_next_sample() {
 
 #[tokio::test]
 async fn a_series_is_taken_as_of_its_completeness() {
-    // Complete to 100 s; what is there of the time behind it is still growing.
+    // The completeness time is 100 s, so the data after it is still growing.
     let samples: &[(i64, f64)] = &[(80, 8.0), (90, 9.0), (100, 10.0), (110, 10.5)];
     let incomplete = complete(&[("a", samples)], Some(100));
     let expected = [r#"{__name__="a"} 9 10 10 10"#];

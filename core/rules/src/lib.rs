@@ -4,7 +4,7 @@
 //! rule files, SLOs ─▶ catalogue ─▶ for each rule group and timestamp:
 //!                                  wait for the data ▸ evaluate ▸ write samples ▸ save the state ▸ notify
 //!                                                                      │               │
-//!                                                                   shards     the cluster's state ─▶ API of each core
+//!                                                                   shards     the cluster metadata ─▶ API of each core
 //! ```
 //!
 //! The state of a rule group is saved after its samples, and notifications follow the state. So a new evaluator goes on from the saved

@@ -20,7 +20,7 @@ use crate::answer::{IngestError, TraceAnswer};
 
 /// Maximum number of requests that wait for another one with the same content. Further ones must try again.
 const MAX_WAITERS: usize = 16 << 10;
-/// Approximate memory of a waiting request in bytes: its channel and its place in the list.
+/// Approximate memory of a waiting request in bytes: its channel and its entry in the list.
 const WAITER_BYTES: usize = 256;
 
 pub(crate) type Outcome = Result<TraceAnswer, IngestError>;

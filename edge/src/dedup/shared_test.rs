@@ -76,7 +76,7 @@ async fn a_panic_fails_waiting_requests_and_the_next_is_new() {
     let task = tokio::spawn(async move {
         let _first = first;
         gone.await.expect("the test lets it continue");
-        panic!("planted");
+        panic!("injected");
     });
     go.send(()).expect("it waits");
     let error = outcome(waiter).await.expect_err("nothing counts");

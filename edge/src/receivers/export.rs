@@ -55,7 +55,7 @@ impl ExportHandler {
         self.handle.metrics()
     }
 
-    /// Checks the key of a request, and whether the edge and the tenant have room for it.
+    /// Checks the API key of a request, and whether the edge and the tenant have room for it.
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<Admission, RejectReason> {
         let EdgeHandle { tenants, clock, .. } = &self.handle;
         let wanted = Permission::Data(Scope::Write);

@@ -21,7 +21,7 @@
 //! Each rejected request is counted once, by reason. `reject_reason` maps the reasons to gRPC codes, HTTP statuses and
 //! counters. Requests that the ingest rejects are counted there.
 //!
-//! The key and the limits of a request's tenant are checked before its body is read.
+//! The API key and the limits of a request's tenant are checked before its body is read.
 
 use std::sync::Arc;
 

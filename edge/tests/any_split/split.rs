@@ -15,7 +15,7 @@ pub(crate) struct Split {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Spans of one tenant, by their places.
+    /// Spans of one tenant, by their positions.
     Spans {
         edge: usize,
         spans: Vec<usize>,

@@ -31,7 +31,7 @@ use tributary_store::StoreHandle;
 pub(crate) const IDENTITY: BootIdentity =
     BootIdentity { edge: EdgeId([1; 16]), boot: BootId([1; 8]), seed: 7 };
 pub(crate) const BASE_NS: u64 = 1_700_000_000_000_000_000;
-/// Time after which a span's window is flushed: a window's width, the grace period, and a turn of the edge.
+/// Time after which a span's window is flushed: a window's width, the grace period, and one iteration of the edge's loop.
 pub(crate) const FLUSHED: Duration = Duration::from_secs(18);
 
 /// A store that a test can make unavailable.
@@ -121,7 +121,7 @@ impl World {
         spans
     }
 
-    /// The completeness time of the shard that is furthest behind.
+    /// The completeness time of the shard that lags most.
     pub(crate) fn complete_to_ms(&self) -> i64 {
         let views = self.core.store.views();
         let to_ms = views.iter().map(|view| view.completeness().complete_to_ms.unwrap_or(i64::MIN));

@@ -1,4 +1,4 @@
-//! The directory of one process, and the accounts of its tenants.
+//! The tenant registry of one process, and the accounts of its tenants.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,12 +19,12 @@ use crate::tenant_registry::TenantRegistry;
 pub struct Access {
     tenant_registry: watch::Sender<Arc<TenantRegistry>>,
     accounts: RwLock<BTreeMap<Tenant, Arc<Account>>>,
-    /// A random key that only this process knows, and its hash.
+    /// A random API key that only this process knows, and its hash.
     probe_key: (String, Fingerprint),
 }
 
 impl Default for Access {
-    /// Returns the access of a process that has no directory yet.
+    /// Returns the access of a process that has no tenant registry yet.
     fn default() -> Self {
         let probe_key = new_secret();
         let fingerprint = Fingerprint::of(&probe_key);
@@ -45,7 +45,7 @@ impl Access {
         self.tenant_registry.subscribe()
     }
 
-    /// Uses a directory from now on, unless the process has a newer one: a revoked key must not come back.
+    /// Uses a tenant registry from now on, unless the process has a newer one: a revoked API key must not come back.
     pub fn offer(&self, offered: &Arc<TenantRegistry>) {
         self.tenant_registry.send_if_modified(|known| {
             let is_newer = offered.version > known.version;
@@ -71,7 +71,7 @@ impl Access {
         authorizer.authorize(policy, headers, wanted)
     }
 
-    /// The key with which the process checks its own ports. Its requests belong to the tenant `system`.
+    /// The API key with which the process checks its own ports. Its requests belong to the tenant `system`.
     pub fn probe_key(&self) -> &str {
         &self.probe_key.0
     }
@@ -111,7 +111,7 @@ impl Access {
     pub fn collect(&self) -> Vec<Metric> {
         let version = Metric {
             name: "tributary_tenant_registry_version",
-            help: "The version of the tenants and keys that the node uses.",
+            help: "The version of the tenant registry (tenants and API keys) that the node uses.",
             labels: Vec::new(),
             value: MetricValue::Gauge(self.tenant_registry().version as f64),
         };
@@ -121,7 +121,7 @@ impl Access {
 }
 
 impl fmt::Debug for Access {
-    /// Leaves the key out.
+    /// Leaves the API key out.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access")
             .field("version", &self.tenant_registry().version)

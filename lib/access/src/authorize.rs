@@ -14,7 +14,7 @@ use crate::tenant_registry::TenantRegistry;
 /// How a port finds the tenant of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyPolicy {
-    /// Every request is allowed, as on loopback. A key or a header picks a tenant if the cluster knows it, and all other
+    /// Every request is allowed, as on loopback. An API key or a header picks a tenant if the cluster knows it, and all other
     /// requests belong to `default`.
     #[default]
     Optional,
@@ -26,13 +26,13 @@ pub enum KeyPolicy {
 /// What a route demands of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
-    /// Any valid key.
+    /// Any valid API key.
     AnyKey,
-    /// A key with this scope for the tenant of the request.
+    /// An API key with this scope for the tenant of the request.
     Data(Scope),
-    /// An operator key, which may be read-only.
+    /// An operator's API key, which may be read-only.
     Observe,
-    /// An operator key that is not read-only.
+    /// An operator's API key that is not read-only.
     Operate,
 }
 
@@ -41,41 +41,41 @@ pub enum Permission {
 pub struct Caller {
     /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may also use its data.
     pub tenant: Tenant,
-    /// Whether the answer may contain the state of the cluster and the names of other tenants.
+    /// Whether the answer may contain the cluster status and the names of other tenants.
     pub is_operator: bool,
 }
 
 /// Why a request is not allowed. No message repeats what the client has sent.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Denied {
-    #[error("this node has not received the keys of its cluster yet; try again")]
+    #[error("this node has not received the API keys of its cluster yet; try again")]
     NoRegistry,
     #[error(
-        "the request has no key: send one as 'Authorization: Bearer KEY', as 'X-API-Key: KEY', or as the password of Basic \
+        "the request has no API key: send one as 'Authorization: Bearer KEY', as 'X-API-Key: KEY', or as the password of Basic \
          authentication"
     )]
     NoKey,
     #[error(
-        "the key is unknown or was revoked. Edges accept no operator key unless it is read-only"
+        "the API key is unknown or was revoked. Edges accept an operator's API key only if it is read-only"
     )]
     UnknownKey,
-    #[error("the key has expired: ask an operator for a new one")]
+    #[error("the API key has expired: ask an operator for a new one")]
     Expired,
-    #[error("the key may not {}: ask an operator for one that may", .0.word())]
+    #[error("the API key may not {}: ask an operator for one that may", .0.word())]
     LacksScope(Scope),
-    #[error("the key is for several tenants: name one in the header X-Scope-OrgID")]
+    #[error("the API key is for several tenants: name one in the header X-Scope-OrgID")]
     TenantNotNamed,
-    #[error("the key is not for the tenant that the header X-Scope-OrgID or X-Tenant-ID names")]
+    #[error("the API key is not for the tenant that the header X-Scope-OrgID or X-Tenant-ID names")]
     OtherTenant,
     #[error("X-Scope-OrgID or X-Tenant-ID must name one tenant, by 1 to 64 of a-z, 0-9, - and _")]
     InvalidTenant,
     #[error("the tenant system holds the cluster's own metrics, which can only be read")]
     SystemTenant,
-    #[error("this needs an operator key")]
+    #[error("this needs an operator's API key")]
     NoOperator,
-    #[error("this needs an operator key that is not read-only")]
+    #[error("this needs an operator's API key that is not read-only")]
     ReadOnly,
-    #[error("an operator key can only read the tenant system: use a key of the tenant")]
+    #[error("an operator's API key can only read the tenant system: use an API key of the tenant")]
     OperatorKey,
 }
 
@@ -90,10 +90,10 @@ impl Denied {
     }
 }
 
-/// What a node knows when it judges a request.
+/// What a node knows when it authorizes a request.
 pub(crate) struct Authorizer<'a> {
     pub(crate) tenant_registry: &'a TenantRegistry,
-    /// The key with which the process checks its own ports.
+    /// The API key with which the process checks its own ports.
     pub(crate) probe_key: Fingerprint,
     pub(crate) now_ms: i64,
 }

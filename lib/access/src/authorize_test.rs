@@ -9,7 +9,7 @@ use crate::Scope::{Delete, Read, Write};
 use crate::authorize::Authorizer;
 use crate::{Denied, Fingerprint, Key, KeyPolicy, Permission, Role, TenantRegistry, TenantSpec};
 
-/// The tenants `a` and `b`, and keys whose secrets say what they are.
+/// The tenants `a` and `b`, and API keys whose secrets say what they are.
 fn tenant_registry() -> TenantRegistry {
     let tenant = |name: &&str| Tenant::new(name).unwrap();
     let of = |names: &[&str]| Role::Tenants {

@@ -1,4 +1,4 @@
-//! Finds the key and the name of the tenant in the headers of a request, in all forms that clients send today.
+//! Finds the API key and the name of the tenant in the headers of a request, in all forms that clients send today.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
     if is("bearer") || is("api-key") {
         return Some(value.as_bytes().into());
     }
-    // The key is the password, and the user can be any.
+    // The API key is the password, and the user can be any.
     let mut user_and_key = BASE64_STANDARD.decode(value).ok().filter(|_| is("basic"))?;
     let colon = user_and_key.iter().position(|byte| *byte == b':')?;
     Some(user_and_key.split_off(colon + 1).into())

@@ -1,4 +1,4 @@
-//! What the cluster knows of a key. The key itself is stored nowhere.
+//! What the cluster knows of an API key. The key itself is stored nowhere.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use tributary_model::Tenant;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// The name by which operators list and revoke the key.
+    /// The name by which operators list and revoke the API key.
     pub name: String,
     pub role: Role,
     pub created_ms: i64,
@@ -16,13 +16,13 @@ pub struct Key {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// The key opens the data of these tenants.
+    /// The API key gives access to the data of these tenants.
     Tenants { tenants: BTreeSet<Tenant>, scopes: BTreeSet<Scope> },
-    /// The key opens the cluster itself, and of all data only that of the tenant `system`.
+    /// The API key gives access to the cluster's administration. The only data that it can read is that of the tenant `system`.
     Operator { is_read_only: bool },
 }
 
-/// What a key may do with the data of its tenants.
+/// What an API key may do with the data of its tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     Write,

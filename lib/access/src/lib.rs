@@ -1,15 +1,15 @@
-//! Tenants and keys: what a request may do, and how much a tenant may use. No IO.
+//! Tenants and API keys: what a request may do, and how much a tenant may use. No IO.
 //!
 //! ```text
-//! ctl ── DirectoryChange ──▶ the cluster's state ── Directory ──▶ Access, in every core and edge
+//! ctl ── RegistryChange ──▶ cluster metadata ── TenantRegistry ──▶ Access, in every core and edge
 //!                                                                   │
 //! request ── headers and a Permission ──▶ Access::authorize ────────┴──▶ Caller, or Denied
 //! ```
 //!
-//! - The [`TenantRegistry`] lists the tenants and the hashes of all keys. Each change raises its version.
-//! - [`Access`] holds the newest directory that a process has, and an [`Account`] with the use of each tenant.
+//! - The [`TenantRegistry`] lists the tenants and the hashes of all API keys. Each change raises its version.
+//! - [`Access`] holds the newest tenant registry that a process has, and an [`Account`] with the use of each tenant.
 //! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
-//! - A [`KeyPolicy`] says whether a port demands keys. It depends on where the node listens, never on the request.
+//! - A [`KeyPolicy`] says whether a port requires API keys. It depends on where the node listens, never on the request.
 
 mod access;
 mod account;

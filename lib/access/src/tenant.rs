@@ -5,7 +5,7 @@ use tributary_model::{Limit, LimitExceeded, METRIC_NAME, SpanRules, Tenant};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSpec {
-    /// The version of the directory in which the tenant changed last. It is zero for a tenant that was never applied.
+    /// The version of the tenant registry in which the tenant changed last. It is zero for a tenant that was never applied.
     pub revision: u64,
     pub retention: Retention,
     pub limits: Limits,

@@ -1,4 +1,4 @@
-//! The tenants and keys of a cluster, and the changes to them. Each change is safe to apply twice.
+//! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::tenant::{Limits, TenantSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantRegistry {
-    /// Zero stands for a node that has not received its cluster's directory yet.
+    /// Zero stands for a node that has not received its cluster's tenant registry yet.
     pub version: u64,
     /// The tenants that were applied. `default` and `system` exist without that.
     pub tenants: BTreeMap<Tenant, TenantSpec>,
@@ -27,11 +27,11 @@ pub enum RegistryChange {
         name: Tenant,
         spec: Box<TenantSpec>,
     },
-    /// Removes a tenant, also from all keys. Keys without another tenant are removed too.
+    /// Removes a tenant, also from all API keys. Keys without another tenant are removed too.
     DeleteTenant {
         name: Tenant,
     },
-    /// Adds a key. With `replace`, it takes the place of a key with the same name.
+    /// Adds an API key. If `replace` is set, it replaces an API key with the same name.
     PutKey {
         fingerprint: Fingerprint,
         key: Key,
@@ -46,7 +46,7 @@ pub enum RegistryChange {
 }
 
 impl TenantRegistry {
-    /// The directory of a new cluster.
+    /// The tenant registry of a new cluster.
     pub fn first() -> Self {
         TenantRegistry { version: 1, ..TenantRegistry::default() }
     }
@@ -63,14 +63,14 @@ impl TenantRegistry {
         self.keys.iter().find(|(_, key)| key.name == name).map(|(fingerprint, _)| *fingerprint)
     }
 
-    /// The part that edges get. It lacks the operator keys that can change the cluster.
+    /// The part that edges get. It lacks the operators' API keys that can change the cluster.
     pub fn for_edges(&self) -> TenantRegistry {
         let mut part = self.clone();
         part.keys.retain(|_, key| key.role != Role::Operator { is_read_only: false });
         part
     }
 
-    /// An error is the reason why the change was refused. The directory is then as it was.
+    /// An error is the reason why the change was refused. The tenant registry is then unchanged.
     pub fn apply(&mut self, change: RegistryChange) -> Result<(), String> {
         let has_changed = match change {
             RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
@@ -132,7 +132,10 @@ impl TenantRegistry {
         match self.keys.get(&fingerprint) {
             Some(known) if *known == key => return Ok(false),
             Some(known) if !(replace && known.name == key.name) => {
-                return Err(format!("the cluster has this key already, as {}", known.name));
+                return Err(format!(
+                    "the cluster already has this API key, under the name {}",
+                    known.name
+                ));
             }
             Some(_) | None => {}
         }
@@ -143,13 +146,13 @@ impl TenantRegistry {
                 ));
             }
             if tenants.contains(&Tenant::system()) && scopes.iter().ne([&Scope::Read]) {
-                return Err("a key for the tenant system can only read".into());
+                return Err("an API key for the tenant system can only read".into());
             }
         }
         if let Some(namesake) = self.key_named(&key.name) {
             if !replace {
                 return Err(format!(
-                    "there is a key named {} already: choose another name",
+                    "there is already an API key named {}: choose another name",
                     key.name
                 ));
             }

@@ -1,6 +1,6 @@
-//! Deliberate bugs, which `make chaos-injected_bugs` must find: this proves that the chaos tests can find bugs at all.
+//! Injected bugs, which `make check SUITE=chaos` must find: this proves that the chaos tests can find bugs at all.
 //!
-//! Only builds with the feature `injected_bugs` contain them, and there `sow` switches one on. In every other build [`is`]
+//! Only builds with the feature `injected-bugs` contain them, and there `sow` switches one on. In every other build [`is`]
 //! is constantly `false`, so the compiler removes their code.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

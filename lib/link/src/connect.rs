@@ -79,7 +79,7 @@ pub(crate) fn explain(error: &ConnectionError) -> String {
     let advice = if has_any(&["expired", "not valid yet"]) {
         "The clock of one of the two machines is wrong, or a node has not renewed its certificate yet: an edge does that through the TCP admin port of a core"
     } else if has_any(&["certificate", "unknownissuer"]) {
-        "The two nodes were enrolled in different clusters"
+        "The two nodes have joined different clusters"
     } else {
         return error;
     };

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The maximum length of a request, without bulk data.
 pub const MAX_REQUEST_BYTES: usize = 1 << 20;
-/// The maximum length of the bulk data behind it.
+/// The maximum length of the bulk data that follows a request.
 pub(crate) const MAX_BULK_BYTES: usize = 64 << 20;
 
 pub(crate) async fn write(

@@ -1,7 +1,7 @@
-//! The certificate authority of a cluster, the keys of its nodes, and the names in its certificates.
+//! The certificate authority (CA) of a cluster, the private keys of its nodes, and the names in its certificates.
 //!
-//! A node has one key and two certificates. That for the link says which node it is, and lives for a day. That for clients has
-//! its host names, and lives for months, so that an edge which is cut off from its cores goes on taking spans.
+//! A node has one private key and two certificates. That for the link says which node it is, and lives for a day. That for clients has
+//! its host names, and lives for months, so that an edge which cannot reach its cores goes on taking spans.
 
 use std::fmt;
 use std::str::FromStr;
@@ -41,7 +41,7 @@ pub enum PeerName {
     Edge(String),
 }
 
-/// The certificate of an authority with its private key, both as PEM.
+/// The certificate of a CA with its private key, both as PEM.
 #[derive(Clone)]
 pub struct CertificateAuthority {
     pub certificate: String,
@@ -62,9 +62,9 @@ pub enum PkiError {
     Name(String),
     #[error("{0:?} is no host name or IP address that a node can have")]
     Host(String),
-    #[error("the request is not signed by the key that it names")]
+    #[error("the signature of the request does not match the public key that it names")]
     Proof,
-    #[error("a key or a certificate cannot be used: {0}")]
+    #[error("a private key or a certificate cannot be used: {0}")]
     Unusable(#[from] rcgen::Error),
 }
 
@@ -113,11 +113,11 @@ impl PeerName {
 }
 
 impl CertificateAuthority {
-    /// Makes the authority of a new cluster.
+    /// Makes the CA of a new cluster.
     pub fn create(now_ms: i64) -> Result<Self, PkiError> {
         let key = NodeKey::generate();
-        // Authorities have distinct names, so that a certificate of another one is recognised as such.
-        let name = format!("Tributary authority {:.16}", key.public().fingerprint().to_string());
+        // CAs have distinct names, so that a certificate of another one is recognised as such.
+        let name = format!("Tributary CA {:.16}", key.public().fingerprint().to_string());
         let mut params = parameters(name, now_ms, CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -216,7 +216,7 @@ impl NodeKey {
         PublicKey(self.0.public_key_raw().to_vec())
     }
 
-    /// Signs a call of the enrolment service.
+    /// Signs a call of the registration service.
     pub fn prove(&self, method: &str, argument: &str) -> Result<KeyProof, PkiError> {
         let signature = self.0.sign(format!("{method} {argument}").as_bytes())?;
         Ok(KeyProof { public_key: self.public().0.into(), signature: signature.into() })
@@ -224,7 +224,7 @@ impl NodeKey {
 }
 
 impl PublicKey {
-    /// Returns the key that has signed a call of the enrolment service.
+    /// Returns the public key of the node that has signed a call of the registration service.
     pub fn proven(proof: &KeyProof, method: &str, argument: &str) -> Result<Self, PkiError> {
         let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &proof.public_key);
         let verified = key.verify(format!("{method} {argument}").as_bytes(), &proof.signature);

@@ -1,4 +1,4 @@
-//! A node's certificate, its private key, and the authority that it trusts.
+//! A node's certificate, its private key, and the CA that it trusts.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub(crate) struct Certified {
 pub enum CongestionControl {
     /// Slows down after each lost packet. It draws no random numbers, so the simulator uses it.
     Cubic,
-    /// Measures the bandwidth, and so stays fast on a long line that loses packets.
+    /// Measures the bandwidth, and so stays fast on a high-latency link that loses packets.
     Bbr,
 }
 
@@ -74,7 +74,7 @@ pub enum IdentityError {
     NoName,
     #[error("the new certificate is that of {new}, and this node is {own}")]
     OtherName { own: PeerName, new: PeerName },
-    #[error("the certificate or its key cannot be used: {0}")]
+    #[error("the certificate or its private key cannot be used: {0}")]
     Tls(String),
 }
 

@@ -1,4 +1,4 @@
-//! Requests over real sockets on loopback, with certificates of several authorities.
+//! Requests over real sockets on loopback, with certificates of several CAs.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

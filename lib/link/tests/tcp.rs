@@ -1,4 +1,4 @@
-//! A new node recognises a core by the hash of the authority alone.
+//! A new node recognises a core by the hash of the CA alone.
 #![cfg(feature = "tcp")]
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tributary_link::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, fingerprint_of};
 use tributary_link::tcp::{Alpn, ServerCertificates, TlsAcceptor, TlsPolicy, connect};
 
-/// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` behind it.
+/// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` after it.
 async fn handshake(
     issuer: &CertificateAuthority,
     trusted: &CertificateAuthority,

@@ -7,7 +7,7 @@ use crate::labels::Labels;
 use crate::layout::Layout;
 use crate::rules::SpanRules;
 
-/// The version of the rules that a request was counted under.
+/// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigVersion(pub u64);
 

@@ -1,4 +1,4 @@
-//! The rules that rename spans or leave them out. A walker applies them when it first meets a group, and caches the result.
+//! Span processing: the steps that rename spans or drop them. A walker applies them when it first meets a group, and caches the result.
 //!
 //! The order is: names by convention, the first renaming that matches, and then the filters, which see the new name.
 
@@ -60,7 +60,7 @@ impl SpanRules {
         build(pattern).and_then(|_| build(&format!("^(?s:{pattern})$")))
     }
 
-    /// The attributes that the rules read. They may repeat.
+    /// The attributes that span processing reads. They may repeat.
     pub(crate) fn attributes(&self) -> impl Iterator<Item = &str> {
         let of_filters = self.leave_out.iter().flat_map(|filter| filter.attributes.keys());
         let of_conventions = CONVENTIONS.into_iter().filter(|_| self.name_by_conventions);
@@ -86,7 +86,8 @@ enum Subject {
 impl CompiledRules {
     /// The expressions must have been checked with [`SpanRules::compile`].
     pub(crate) fn new(rules: &SpanRules) -> Self {
-        let compile = |pattern: &str| SpanRules::compile(pattern).expect("the rules were checked");
+        let compile =
+            |pattern: &str| SpanRules::compile(pattern).expect("the patterns were checked");
         let conditions = |filter: &SpanFilter| {
             let fields =
                 [(Subject::Service, &filter.service), (Subject::SpanName, &filter.span_name)];
@@ -110,7 +111,7 @@ impl CompiledRules {
         }
     }
 
-    /// Renames a group whose dimensions include the attributes of the rules.
+    /// Renames a group whose dimensions include the attributes that span processing reads.
     pub(crate) fn rename(&self, group: &mut Group) {
         if self.name_by_conventions
             && let Some(name) = conventional_name(group)

@@ -96,7 +96,7 @@ fn view(handle: &StoreHandle) -> View {
     handle.views().remove(0)
 }
 
-/// By group, the spans up to a time and the windows behind it, with the layouts told apart.
+/// By group, the spans up to a time and the windows after it, with the layouts told apart.
 type Answers = Vec<(Vec<(u128, u128)>, Vec<(i64, Delta)>)>;
 
 async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
@@ -117,7 +117,7 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
         .collect()
 }
 
-/// By series, what stands behind the time.
+/// By series, the samples after the time.
 async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
     let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
     histories.expect("the shard can be read").into_iter().map(BTreeMap::from_iter).collect()

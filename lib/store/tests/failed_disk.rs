@@ -323,7 +323,7 @@ mod real {
         for seq in (1..6).step_by(2) {
             assert_eq!(shard.propose(seq).await, Ok(Ack::Applied));
             folder.take();
-            shard.checkpoint().await.expect_err("its folder is away");
+            shard.checkpoint().await.expect_err("its folder was moved");
             assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Applied));
             folder.bring_back();
             shard.checkpoint().await.expect("its folder is back");
@@ -344,7 +344,7 @@ mod real {
         shard.checkpoint().await.expect("the disk is well");
         assert_eq!(shard.propose(2).await, Ok(Ack::Applied));
         folder.take();
-        shard.checkpoint().await.expect_err("its folder is away");
+        shard.checkpoint().await.expect_err("its folder was moved");
         let reason = shard.checkpoint().await.expect_err("another folder");
         assert!(reason.contains("see docs/guides/backup.md"), "{reason}");
         shard.checkpoint().await.expect("a failed shard has nothing to write");

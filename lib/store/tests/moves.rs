@@ -1,5 +1,5 @@
 //! What is refused when shards are exported, imported and dropped, and that nothing is changed by it. What goes well is
-//! judged by `histories`.
+//! checked by `histories`.
 
 mod support;
 
@@ -224,7 +224,7 @@ async fn nothing_is_acked_while_a_start_may_find_the_shard_dropped() {
     assert_eq!(heard(&store), [1, 2]);
 }
 
-/// After so many turns of whatever else there is to do.
+/// After this number of yields to the other tasks.
 async fn crash(disk: &MemoryDisk, turns: u64) {
     for _ in 0..turns {
         yield_now().await;
@@ -263,12 +263,12 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
             (true, false) => &[&[], &[1, 2]],
             (true, true) => &[&[1, 2]],
         };
-        assert!(possible.contains(&&*heard_of), "{turns} turns, {moved:?}: {heard_of:?}");
-        assert_eq!(speak(&store, 4).await, Ok(Ack::Applied), "{turns} turns");
+        assert!(possible.contains(&&*heard_of), "{turns} yields, {moved:?}: {heard_of:?}");
+        assert_eq!(speak(&store, 4).await, Ok(Ack::Applied), "{turns} yields");
         let folders = disk.list("shards").await.expect("lists");
         let folders =
             folders.iter().filter(|name| name.starts_with('0') && !name.ends_with("place"));
-        assert_eq!(folders.count(), 1, "{turns} turns");
+        assert_eq!(folders.count(), 1, "{turns} yields");
         seen.insert((moved, heard_of));
         whole += usize::from(moved.1);
         turns += 1;
@@ -289,8 +289,8 @@ async fn a_crash_at_any_turn_leaves_a_whole_export_or_none() {
         let disk = disk.reopen();
         let store = open(&disk, 1).await;
         if store.exports().await.expect("lists").is_empty() {
-            assert!(exported.is_err(), "{turns} turns");
-            assert!(disk.list("exports").await.expect("lists").is_empty(), "{turns} turns");
+            assert!(exported.is_err(), "{turns} yields");
+            assert!(disk.list("exports").await.expect("lists").is_empty(), "{turns} yields");
             torn += 1;
         } else {
             let other = open(&MemoryDisk::new(), 1).await;

@@ -54,7 +54,7 @@ impl Running {
         self.store.checkpoint().await.expect("writes");
     }
 
-    /// The spans of each group up to a time and behind it.
+    /// The spans of each group up to a time and after it.
     async fn counts(&self, from_ms: i64) -> Vec<(u128, usize)> {
         let ids: Vec<_> = (0..GROUPS).map(id).collect();
         let view = self.store.views().remove(0);

@@ -13,7 +13,7 @@ pub(crate) struct Activity {
     pub(crate) majority: LastSeen,
     /// The local replica had all committed entries.
     pub(crate) current: LastSeen,
-    /// Another core was copying the local replica, or was receiving the entries behind its copy.
+    /// Another core was copying the local replica, or was receiving the entries after its copy.
     pub(crate) copy: LastSeen,
     /// This core, as the leader, sent an append without entries to a member that lagged.
     pub(crate) reminder: LastSeen,
@@ -28,7 +28,7 @@ pub(crate) struct Activity {
 pub(crate) struct LastSeen(Mutex<Option<Instant>>);
 
 /// How long an event counts as recent. Cores exchange heartbeats several times a second. The evaluator of rules relies on a
-/// replica not being current for longer (`REPLICATION_TIME`).
+/// replica not counting as caught up for longer (`REPLICATION_TIME`).
 const RECENT: Duration = Duration::from_secs(5);
 
 impl Activity {

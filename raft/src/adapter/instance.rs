@@ -97,7 +97,7 @@ fn config() -> Config {
         // This is also the timeout of a vote. It must be below the maximum, so `Runtime` takes zero for no timeout.
         election_timeout_min: 0,
         // This is also the time for which a follower refuses candidates after a message of its leader. It would delay each
-        // handover, and the pre-vote protects the leader instead.
+        // leadership transfer, and the pre-vote protects the leader instead.
         election_timeout_max: 1,
         // The runner triggers each snapshot, and decides which entries it covers.
         snapshot_policy: SnapshotPolicy::Never,

@@ -1,4 +1,4 @@
-//! The data of one Raft group on this core. Shards and the cluster's state are replicated in the same way.
+//! The data of one Raft group on this core. Shards and the cluster metadata are replicated in the same way.
 
 use std::sync::Arc;
 

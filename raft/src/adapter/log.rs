@@ -1,6 +1,6 @@
 //! The log of a Raft group: one stream of the node's log, with the vote and the membership as its metadata.
 //!
-//! An entry that a checkpoint contains is not needed here any more. It is kept for a while for members that are away.
+//! An entry that a checkpoint contains is not needed here any more. It is kept for a while for members that are down or unreachable.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

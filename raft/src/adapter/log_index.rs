@@ -15,7 +15,7 @@ use crate::adapter::types::{Members, Proposal, TypeConfig, decode_members, last_
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 
-/// How much of the log is kept for members that are away, although a checkpoint contains it. The lower limit counts.
+/// How much of the log is kept for members that are down or unreachable, although a checkpoint contains it. The lower limit counts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogRetention {
     pub(crate) entries: u64,

@@ -1,4 +1,4 @@
-//! A core's replica of the cluster's state. The state is in memory, and its last checkpoint in the file `META`.
+//! A core's replica of the cluster metadata. It is in memory, and its last checkpoint in the file `META`.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct MetadataReplica {
     applied: Mutex<MetadataCheckpoint>,
 }
 
-/// The cluster's state after a number of entries, the last of which is from the leader `node` in `term`.
+/// The cluster metadata after a number of entries, the last of which is from the leader `node` in `term`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MetadataCheckpoint {
     entries: u64,
@@ -48,7 +48,7 @@ impl MetadataCheckpoint {
 }
 
 impl MetadataReplica {
-    /// Reads the last checkpoint. The founder of a new cluster passes its `first` state instead.
+    /// Reads the last checkpoint. The first core of a new cluster passes its `first` state instead.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
@@ -76,7 +76,7 @@ impl MetadataReplica {
     }
 
     pub(crate) fn fail(&self, reason: &str) {
-        error!(reason, "this core's replica of the cluster's state has failed");
+        error!(reason, "this core's replica of the cluster metadata has failed");
         self.state.send_replace(None);
     }
 
@@ -100,7 +100,7 @@ impl MetadataReplica {
             responses.push(response);
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
-        // A core that starts while it is cut off applies nothing behind its checkpoint, and must not accept a revoked key.
+        // A core that starts during a network partition applies nothing after its checkpoint, and must not accept a revoked API key.
         let has_new_keys = applied.state.tenant_registry.version != registry_version;
         if has_new_keys
             || applied.entries - checkpoint.entries
@@ -109,7 +109,7 @@ impl MetadataReplica {
             match self.disk.replace(METADATA_FILE, checked_json::encode(&*applied)).await {
                 Ok(()) => checkpoint = applied.position(),
                 Err(error) => {
-                    warn!(%error, "the cluster's state cannot be written to its file; will retry");
+                    warn!(%error, "the cluster metadata cannot be written to its file; will retry");
                 }
             }
         }

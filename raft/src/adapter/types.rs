@@ -34,7 +34,7 @@ pub(crate) enum Proposal {
 pub(crate) struct Response {
     /// The answer of a shard to each command.
     pub(crate) commands: Vec<Answer>,
-    /// The answer of the cluster's state, as JSON.
+    /// The answer of the cluster metadata, as JSON.
     pub(crate) meta: Bytes,
 }
 

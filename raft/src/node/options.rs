@@ -14,15 +14,15 @@ pub struct CoreOptions {
     pub admin_address: String,
     /// The hash of the core's public key, in hexadecimal digits.
     pub key: String,
-    /// Whether a core without a roster founds a cluster. Otherwise it joins that of its `peers`.
+    /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of its `peers`.
     pub founds: bool,
-    /// Addresses at which the core looks for its cluster, beside those in its roster.
+    /// Addresses at which the core looks for its cluster, beside those in its saved membership.
     pub peers: Vec<String>,
     /// The number of shards and the settings of a new cluster. An existing cluster keeps its own.
     pub shards: u16,
     pub settings: Settings,
     pub levels: Levels,
-    /// The number of entries of each log that are kept for members that are away, although a checkpoint contains them.
+    /// The number of entries of each log that are kept for members that are down or unreachable, although a checkpoint contains them.
     pub entries_kept: u64,
 }
 
@@ -45,7 +45,7 @@ impl Default for CoreOptions {
 }
 
 impl CoreOptions {
-    /// This core as the roster should list it.
+    /// This core as the membership should list it.
     pub(crate) fn member(&self) -> CoreMember {
         CoreMember {
             address: self.address.clone(),

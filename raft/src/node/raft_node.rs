@@ -1,4 +1,4 @@
-//! This core as a node of Raft groups: its id, its roster, and the other cores.
+//! This core as a node of Raft groups: its id, the cluster's membership, and the other cores.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,7 @@ const MAX_LAG: Duration = Duration::from_secs(2);
 pub struct RaftNode {
     /// The node's id, which it keeps as long as its data.
     pub id: u64,
-    /// The tenants and keys as the local replica of the cluster's state has them.
+    /// The tenant registry as the local replica of the cluster metadata has it.
     pub access: Arc<Access>,
     pub(crate) options: CoreOptions,
     /// `None` for a store that belongs to no cluster, as in benchmarks.
@@ -40,11 +40,11 @@ pub struct RaftNode {
     /// `None` if no other node can reach this one.
     pub(crate) links: Option<CoreLinks>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The roster that is in use, and what follows from it.
+    /// The membership that is in use, and what follows from it.
     pub(crate) topology: watch::Sender<Arc<Topology>>,
-    /// The newest roster that the core has seen. It is used once it is saved.
+    /// The newest membership that the core has seen. It is used once it is saved.
     newest_membership: watch::Sender<Arc<Membership>>,
-    /// The cluster's state as the local replica has applied it. It is empty until a new core has its copy.
+    /// The cluster metadata as the local replica has applied it. It is empty until a new core has its copy.
     pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The longest time that a task has lately waited for a processor, and when that was.
@@ -94,7 +94,7 @@ impl RaftNode {
         self.topology.borrow().clone()
     }
 
-    /// Waits until the roster meets a condition.
+    /// Waits until the membership meets a condition.
     pub async fn await_membership(&self, is_met: impl Fn(&Membership) -> bool) {
         // The sender is in `self`, so the wait cannot fail.
         let _ = self.topology.subscribe().wait_for(|topology| is_met(&topology.membership)).await;
@@ -145,7 +145,7 @@ impl RaftNode {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Has the core use a roster soon, if it is a newer one of this cluster.
+    /// Has the core use a membership soon, if it is a newer one of this cluster.
     pub(crate) fn offer_membership(&self, membership: &Membership) {
         self.newest_membership.send_if_modified(|known| {
             let is_newer =
@@ -157,7 +157,7 @@ impl RaftNode {
         });
     }
 
-    /// Saves each new roster, and puts it to use.
+    /// Saves each new membership, and puts it to use.
     pub(crate) async fn follow_memberships(&self) {
         let mut newest = self.newest_membership.subscribe();
         loop {

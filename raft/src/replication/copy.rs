@@ -1,9 +1,9 @@
-//! The one way to get a replica, whether the core is new, was away for long, or has damaged data.
+//! The one way to get a replica, whether the core is new, was down for a long time, or has damaged data.
 //!
 //! ```text
 //! leader ── Heartbeat or CatchUp ──▶ core: stops openraft, if it runs
 //! leader ◀── Export, ReadFile … ──── core: writes the files to a new folder, switches to it, starts openraft
-//! leader ── AppendEntries ─────────▶ core: gets the entries behind the copy
+//! leader ── AppendEntries ─────────▶ core: gets the entries after the copy
 //! ```
 //!
 //! openraft could install a snapshot by itself, but the member would answer nothing meanwhile. To openraft, the copy looks like

@@ -1,9 +1,10 @@
-//! Elections, and handing the lead over.
+//! Elections, and leadership transfers.
 //!
 //! A voter that has not heard a leader for the election timeout first asks the others whether they would vote for it (a
-//! pre-vote). They refuse while they hear a leader. So a core that comes back after a pause or a cut deposes no leader.
+//! pre-vote). They refuse while they hear a leader. So a core that comes back after a pause or a network partition does not
+//! depose the leader.
 //!
-//! A leader that hands over stops proposing, waits until its successor has all entries, and asks it to call an election.
+//! A leader that transfers its leadership stops proposing, waits until its successor has all entries, and asks it to call an election.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,7 +41,8 @@ impl RaftGroup {
                 continue;
             }
             let election_timeout = self.node.election_timeout();
-            // The voters take turns in the order in which they should lead. After a start, the first one need not wait.
+            // The voters call elections one after another, in the order in which they should lead. After a start, the first one
+            // need not wait.
             let due = match (self.activity.leader.at(), self.rank()) {
                 (None, 0) => started,
                 (heard, rank) => {
@@ -96,13 +98,13 @@ impl RaftGroup {
         let _ = instance.raft.trigger().elect().await;
     }
 
-    /// Whether a core has a current replica, and is not about to stop.
+    /// Whether a core has a caught-up replica, and is not about to stop.
     pub(super) fn is_healthy(&self, core: u64) -> bool {
         self.follower(core) == FollowerState::Current
             && !self.node.report_of(core).is_some_and(|report| report.is_stopping)
     }
 
-    /// Hands the lead to the best other voter, if this core leads and there is one.
+    /// Transfers leadership to the best other voter, if this core is the leader and there is one.
     pub(super) async fn resign(&self) {
         let Some(leadership) = self.leadership() else { return };
         let topology = self.node.topology();
@@ -118,7 +120,7 @@ impl RaftGroup {
         if let Some(successor) = successor
             && let Err(reason) = self.transfer_leadership(&leadership, successor).await
         {
-            debug!(reason, "the lead of {} cannot be handed over", self.id);
+            debug!(reason, "the leadership of {} cannot be transferred", self.id);
         }
     }
 
@@ -168,7 +170,7 @@ impl RaftGroup {
     pub(crate) async fn answer_elect(&self, request: Elect) -> Result<(), String> {
         let instance = self.instance()?;
         if instance.vote() != required_vote(request.vote)? || !self.may_lead() {
-            return Err("the core cannot take the lead now".into());
+            return Err("the core cannot become the leader now".into());
         }
         self.elect(&instance).await;
         Ok(())

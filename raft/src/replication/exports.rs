@@ -48,7 +48,7 @@ impl ReplicaExports {
         const DEPOSED: &str = "the core does not lead any more";
         let instance = group.instance()?;
         let vote = instance.leading_vote().ok_or(DEPOSED)?;
-        // From now on, the log keeps the entries that the member needs behind its copy.
+        // From now on, the log keeps the entries that the member needs after its copy.
         group.activity.copy.record();
         if request.has_no_log {
             // A majority commits this entry without the member. So the export has all that the member can have acknowledged,

@@ -23,7 +23,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LOG_AFTER: Duration = Duration::from_secs(3);
 
 impl RaftGroups {
-    /// Sends heartbeats to each core for as long as the roster lists it.
+    /// Sends heartbeats to each core for as long as the membership lists it.
     pub(super) async fn send_heartbeats(&self) {
         let mut topologies = self.node.topology.subscribe();
         let (mut known, mut senders) = (BTreeSet::new(), FuturesUnordered::new());

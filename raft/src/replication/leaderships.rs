@@ -157,7 +157,7 @@ impl RaftGroup {
             return FollowerState::OtherVote;
         }
         let Some(applied) = lead.applied else { return FollowerState::Behind };
-        // A follower of a busy shard is always a little behind the latest heartbeat, so the one before counts.
+        // A follower of a busy shard always lags a little behind the latest heartbeat, so the one before counts.
         let before = self.heard().applied.replace((applied, Instant::now()));
         let before = before
             .filter(|(_, at)| at.elapsed() < self.node.membership().settings.election_timeout());

@@ -71,7 +71,7 @@ impl ReplicationMetrics {
         let own = [
             gauge(
                 "tributary_raft_shards_under_replicated",
-                "Shards that this node leads and that lack a current replica.",
+                "Shards that this node leads and that lack a caught-up replica.",
                 shards.iter().filter(is_short).count() as u64,
             ),
             gauge(

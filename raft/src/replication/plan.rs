@@ -1,7 +1,7 @@
 //! The next step by which a leader brings its Raft group to where the ring wants it. No IO.
 //!
-//! A new replica is first a copy, then a learner, and then a voter in the place of an old one. The voters change by one core
-//! at a time, and only to a set of which most are healthy. A leader never removes itself: it hands over first.
+//! A new replica is first a copy, then a learner, and then a voter that replaces an old one. The voters change by one core
+//! at a time, and only to a set of which most are healthy. A leader never removes itself: it transfers its leadership first.
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ pub(super) struct Situation<'a> {
     pub(super) wanted_holders: &'a [u64],
     /// Whether a replica runs on a core.
     pub(super) has_replica: &'a dyn Fn(u64) -> bool,
-    /// Whether the replica on a core is current, and will stay so.
+    /// Whether the replica on a core is caught up, and will stay so.
     pub(super) is_healthy: &'a dyn Fn(u64) -> bool,
-    /// Whether a core copies the leader's replica. Only this leader keeps the entries behind that copy.
+    /// Whether a core copies the leader's replica. Only this leader keeps the entries after that copy.
     pub(super) is_being_copied: bool,
 }
 
@@ -70,7 +70,7 @@ impl Situation<'_> {
         if next == *voters || !is_majority(&next, self.is_healthy) {
             return None;
         }
-        // If no other voter can take the lead, the new one joins first and takes it afterwards.
+        // If no other voter can become the leader, the new one joins first and becomes the leader afterwards.
         self.set_voters(next.clone())
             .or_else(|| (!next.is_subset(voters)).then(|| Step::SetVoters(&next | voters)))
     }

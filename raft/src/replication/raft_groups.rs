@@ -1,4 +1,4 @@
-//! All Raft groups of a core: those of the shards, through which the store proposes, and that of the cluster's state.
+//! All Raft groups of a core: those of the shards, through which the store proposes, and that of the cluster metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,11 +32,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// With this many watermarks in a window, each waits for a second. With fewer there is less to gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
-/// Why the cluster's state was not changed.
+/// Why the cluster metadata was not changed.
 #[derive(Clone, Debug, Error)]
 pub enum ChangeError {
     /// The change may or may not take effect, and can be repeated.
-    #[error("the cluster's state is not available: {0}")]
+    #[error("the cluster metadata is not available: {0}")]
     Unavailable(String),
     #[error("{0}")]
     Refused(String),
@@ -62,7 +62,7 @@ impl RaftGroups {
             .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
         let meta_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
-        // All shards together keep up to a quarter of the log for members that are away.
+        // All shards together keep up to a quarter of the log for members that are down or unreachable.
         let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
         let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
@@ -120,23 +120,23 @@ impl RaftGroups {
     }
 }
 
-/// The cluster's state.
+/// The cluster metadata.
 impl RaftGroups {
-    /// Whether a replica of the cluster's state runs on this core.
+    /// Whether a replica of the cluster metadata runs on this core.
     pub fn has_state(&self) -> bool {
         self.meta.running().is_some()
     }
 
-    /// Whether this core leads the Raft group of the cluster's state.
+    /// Whether this core leads the Raft group of the cluster metadata.
     pub fn leads_metadata(&self) -> bool {
         self.meta.leadership().is_some()
     }
 
-    /// Changes the cluster's state, and waits until this core has the change, also in its roster.
+    /// Changes the cluster metadata, and waits until this core has the change, also in its copy of the membership.
     pub async fn change_state(&self, command: &MetadataCommand) -> Result<(), ChangeError> {
         let encoded = serde_json::to_vec(command).expect("text and numbers can be encoded");
         let entry = self.meta.propose(encoded.into()).await.map_err(ChangeError::Unavailable)?;
-        let lags = || ChangeError::Unavailable("this core lags behind the others".into());
+        let lags = || ChangeError::Unavailable("this core is lagging behind the others".into());
         if !self.meta.await_applied(entry.index, PROPOSE_TIMEOUT).await {
             return Err(lags());
         }
@@ -155,14 +155,14 @@ impl RaftGroups {
         answer.map_err(ChangeError::Refused)
     }
 
-    /// Changes the cluster's state as soon as a majority takes part, however long that takes. An error is a refusal.
+    /// Changes the cluster metadata as soon as a majority takes part, however long that takes. An error is a refusal.
     pub async fn change_state_eventually(&self, command: &MetadataCommand) -> Result<(), String> {
         loop {
             match self.change_state(command).await {
                 Ok(()) => return Ok(()),
                 Err(ChangeError::Refused(reason)) => return Err(reason),
                 Err(error) => {
-                    debug!(%error, "the cluster's state cannot be changed yet; will retry");
+                    debug!(%error, "the cluster metadata cannot be changed yet; will retry");
                 }
             }
             sleep(RETRY_PAUSE).await;

@@ -18,7 +18,7 @@ use crate::state::metadata_command::MetadataCommand;
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause after a step that has failed. A handover that fails holds up proposals, so it must be rare.
+/// The pause after a step that has failed. A leadership transfer that fails holds up proposals, so it must be rare.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 impl RaftGroups {
@@ -77,8 +77,8 @@ impl RaftGroups {
         changed.map(|_| true).map_err(|error| error.to_string())
     }
 
-    /// Tells the cluster's state who the members are. This comes before each step, so that the roster keeps every core that
-    /// may become a voter by the step.
+    /// Records the Raft group's members in the cluster metadata. This comes before each step, so that the cluster's membership
+    /// keeps every core that may become a voter by the step.
     async fn report_members(
         &self,
         group: &RaftGroup,

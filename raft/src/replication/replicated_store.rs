@@ -152,7 +152,7 @@ async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shu
         let running = tokio::spawn(runner.run());
         async { running.await.expect("the runner of a replica does not panic") }
     }));
-    // The leads go first, then the proposals end, and then the Raft groups.
+    // The leaderships are transferred first, then the proposals end, and then the Raft groups.
     let stopping = async {
         shutdown.requested().await;
         groups.node.begin_to_stop();

@@ -46,7 +46,7 @@ pub(super) struct Runner {
 
 /// Work on the replica for which openraft must not run.
 enum Job<'a> {
-    /// The cluster's state is small and urgent, so its copy needs no permit.
+    /// The cluster metadata is small and urgent, so its copy needs no permit.
     Copy {
         _permit: Option<SemaphorePermit<'a>>,
     },

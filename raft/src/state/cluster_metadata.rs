@@ -1,4 +1,4 @@
-//! The state of the cluster: its roster, its tenants and keys, its nodes, its rules, and where the replicas are.
+//! The cluster metadata: the membership, the tenant registry, the node registrations, the rule files, and where the replicas are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl ClusterMetadata {
         state
     }
 
-    /// Enrols a core that has needed no token, since it has founded the cluster.
+    /// Registers the first core, which needs no token because it has bootstrapped the cluster.
     pub(crate) fn note_first_core(&mut self, core: &CoreMember) {
         let name = format!("core/{}", core.name);
         if !core.key.is_empty() && !self.registrations.nodes.contains_key(&name) {

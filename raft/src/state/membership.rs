@@ -1,7 +1,7 @@
-//! The part of the cluster's state that a core needs before any Raft group runs: the cores, the settings and the format level.
+//! The part of the cluster metadata that a core needs before any Raft group runs: the cores, the settings and the format level.
 //!
-//! Only commands of the cluster's state change the roster, and each change raises its version. So a core can take a newer
-//! roster from any other core.
+//! Only metadata commands change the membership, and each change raises its version. So a core can take a newer
+//! membership from any other core.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub struct Membership {
     pub cores: Cores,
     /// The cores that are leaving or have left. An id stays here for ever, so that it cannot join again.
     pub departures: BTreeMap<u64, Departure>,
-    /// The hashes of the keys of cores that were removed or drained. They stay for ever, since cores renew their own certificates.
+    /// The hashes of the public keys of cores that were removed or drained. They stay for ever, since cores renew their own certificates.
     pub(crate) revoked_keys: BTreeSet<String>,
     /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
     pub(crate) edges_of_cores: BTreeSet<String>,
@@ -56,7 +56,7 @@ pub enum Departure {
 }
 
 impl Membership {
-    /// The roster of a new cluster. The random id of its founder makes the cluster's id.
+    /// The membership of a new cluster. The random id of its first core makes the cluster's id.
     pub(crate) fn first(id: u64, first_core: CoreMember, shards: u16, settings: Settings) -> Self {
         Membership {
             cluster: format!("{:032x}", xxh3_128(&id.to_be_bytes())),
@@ -97,7 +97,7 @@ impl Membership {
         self.staying().map(|(_, core)| address(core)).collect()
     }
 
-    /// Whether the core with this key has been removed or drained.
+    /// Whether the core with this public key has been removed or drained.
     pub fn has_revoked(&self, key: &str) -> bool {
         self.revoked_keys.contains(key)
     }

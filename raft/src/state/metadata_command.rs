@@ -1,4 +1,4 @@
-//! The commands that change the state of the cluster. Each is safe to apply twice.
+//! The commands that change the cluster metadata. Each is safe to apply twice.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::state::rule_book::RuleChange;
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
 
-/// These limits keep one edge from filling the cluster's state.
+/// These limits keep one edge from filling the cluster metadata.
 const MAX_REGION_BYTES: usize = 1024;
 const MAX_FOLDERS_OF_EDGE: usize = 100;
 
@@ -32,7 +32,7 @@ pub enum MetadataCommand {
     RemoveEdges {
         ids: Vec<String>,
     },
-    /// Adds a core, or changes its address, zone or build. A new core takes the place of an earlier one with its name.
+    /// Adds a core, or changes its address, zone or build. A new core replaces an earlier one with its name.
     PutCore {
         id: u64,
         member: CoreMember,
@@ -46,11 +46,11 @@ pub enum MetadataCommand {
     JournalSent {
         id: u64,
     },
-    /// Declares a core lost on the word of an operator, and ends its enrolment.
+    /// Declares a core lost on the word of an operator, and removes its registration.
     RemoveCore {
         id: u64,
     },
-    /// Declares a core lost, if the rules for doing that without an operator allow it.
+    /// Declares a core lost, if the conditions for doing that without an operator are met.
     ReplaceCore {
         id: u64,
     },
@@ -74,9 +74,9 @@ pub enum MetadataCommand {
     RevokeToken {
         fingerprint: Fingerprint,
     },
-    /// Enrols a node, and ends the enrolment of an earlier one with its name.
+    /// Registers a node, and removes the registration of an earlier one with its name.
     Join(Applicant),
-    /// Ends the enrolment of the node with this key.
+    /// Removes the registration of the node with this public key.
     EndRegistration {
         key: String,
         now_ms: i64,
@@ -294,9 +294,10 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    /// Takes the leaving cores out of the roster that no Raft group needs any more.
+    /// Removes a leaving core from the membership once no Raft group needs it any more.
     fn forget_departed_cores(&mut self) {
-        // A learner of a shard may have become a voter since the report. Of the cluster's state, every core is a learner.
+        // A learner of a shard may have become a voter since the report. In the Raft group of the cluster metadata, every core is
+        // a learner.
         let is_needed = |core: &u64| {
             self.placements.iter().any(|(id, placement)| {
                 placement.voters.contains(core)

@@ -1,4 +1,4 @@
-//! The state of the cluster, and the rules by which it changes. No IO.
+//! The cluster metadata, and the commands that change it. No IO.
 
 pub(crate) mod checked_json;
 pub(crate) mod cluster_metadata;

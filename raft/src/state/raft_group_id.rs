@@ -10,7 +10,7 @@ use tributary_proto::ShardId;
 pub struct RaftGroupId(pub(crate) u32);
 
 impl RaftGroupId {
-    /// The Raft group of the cluster's state. No shard has this number.
+    /// The Raft group of the cluster metadata. No shard has this number.
     pub(crate) const META: Self = RaftGroupId(0xffff);
 }
 
@@ -23,7 +23,7 @@ impl From<ShardId> for RaftGroupId {
 impl fmt::Display for RaftGroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::META => f.write_str("the cluster's state"),
+            Self::META => f.write_str("the cluster metadata"),
             RaftGroupId(shard) => write!(f, "shard {shard}"),
         }
     }

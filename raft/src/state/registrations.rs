@@ -1,4 +1,4 @@
-//! The nodes that may take part in the cluster, and the tokens by which new ones enrol.
+//! The nodes that may take part in the cluster, and the tokens by which new ones join.
 //!
 //! A node is known by the hash of its public key, in hexadecimal digits. Of a token, only the hash is stored.
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_access::Fingerprint;
 use tributary_proto::DAY_MS;
 
-/// How long the key of a removed edge is remembered. No certificate for the link lives as long.
+/// How long the public key of a removed edge is remembered. No certificate for the link lives as long.
 const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
 /// How long a token that has expired is remembered, so that an applicant is told why it is refused.
 const REMEMBER_EXPIRED_MS: i64 = 7 * DAY_MS;
@@ -18,14 +18,14 @@ pub struct Registrations {
     pub tokens: BTreeMap<Fingerprint, Token>,
     /// The nodes by their names, such as `edge/eu-1`.
     pub nodes: BTreeMap<String, Registration>,
-    /// The keys of removed edges, whose certificates may still be valid, each with the time of the removal.
+    /// The public keys of removed edges, whose certificates may still be valid, each with the time of the removal.
     pub(crate) ended: BTreeMap<String, i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     pub is_for_cores: bool,
-    /// The name of the node without its role. Only a token with a name can take the place of an earlier node.
+    /// The name of the node without its role. Only a token with a name can replace an earlier node.
     pub name: Option<String>,
     /// The region of an edge, or the zone of a core.
     pub location: String,
@@ -53,7 +53,7 @@ pub struct Applicant {
 }
 
 impl Registrations {
-    /// The name and the enrolment of the node with this key.
+    /// The name and the registration of the node with this public key.
     pub fn of_key(&self, key: &str) -> Option<(&String, &Registration)> {
         self.nodes.iter().find(|(_, node)| node.key == key)
     }

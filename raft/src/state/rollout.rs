@@ -1,24 +1,24 @@
-//! Which release each node runs, and whose turn it is to restart for another one.
+//! Rolling upgrades: which release each node runs, and which node holds the upgrade lock, which allows it to restart with a new release.
 //!
 //! ```text
-//! install.sh ── take a turn ──▶ restart ──▶ healthy? ── report ──▶ the next node may take its turn
+//! install.sh ─ acquire lock ──▶ restart ──▶ healthy? ── report ──▶ the next node may acquire the lock
 //!                                              └─ no: go back ── report the failure ──▶ no node tries this release again
 //! ```
 //!
-//! One core and one edge can have a turn at a time, and edges follow the cores. Nothing that an edge says holds up a core.
+//! One core and one edge can hold an upgrade lock at a time, and edges upgrade after the cores. Nothing that an edge says holds up a core.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// How long a turn lasts if its node never reports.
+/// How long the upgrade lock lasts if its node never reports.
 const LOCK_TIMEOUT_MS: i64 = 15 * 60_000;
 /// The number of failed releases that are remembered for each node.
 const MAX_FAILURES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The release for which a core has last taken its turn, or which it has last reported.
+    /// The release for which a core has last acquired the upgrade lock, or which it has last reported.
     pub latest: String,
     /// The nodes by their names, such as `edge/eu-1`.
     pub nodes: BTreeMap<String, Installation>,
@@ -49,28 +49,28 @@ pub enum RolloutChange {
     ForgetFailures,
 }
 
-/// Why a node cannot take its turn.
+/// Why a node cannot acquire the upgrade lock.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LockRefusal {
     #[error(
         "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
     )]
     HasFailed { release: String, node: String, reason: String },
-    #[error("it is the turn of {0}")]
+    #[error("{0} holds the upgrade lock")]
     HeldBy(String),
     #[error("{0} does not run this archive yet")]
     CoreIsBehind(String),
 }
 
 impl Installation {
-    /// The node's turn, unless it has expired.
+    /// The node's upgrade lock, unless it has expired.
     pub fn lock_at(&self, now_ms: i64) -> Option<&UpgradeLock> {
         self.lock.as_ref().filter(|lock| lock.until_ms > now_ms)
     }
 }
 
 impl Rollout {
-    /// Checks all conditions for a turn but the health of the shards, which the cluster's state does not know.
+    /// Checks all conditions for the upgrade lock except the health of the shards, which the cluster metadata does not know.
     pub fn check_lock(&self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
         let relevant = || self.nodes.iter().filter(|(other, _)| is_core(other) || !is_core(node));
         for (other, installation) in relevant() {
@@ -207,7 +207,7 @@ mod tests {
         );
         rollout
             .take("edge/b", "new+edge", LOCK_TIMEOUT_MS)
-            .expect("the turn of a silent node expires");
+            .expect("the upgrade lock of a silent node expires");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Where the replicas should be, according to a roster.
+//! Where the replicas should be, according to the membership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Topology {
         Topology { membership, voters }
     }
 
-    /// The cores that should have a replica. Every core needs one of the cluster's state, even while it leaves.
+    /// The cores that should have a replica. Every core needs a replica of the cluster metadata, even while it leaves.
     pub(crate) fn holders(&self, id: RaftGroupId) -> Vec<u64> {
         match id {
             RaftGroupId::META => self.membership.cores.keys().copied().collect(),

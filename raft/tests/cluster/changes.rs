@@ -37,7 +37,7 @@ async fn a_core_with_a_new_disk_takes_its_own_place() {
     let second = cluster.start(2, MemoryDisk::new()).await;
     send(&[&second], 4..=6).await;
     settle(&[&first, &second, &third], 6).await;
-    until("the third core's roster", || third.groups.node.membership().cores.len() == 3).await;
+    until("the third core's membership", || third.groups.node.membership().cores.len() == 3).await;
     second.stop().await;
     assert!(cluster.refusal(2, old_disk).await.contains("has taken the place"));
 }
@@ -52,7 +52,7 @@ async fn a_dead_core_is_replaced_and_returns_under_a_new_id() {
     settle(&[&first, &second, &third, &fourth], 3).await;
     let (old_id, disk) = (second.id(), second.crash());
     settle(&[&first, &third, &fourth], 3).await;
-    until("all rosters", || {
+    until("the membership on all cores", || {
         [&third, &fourth].iter().all(|node| node.groups.node.membership().cores.len() == 3)
     })
     .await;
@@ -91,7 +91,7 @@ async fn all_cores_get_new_addresses_at_once() {
     send(&[&first], 3..=3).await;
     settle(&[&first, &second, &third], 3).await;
     let is_new = |address| cluster.options.peers.contains(&address);
-    until("the roster", || {
+    until("the membership", || {
         first.groups.node.membership().cores.values().all(|core| is_new(core.address.clone()))
     })
     .await;
@@ -100,17 +100,17 @@ async fn all_cores_get_new_addresses_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_core_transfers_its_leaderships_before_it_stops_and_gets_them_back() {
     let mut cluster = TestCluster::new(1000);
-    // No election can take the place of the handover.
+    // No election can stand in for the leadership transfer.
     cluster.options.settings.0.insert(Settings::MAX_ROUND_TRIP.into(), 100_000);
     let [first, second, third] = cluster.start_all().await;
     send(&[&first], 1..=1).await;
     settle(&[&first, &second, &third], 1).await;
     let id = Some(second.id());
-    until("a lead", || first.leaders().contains(&id)).await;
+    until("a leadership", || first.leaders().contains(&id)).await;
     let disk = second.stop().await;
     send(&[&first], 2..=2).await;
     let _second = cluster.start(2, disk).await;
-    until("the lead's return", || first.leaders().contains(&id)).await;
+    until("the leadership's return", || first.leaders().contains(&id)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -103,7 +103,7 @@ async fn flipped_bits_cost_no_replica() {
     let second = cluster.start(2, disk).await;
     settle(&[&first, &second, &third], 40).await;
     assert_eq!(second.metric("tributary_raft_copies_total"), 0.0);
-    // Now records of unknown streams are lost, and so is the cluster's state.
+    // Now records of unknown streams are lost, and so is the cluster metadata.
     let disk = second.stop().await;
     let (path, mut log) = log_of(&disk).await;
     log[100..4096].fill(0xaa);
@@ -123,7 +123,7 @@ async fn a_core_that_was_cut_off_deposes_no_leader() {
     // The third core would call several elections in this time.
     sleep(Duration::from_secs(3)).await;
     let changes = first.metric("tributary_raft_leader_changes_total");
-    // No leader can hand over, so each change would be by force.
+    // No leader can transfer its leadership, so each change would be by force.
     cluster.loss.send_replace(|_, request| matches!(request, RequestKind::Elect(_)));
     settle(&[&first, &second, &third], 4).await;
     assert_eq!(first.metric("tributary_raft_leader_changes_total"), changes);

@@ -32,10 +32,10 @@ pub(crate) const SHARDS: u16 = 4;
 /// Elections take seconds on a busy machine.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// The configuration of cores, which have numbers as their names. Core 1 founds the cluster.
+/// The configuration of cores, which have numbers as their names. Core 1 bootstraps the cluster.
 pub(crate) struct TestCluster {
     ca: CertificateAuthority,
-    /// The key of each core, by its number. Number 0 is that of an edge.
+    /// The private key of each core, by its number. Number 0 is that of an edge.
     keys: [NodeKey; 8],
     is_founded: AtomicBool,
     /// The address of each core, by its number.
@@ -145,7 +145,7 @@ impl TestCluster {
         }
     }
 
-    /// Founds a cluster, and waits until three cores have all shards.
+    /// Bootstraps a cluster, and waits until three cores have all shards.
     pub(crate) async fn start_all(&self) -> [Node; 3] {
         let nodes = self.start_on([(); 3].map(|()| MemoryDisk::new())).await;
         let began = Instant::now();

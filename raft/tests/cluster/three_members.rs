@@ -38,7 +38,7 @@ async fn a_member_that_lacks_purged_entries_gets_a_copy() {
     }
     let second = cluster.start(2, disk).await;
     reach(&second, seq).await;
-    // The group goes on behind the copy, also after a crash.
+    // The group goes on after the copy, also after a crash.
     seq += 1;
     send(&[&first, &third], seq..=seq).await;
     reach(&second, seq).await;
@@ -113,7 +113,7 @@ async fn a_busy_shard_is_copied_without_beginning_again() {
 async fn a_core_that_lags_in_one_shard_answers_queries_for_its_other_shards() {
     let cluster = TestCluster::new(1000);
     let [first, second, third] = cluster.start_all().await;
-    // The third core is cut off in shard 0 and the second in shard 1, so neither can answer for all shards.
+    // The third core is unreachable in shard 0 and the second in shard 1, so neither can answer for all shards.
     cluster.loss.send_replace(|cores, request| match raft_group_of(request) {
         Some(0) => cores.contains(&3),
         Some(1) => cores.contains(&2),

@@ -1,4 +1,4 @@
-//! A proxy between the clients and an edge. It forwards requests unchanged, unless a bug is planted in it.
+//! A proxy between the clients and an edge. It forwards requests unchanged, unless a bug is injected into it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ impl Front {
         let answer = life.handle.ingest(asked).await;
         match self.bug {
             Some(InjectedBug::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
-                answer.and_then(|_| Err(IngestError::Journal("planted".into())))
+                answer.and_then(|_| Err(IngestError::Journal("injected".into())))
             }
             Some(InjectedBug::AnsweredAnew) if is_repeat => {
                 let possible = sent.possible_answers();

@@ -1,4 +1,4 @@
-//! An operator who adds and deletes tenants and keys through any core, and remembers which changes were acknowledged.
+//! An operator who adds and deletes tenants and API keys through any core, and remembers which changes were acknowledged.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use tributary_raft::MetadataCommand;
 
 use crate::cluster::CoreNode;
 
-/// A tenant or a key. Each is added once and deleted at most once, so that a late change cannot undo a newer one.
+/// A tenant or an API key. Each is added once and deleted at most once, so that a late change cannot undo a newer one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Entry {
     Tenant(Tenant),

@@ -30,7 +30,7 @@ use crate::udp;
 
 /// The size of a shard's head. It is small, so that a life has many checkpoints.
 const HEAD_BYTES: usize = 256;
-/// How soon a changing cluster replaces a silent core. The longest cuts last longer.
+/// How soon a changing cluster replaces a silent core. The longest network partitions last longer.
 const REPLACE_AFTER_MS: u64 = 15_000;
 
 pub(crate) struct CoreNode {
@@ -108,7 +108,7 @@ impl CoreNode {
         }
     }
 
-    /// Gives the machine an empty disk and a new key, with which it joins the others.
+    /// Gives the machine an empty disk and a new private key, with which it joins the others.
     pub(crate) async fn install_anew(&self) {
         self.machine.disk.erase().await;
         let mut state = self.state();

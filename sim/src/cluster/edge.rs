@@ -27,7 +27,7 @@ use crate::udp;
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// Small, so that segments are rolled and trimmed many times in every run.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;
-/// Small, so that a disk that stalls has requests turned away.
+/// Small, so that a disk that stalls has requests refused.
 const QUEUE_BYTES: usize = 32 << 10;
 /// Short, so that groups are retired while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);

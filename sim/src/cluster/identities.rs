@@ -22,7 +22,7 @@ pub(crate) fn edge_ip(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 1, number)
 }
 
-/// Issues certificates of an authority of this world's own.
+/// Issues certificates from a CA that belongs to this simulation.
 #[derive(Clone)]
 pub(crate) struct CertificateAuthority(pki::CertificateAuthority);
 
@@ -31,7 +31,7 @@ impl CertificateAuthority {
         CertificateAuthority(pki::CertificateAuthority::create(now_ms()).expect("makes keys"))
     }
 
-    /// Makes a new key and its certificate.
+    /// Makes a new private key and its certificate.
     pub(crate) fn issue(&self, name: &str) -> Identity {
         let (name, key) = (name.parse().expect("a valid name"), NodeKey::generate());
         let own = self.0.link_certificate(&name, &key.public(), now_ms(), LIFETIME).expect("signs");

@@ -74,7 +74,7 @@ impl LinkService for ObservedService {
 }
 
 impl ObservedService {
-    /// A planted bug: the batch counts once more, under a producer that does not exist.
+    /// An injected bug: the batch counts once more, under a producer that does not exist.
     async fn count_again(&self, shard: ShardId, message: &ProducerMessage) {
         let ProducerMessage::Batch(batch) = message else { return };
         let producer = ProducerId { boot: BootId(thread_rng().r#gen()), ..batch.producer };

@@ -12,7 +12,7 @@ pub(super) struct SimFile {
     memory: Arc<dyn File>,
     disk: SimDisk,
     path: String,
-    /// A planted bug: what is synced stays as unsynced as it was.
+    /// An injected bug: what is synced stays as unsynced as it was.
     skips_sync: bool,
 }
 

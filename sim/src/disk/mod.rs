@@ -1,5 +1,5 @@
 //! A node's disk: a disk in memory that has latency, can stop its node at a chosen operation, can fail for a while, and
-//! carries some of the planted bugs.
+//! carries some of the injected bugs.
 //!
 //! Without latency a crash would never interrupt an operation. See also [`Trap`].
 
@@ -78,7 +78,7 @@ impl SimDisk {
         }
     }
 
-    /// Removes what a planted bug loses at each start of the node.
+    /// Removes what an injected bug loses at each start of the node.
     pub(crate) async fn lie_at_start(&self) -> Result<()> {
         if self.bug == Some(InjectedBug::FingerprintsForgotten) {
             self.memory.remove_dir(FINGERPRINTS).await?;

@@ -17,12 +17,13 @@ pub(crate) fn does_not_recover(region: &str) -> Violation {
     Violation { invariant: NAME, seen }
 }
 
-/// `unfinished`: clients that still try, [`RECOVERY`] after all is well.
+/// `unfinished`: clients that still try, [`RECOVERY`] after the last fault has ended.
 pub(crate) fn clients_get_through(unfinished: usize) -> Result<(), Violation> {
     match unfinished {
         0 => Ok(()),
-        more => {
-            violated(NAME, format!("all is well for {RECOVERY:?} and {more} clients still try"))
-        }
+        more => violated(
+            NAME,
+            format!("there has been no fault for {RECOVERY:?}, and {more} clients still try"),
+        ),
     }
 }

@@ -1,4 +1,4 @@
-//! In the end all nodes have the same tenants and keys, with every change that was acknowledged.
+//! In the end all nodes have the same tenants and API keys, with every change that was acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tributary_access::TenantRegistry;
 use super::{RECOVERY, Violation, violated};
 use crate::clients::Entry;
 
-const NAME: &str = "directories agree";
+const NAME: &str = "tenant registries agree";
 
 pub(crate) async fn registries_agree(
     of_all_nodes: impl Fn() -> Vec<Arc<TenantRegistry>>,

@@ -1,4 +1,4 @@
-//! Liveness: without an operator, every shard gets three current replicas on the right cores in bounded time.
+//! Liveness: without an operator, every shard gets three caught-up replicas on the right cores in bounded time.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tributary_proto::admin::StatusAnswer;
 use super::{Violation, violated};
 use crate::cluster::CoreNode;
 
-/// Cuts of up to 20 s may go on meanwhile.
+/// Network partitions of up to 20 s may go on meanwhile.
 const BOUND: Duration = Duration::from_secs(300);
 const GLANCE: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,4 @@
-//! The changes of a cluster. One begins before each round of `crash_and_heal`, so that crashes and cuts hit it halfway.
+//! The changes of a cluster. One begins before each round of `crash_and_heal`, so that crashes and network partitions hit it halfway.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Three or five cores evaluate rules over a network that loses datagrams. Again and again, the evaluator goes down, is paused or is cut
-//! off, and sometimes all cores lose power. Then the results have to be those of one evaluator that never stopped.
+//! Three or five cores evaluate rules over a network that loses datagrams. Again and again, the evaluator goes down, is paused or
+//! is partitioned from the others, and sometimes all cores lose power. Then the results have to be those of one evaluator that
+//! never stopped.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -98,7 +99,7 @@ async fn hit(core: &CoreNode, all: &[CoreNode], trace: &Trace) {
             Handle::current().resume(node);
         }
         4 | 5 => {
-            trace.event(format_args!("{name}: cut off"));
+            trace.event(format_args!("{name}: partitioned"));
             weather::cut(&core.machine.node).await;
         }
         _ => {

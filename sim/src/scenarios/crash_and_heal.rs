@@ -99,7 +99,7 @@ impl World {
     fn start(scenario: Scenario, trace: &Trace, summary: &Summary) -> Self {
         let observed = Observed::new(trace.clone(), scenario.is_damaged);
         let (bug, ca) = (scenario.bug, CertificateAuthority::new());
-        // A bug is planted either in the cores or in the edges.
+        // A bug is injected either into the cores or into the edges.
         let is_of_core = |bug: &InjectedBug| {
             matches!(
                 bug,
@@ -229,19 +229,19 @@ impl World {
         }
     }
 
-    /// A node is cut off from the others, and comes back: an edge, or one of several cores.
+    /// A node is partitioned from the others, and comes back: an edge, or one of several cores.
     async fn cut_on_and_on(self: Rc<Self>) {
         loop {
             pause(1_000..20_000).await;
             if self.cores.len() > 1 && thread_rng().gen_bool(0.5) {
                 let number = thread_rng().gen_range(0..self.cores.len());
-                self.trace.event(format_args!("core {}: cut off", number + 1));
+                self.trace.event(format_args!("core {}: partitioned", number + 1));
                 weather::cut(&self.cores[number].machine.node).await;
                 self.trace.event(format_args!("core {}: connected again", number + 1));
                 continue;
             }
             let edge = self.clients.edges.choose(&mut thread_rng()).expect("some");
-            self.trace.event(format_args!("{}: cut off", edge.region));
+            self.trace.event(format_args!("{}: partitioned", edge.region));
             weather::cut(&edge.machine.node).await;
             self.trace.event(format_args!("{}: connected again", edge.region));
         }

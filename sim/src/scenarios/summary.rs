@@ -27,7 +27,7 @@ pub(crate) struct Counts {
     pub(crate) damaged: usize,
     /// Changes of the cluster: cores that joined, left, moved, or lost data.
     pub(crate) changes: usize,
-    /// Acknowledged changes of tenants and keys.
+    /// Acknowledged changes of tenants and API keys.
     pub(crate) registry_changes: usize,
     /// Repeats to an edge that has just started.
     pub(crate) remembered: usize,
@@ -71,7 +71,7 @@ impl Counts {
             ("steps", self.clock_steps as u64),
             ("damaged", self.damaged as u64),
             ("changes", self.changes as u64),
-            ("directory-changes", self.registry_changes as u64),
+            ("registry-changes", self.registry_changes as u64),
             ("trimmed", self.trimmed),
             ("forgotten", self.forgotten),
         ]

@@ -29,7 +29,7 @@ use tributary_bench::load::{Options, Report, prepare};
 #[derive(Clone, Default)]
 struct Receiver {
     seen: Arc<Mutex<Seen>>,
-    /// Every third call is turned away.
+    /// Every third call is refused.
     busy: bool,
     rejects: i64,
     refuses: Option<Code>,

@@ -46,7 +46,7 @@ pub(crate) struct InjectedBugsArguments {
     /// Rounds in which each must be found
     #[arg(long, default_value_t = 60)]
     pub(crate) rounds: u64,
-    /// Seconds in which each must be found; a mode without a plant has as many to stay sound
+    /// Seconds in which each must be found; a mode without an injected bug has as many to stay sound
     #[arg(long, default_value_t = 300)]
     pub(crate) seconds: u64,
     /// Only these
@@ -145,7 +145,7 @@ pub(crate) struct Common {
     check_every: u64,
     #[arg(long, default_value_t = 8)]
     clients: usize,
-    /// What a power cut may tear: all for a run, the journal for plants
+    /// What a power cut may tear: all for a run, the journal for injected bugs
     #[arg(long, value_enum)]
     tear: Option<Tear>,
     #[command(flatten)]
@@ -157,7 +157,7 @@ impl InjectedBugsArguments {
         Options {
             at_least_once: self.at_least_once,
             limit: Some(Duration::from_secs(self.seconds)),
-            // If RocksDB could not open its own torn files, that would look like the detection of a planted bug.
+            // If RocksDB could not open its own torn files, that would look like the detection of an injected bug.
             tearing: self.common.tear.unwrap_or(Tear::Journal),
             ..self.common.options(mode, self.rounds)
         }

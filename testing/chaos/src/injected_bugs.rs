@@ -1,4 +1,4 @@
-//! Planted bugs, which test the chaos tests: each mode must pass without a planted bug, and fail with each of them.
+//! Injected bugs, which test the chaos tests: each mode must pass without an injected bug, and fail with each of them.
 
 use std::path::Path;
 

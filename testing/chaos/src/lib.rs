@@ -1,10 +1,10 @@
-//! Kills, power cuts, full and failing disks against the real binary, judged by the loader's own sums.
+//! Kills, power cuts, full and failing disks against the real binary, checked against the load generator's own sums.
 //!
 //! ```text
 //!   load ──OTLP, each request until it is acked──▶ the product ──▶ folder | disk (FUSE) | tmpfs
 //!    │ tally: by group and window                     ▲ │                      ▲
 //!    ▼                                    kill, start │ │ queries              │ cut, EIO, full
-//!   judge ◀───────────────────────────────────────────┼─┘                      │
+//!   oracle ◀──────────────────────────────────────────┼─┘                      │
 //!                                                   rounds ────────────────────┘
 //! ```
 //!

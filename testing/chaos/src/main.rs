@@ -85,26 +85,33 @@ async fn run_injected_bugs(task: &InjectedBugsArguments) -> anyhow::Result<bool>
             task.only.is_empty() || task.only.iter().any(|name| name == injected.name)
         })
         .collect();
-    anyhow::ensure!(!chosen.is_empty(), "no plant is named so: {}", task.only.join(", "));
+    anyhow::ensure!(
+        !chosen.is_empty(),
+        "there is no injected bug with the name {}",
+        task.only.join(", ")
+    );
     let mut lines = Vec::new();
     let mut is_good = true;
     let mut modes: Vec<Mode> = chosen.iter().map(|injected| injected.mode).collect();
     modes.dedup();
     for mode in Mode::ALL.into_iter().filter(|mode| modes.contains(mode)) {
         let options = task.options(mode);
-        println!("without a plant: {}, seed {}", mode.name(), options.seed);
+        println!("without an injected bug: {}, seed {}", mode.name(), options.seed);
         let report =
             in_folder(common, mode.name(), async |dir| rounds::run(&options, dir).await).await?;
         is_good &= report.is_sound();
-        let verdict =
-            if report.is_sound() { "sound, as it must be" } else { "BROKEN WITHOUT A PLANT" };
+        let verdict = if report.is_sound() {
+            "sound, as it must be"
+        } else {
+            "BROKEN WITHOUT AN INJECTED BUG"
+        };
         lines.push(format!("| – | {} | {verdict} | {} |", mode.name(), report.findings()));
         if !report.is_sound() {
             println!("{report}");
         }
     }
     for injected in chosen {
-        println!("planted: {}", injected.name);
+        println!("injected bug: {}", injected.name);
         let options = task.options(injected.mode);
         let report =
             in_folder(common, injected.name, async |dir| injected.run(&options, dir).await).await?;
@@ -114,7 +121,7 @@ async fn run_injected_bugs(task: &InjectedBugsArguments) -> anyhow::Result<bool>
         lines.push(format!("| {} | {mode} | {verdict} | {} |", injected.name, report.findings()));
         println!("{report}");
     }
-    println!("| plant | mode | verdict | {} |", Report::FINDINGS);
+    println!("| injected bug | mode | verdict | {} |", Report::FINDINGS);
     println!("|---|---|---|---:|---:|---:|---:|---:|\n{}", lines.join("\n"));
     Ok(is_good)
 }

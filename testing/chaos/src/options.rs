@@ -42,7 +42,7 @@ pub enum Tear {
     Journal,
 }
 
-/// A bug on purpose, which the judge has to find.
+/// An injected bug, which the oracle has to find.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InjectedBug {
     /// The disk ignores syncs of the journal.

@@ -3,7 +3,7 @@
 //! The bytes are cut into files where a segment's magic stands, and recovered twice: as they are, and with
 //! checksums made right, since no mutation meets one by chance.
 //!
-//! - Nothing is shown that does not stand in a file behind a checksum that fits.
+//! - Nothing is shown that does not stand in a file after a matching checksum.
 //! - Indexes ascend, and what is missing between them was told as damage.
 //! - What was shown once is shown again, even after a power cut, and the log continues after it.
 
@@ -130,7 +130,7 @@ fn no_gap_is_untold(shown: &Shown, recovered: &Recovered) {
     damaged.sort_unstable();
     let mut wanted = recovered.first;
     for index in shown.iter().map(|(index, _)| *index).chain([recovered.next]) {
-        assert!(wanted <= index, "record {index} comes behind {wanted}");
+        assert!(wanted <= index, "record {index} comes after {wanted}");
         let told = damaged.iter().fold(
             wanted,
             |told, (from, to)| {

@@ -52,7 +52,7 @@ pub(crate) fn check(
         assert_eq!(warm.groups.len(), groups, "a refused request left groups behind");
     }
     assert_eq!(warm.walk(bytes, encoding), cold, "a walker that knows this request");
-    assert_eq!(warm.walk(&OTHER, Encoding::Protobuf), other, "the other request, behind this one");
+    assert_eq!(warm.walk(&OTHER, Encoding::Protobuf), other, "the other request, after this one");
     if let Some(request) = decoded {
         match &cold {
             Ok(answer) => agree(answer, request),

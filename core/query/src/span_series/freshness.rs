@@ -12,7 +12,7 @@ use crate::source::{Selection, SourceError, TimeMs};
 #[derive(Clone, Debug, Default)]
 pub struct Freshness {
     pub edges: Vec<EdgeWatermark>,
-    /// Whether every shard has a current replica that answers.
+    /// Whether every shard has a caught-up replica that answers.
     pub has_all_shards: bool,
 }
 

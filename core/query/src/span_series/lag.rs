@@ -1,4 +1,4 @@
-//! Computes up to which time an answer is complete, and which edges lag behind.
+//! Computes up to which time an answer is complete, and which edges are lagging.
 
 use std::collections::BTreeMap;
 

@@ -17,7 +17,7 @@
 //! says so.
 //!
 //! All series of an answer are complete up to the same time: the lowest watermark of all live producers, over
-//! all shards. A warning names each edge that is further behind than the engine can compensate.
+//! all shards. A warning names each edge that lags by more than the engine can compensate for.
 
 mod aggregate;
 mod columns;
@@ -99,7 +99,7 @@ pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()>
 pub struct SpanSeries {
     store: StoreHandle,
     options: Options,
-    /// Used only for warnings about edges that lag behind.
+    /// Used only for warnings about lagging edges.
     clock: Arc<dyn Clock>,
     /// `None` if this node has all shards.
     others: Option<Arc<dyn OtherNodes>>,

@@ -1,4 +1,4 @@
-//! The documents of the cluster's state: JSON, compressed and in Base64, under keys that begin with a kind and a tenant.
+//! The documents in the cluster metadata: JSON, compressed and in Base64, under keys that begin with a kind and a tenant.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The rules of a cluster as any of its cores knows and changes them. All of it is in the cluster's state, so all cores answer alike.
+//! The rules of a cluster as any of its cores knows and changes them. All of it is in the cluster metadata, so all cores answer alike.
 
 pub(crate) mod backfill;
 pub(crate) mod catalogue;

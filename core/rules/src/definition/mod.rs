@@ -38,7 +38,7 @@ pub struct Rule {
     pub labels: BTreeMap<String, String>,
     /// `None` for a recording rule.
     pub alerting: Option<Alerting>,
-    /// Identifies the rule within its rule group, also after its query or its place have changed.
+    /// Identifies the rule within its rule group, also after its query or its position has changed.
     pub(crate) id: u64,
     pub(crate) selectors: Vec<Vec<Matcher>>,
 }

@@ -14,7 +14,7 @@ use tributary_model::{Labels, METRIC_NAME};
 use crate::definition::{ALERTS, ALERTS_FOR_STATE, Alerting};
 use crate::template::scientific;
 
-/// How long a resolved alert is still sent, in case an Alertmanager was away.
+/// How long a resolved alert is still sent, in case an Alertmanager was unreachable.
 const RESOLVED_KEPT_MS: i64 = 15 * 60_000;
 /// The annotation that names the edges whose data was missing.
 const LATE_EDGES: &str = "late_edges";

@@ -19,7 +19,7 @@ pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{ALERT_NAME, Alerting, Rule, RuleGroup};
 use crate::template::{Answers, Expansion, External, Scope, Template};
 
-/// The number of alerts above which a rule fails. They are all in the cluster's state.
+/// The number of alerts above which a rule fails. They are all in the cluster metadata.
 const MAX_ALERTS: usize = 10_000;
 /// The size of the labels and annotations of all alerts of a rule, in bytes.
 const MAX_ALERT_BYTES: usize = 16 << 20;

@@ -127,7 +127,7 @@ impl BackfillTask<'_> {
         self.save().await
     }
 
-    /// Fills in one rule, which is at this place among those of the backfill.
+    /// Fills in one rule, which is at this position among those of the backfill.
     async fn fill(
         &mut self,
         scheduled: &ScheduledGroup,

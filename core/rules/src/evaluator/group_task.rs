@@ -27,7 +27,7 @@ const SETTLE_MS: i64 = 2_000;
 /// A run ends after this time, or with this many timestamps, which limits the memory of its samples.
 const RUN_TIME: Duration = Duration::from_secs(5);
 const RUN_TIMESTAMPS: usize = 20;
-/// How far back a rule group catches up. A backfill records what is older, so that alerts are current again soon.
+/// How far back a rule group catches up. A backfill records what is older, so that alerts catch up soon.
 const CATCH_UP_MS: i64 = 3_600_000;
 /// A rule group leaves out timestamps once so many in a row took longer than its interval.
 const SLOW_EVALUATIONS: u32 = 3;
@@ -174,7 +174,7 @@ impl GroupTask {
         Ok(true)
     }
 
-    /// Whether the rule group is behind only because others are, for example by their `query_offset`.
+    /// Whether the rule group is lagging only because other rule groups are, for example by their `query_offset`.
     fn follows_current_inputs(&self) -> bool {
         let (inputs, positions) = (&self.scheduled.inputs, self.context.positions.borrow());
         !inputs.is_empty()
@@ -306,7 +306,7 @@ impl GroupTask {
         }
     }
 
-    /// Leaves out all timestamps that are due but the latest, if the rule group would fall further behind with each.
+    /// Leaves out all timestamps that are due but the latest, if the rule group would lag more after each.
     fn skip_if_too_slow(&mut self) -> bool {
         let (group, from_ms) = (self.scheduled.group.clone(), self.next_ms());
         let to_ms =

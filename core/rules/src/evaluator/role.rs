@@ -67,7 +67,7 @@ impl Role {
             if lock(&self.0.confirmed).is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
                 return true;
             }
-            // Over a long line, the confirmation itself takes longer than the lease.
+            // Over a high-latency link, the confirmation itself takes longer than the lease.
             let began = Instant::now();
             if self.propose(DocumentChanges::new()).await.is_ok() && began.elapsed() < 10 * LEASE {
                 return !self.has_ended();

@@ -51,9 +51,9 @@ pub(super) fn field(arguments: &[Value]) -> Result<Value> {
 }
 
 struct Rewriter {
-    /// The variables that are declared at the current place.
+    /// The variables that are declared at the current position.
     variables: Vec<String>,
-    /// The number of parentheses and fields around the current place. The execution recurses for each.
+    /// The number of parentheses and fields around the current position. The execution recurses for each.
     depth: usize,
 }
 

@@ -41,7 +41,7 @@ pub struct Template {
 /// How others know the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct External {
-    /// The address of the page, without a slash at its end.
+    /// The address of the web UI, without a slash at its end.
     pub url: String,
     pub labels: Labels,
 }
@@ -149,7 +149,7 @@ impl Answers {
     }
 }
 
-/// The path and the parameters that open the page with a query, as Prometheus writes them.
+/// The path and the parameters that open the web UI with a query, as Prometheus writes them.
 pub fn query_link(query: &str, is_table: bool) -> String {
     format!("/graph?g0.expr={}&g0.tab={}", gotmpl::url_encode(query), u8::from(is_table))
 }

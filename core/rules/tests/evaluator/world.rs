@@ -71,7 +71,7 @@ impl World {
         let (disk, options) =
             (MemoryDisk::new(), CoreOptions { shards: 1, founds: true, ..Default::default() });
         let core = LinkedCore::open(Arc::new(disk.clone()), options, None).await.expect("opens");
-        let node = core.join(clock.clone()).await.expect("founds a cluster");
+        let node = core.join(clock.clone()).await.expect("bootstraps a cluster");
         let (store, handle) =
             ReplicatedStore::open(&disk, Default::default(), node).await.expect("opens");
         let (cluster, (_store, shutdown)) =

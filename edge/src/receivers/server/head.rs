@@ -21,7 +21,7 @@ const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
 const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");
 /// The longest path that is kept, in bytes. All paths that the edge serves are shorter.
 const MAX_PATH_BYTES: usize = 128;
-/// Enough for the longest key with Basic authentication.
+/// Enough for the longest API key with Basic authentication.
 const MAX_VALUE_BYTES: usize = 512;
 /// Replaces values that are too long to be valid.
 const UNKNOWN: HeaderValue = HeaderValue::from_static("?");

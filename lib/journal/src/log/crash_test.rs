@@ -232,7 +232,7 @@ impl Model {
 
     fn check(&mut self, seed: u64, log: &SegmentLog, found: Vec<(u64, Bytes)>) {
         let first = log.first_index().0;
-        assert!(first <= self.trimmed, "{first} is behind the trim at {}", self.trimmed);
+        assert!(first <= self.trimmed, "{first} is after the trim at {}", self.trimmed);
         assert_eq!(log.next_index().0, first + found.len() as u64);
         assert!(
             log.next_index().0 >= self.acked.len() as u64,

@@ -53,7 +53,7 @@ impl LogReader {
             };
             let at = input.at();
             input.seek(at + record.size());
-            // Skip records before the start, and records behind a damaged end: the next segment
+            // Skip records before the start, and records after a damaged end: the next segment
             // contains those indexes again.
             if (self.next..segment.next).contains(&record.index) {
                 self.next = record.index.next();

@@ -50,7 +50,7 @@ impl SparseIndex {
         self.0.retain(|(_, at)| *at < len);
     }
 
-    /// The highest known offset that is not behind the record.
+    /// The highest known offset that is not after the record.
     fn offset_before(&self, index: Index) -> u64 {
         let behind = self.0.partition_point(|(marked, _)| *marked <= index);
         behind.checked_sub(1).map_or(HEADER_BYTES as u64, |at| self.0[at].1)

@@ -1,6 +1,6 @@
-//! Connects to a node of a cluster of which only the hash of its authority is known.
+//! Connects to a node of a cluster of which only the hash of its CA is known.
 //!
-//! The node sends the authority's certificate behind its own. So the client needs one connection, and sends nothing before it
+//! The node sends the CA's certificate after its own. So the client needs one connection, and sends nothing before it
 //! has verified the node.
 
 use std::io;
@@ -49,9 +49,7 @@ fn explain(error: io::Error) -> io::Error {
         return error;
     };
     let advice = match fault {
-        CertificateError::UnknownIssuer => {
-            "its certificate is from the authority of another cluster"
-        }
+        CertificateError::UnknownIssuer => "its certificate is from the CA of another cluster",
         CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
             "its certificate is not valid now, so the clock of one of the two machines is wrong"
         }

@@ -34,7 +34,7 @@ pub struct ServerCertificates {
 }
 
 impl ServerCertificates {
-    /// Sets the certificate of the cluster's authority. Both texts are PEM, and the chain ends with the authority.
+    /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the CA's certificate.
     pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
         *self.of_cluster.write().expect("nothing panics while it is held") =
             Some(parse(chain, key)?);
@@ -51,7 +51,7 @@ impl ServerCertificates {
 fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
     let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|_| tls("the key is no private key in PEM"))?;
+        .map_err(|_| tls("the private key is not valid PEM"))?;
     CertifiedKey::from_der(chain.map_err(tls)?, key, &provider()).map(Arc::new).map_err(tls)
 }
 

@@ -1,4 +1,4 @@
-//! Makes the group of a span from its decoded fields, by the dimensions and the rules of the configuration.
+//! Makes the group of a span from its decoded fields, by the dimensions and the span processing of the configuration.
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 
@@ -14,7 +14,7 @@ use crate::text::text;
 
 #[derive(Debug)]
 pub(super) struct Grouping {
-    /// The attributes that are read: first the dimensions, and then those that only the rules need.
+    /// The attributes that are read: first the dimensions, and then those that only span processing needs.
     pub(super) attributes: Vec<String>,
     dimensions: usize,
     pub(super) span_keys: AttributeKeys,
@@ -47,7 +47,7 @@ impl Grouping {
         }
     }
 
-    /// `values` are the span's values of `attributes`. Returns `None` if the rules leave the span out.
+    /// `values` are the span's values of `attributes`. Returns `None` if span processing drops the span.
     pub(super) fn group(
         &self,
         resource: &Resource,

@@ -18,7 +18,7 @@ pub(super) struct KnownGroup {
     pub(super) interned: Interned,
     /// Whether a text of the group was shortened.
     pub(super) shortened: bool,
-    /// Whether the rules leave its spans out. It is then never interned.
+    /// Whether span processing drops its spans. It is then never interned.
     pub(super) is_left_out: bool,
     /// The last request that had this group, and the group's latest cell in it.
     pub(super) request: u32,

@@ -100,7 +100,7 @@ pub struct Walked {
     pub clamped: u64,
     /// Accepted spans that were counted in an overflow group.
     pub overflowed: u64,
-    /// Accepted spans that the rules leave out.
+    /// Accepted spans that span processing drops.
     pub left_out: u64,
     /// Spans in an unusual protobuf encoding, which took the slow path.
     pub slow: u64,

@@ -1,4 +1,4 @@
-//! Bytes behind which the fast path may read, so that it can load pieces of a fixed size.
+//! Bytes beyond whose end the fast path may read, so that it can load pieces of a fixed size.
 
 /// The number of bytes that must be readable after the span.
 pub(super) const WINDOW_BYTES: usize = 160;

@@ -1,4 +1,4 @@
-//! The rules of a tenant, on each way by which a walker reads a span.
+//! The span processing of a tenant, on each way by which a walker reads a span.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -26,7 +26,10 @@ fn assert_groups(rules: SpanRules, spans: Vec<Span>, expected: &[(&str, u64)]) {
         let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
         let mut found = Vec::new();
         for content in layouts.flat_map(|layout| layout.groups.values()) {
-            assert!(content.group.dimensions.is_empty(), "what only rules read is no dimension");
+            assert!(
+                content.group.dimensions.is_empty(),
+                "what only span processing reads is no dimension"
+            );
             let weight: u64 = content.windows.values().map(|delta| delta.count).sum();
             found.push((content.group.span_name.as_str(), weight / SPAN_WEIGHT));
         }

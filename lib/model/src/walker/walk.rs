@@ -347,7 +347,7 @@ impl Walk<'_> {
         self.signature.begin(numbers, parts.len());
         for part in parts {
             let is_signed = self.signature.push(&[part, &[0; READ_BEHIND]].concat(), part.len());
-            debug_assert!(is_signed, "short, and all that is read behind it is there");
+            debug_assert!(is_signed, "short, and all that is read after it is there");
         }
         self.signature.end();
         let signature = self.signature.blocks();

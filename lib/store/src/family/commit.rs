@@ -1,5 +1,5 @@
 //! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts and tombstones. Commands are
-//! judged by it, and a checkpoint writes it in the same batch as the data.
+//! checked against it, and a checkpoint writes it in the same batch as the data.
 
 use std::collections::VecDeque;
 

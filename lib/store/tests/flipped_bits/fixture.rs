@@ -160,7 +160,7 @@ fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
     (0..groups).map(of_group).collect()
 }
 
-/// What a group had up to a time, in spans and microseconds, and the windows behind it.
+/// What a group had up to a time, in spans and microseconds, and the windows after it.
 pub(crate) type OfGroup = ((u128, u128), Vec<(i64, Delta)>);
 
 impl Told {
@@ -206,7 +206,7 @@ pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
     let of_table = |path: PathBuf| {
         let bytes = fs::read(&path).expect("reads");
         let says = |name: &&str| {
-            // The property `rocksdb.column.family.name`, whose value stands behind it.
+            // The property `rocksdb.column.family.name`, whose value follows it.
             let property = format!("name{name}");
             bytes.windows(property.len()).any(|part| part == property.as_bytes())
         };

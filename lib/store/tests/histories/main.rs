@@ -1,4 +1,4 @@
-//! Random histories against a judge that keeps plain maps of integers: every answer of a store is the judge's, after
+//! Random histories against an oracle that keeps plain maps of integers: every answer of a store equals the oracle's, after
 //! each step, for readers during it and for readers that began long before.
 //!
 //! ```text
@@ -14,8 +14,8 @@
 //! - [`moves`]: exports, and stores and shards that go on from them.
 //! - [`pair`]: two stores that are fed alike. [`many`]: seeds, and the shortest history that fails.
 //!
-//! `make histories HISTORIES=10000` runs many, and a twentieth of them on RocksDB, where a crash is a restart and no
-//! disk fails: a process cannot lose what it has told RocksDB, and lives on.
+//! `make check SUITE=histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of them on RocksDB, where
+//! a crash is a restart and no disk fails: a process cannot lose what it has told RocksDB, and lives on.
 
 mod calendar;
 mod history;

@@ -23,7 +23,7 @@ const LONGEST_LABELS_EVERY: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Scenario {
-    /// Judged after each step.
+    /// Checked against the oracle after each step.
     Alone,
     /// Two stores that are fed alike.
     Pair,
@@ -72,7 +72,9 @@ pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
         println!("seed {seed} fails, the {}. of them: {wrong}", seed - first + 1);
         let (history, wrong) =
             shrink(history, wrong, 400, |shorter| one(shorter, scenario, kind, &names).err());
-        panic!("{history}{wrong}\nagain, all of it: make histories HISTORIES=1 SEED={seed}");
+        panic!(
+            "{history}{wrong}\nto repeat the whole history: HISTORIES=1 SEED={seed} cargo test -p tributary-store --features rocksdb --test histories"
+        );
     }
     println!("{scenario:?} on {kind:?}: {tally}, {:.1?}", began.elapsed());
     tally

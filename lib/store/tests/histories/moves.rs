@@ -24,7 +24,7 @@ pub(crate) struct Backup {
     states: Vec<Vec<State>>,
 }
 
-/// After so many turns.
+/// After this number of yields.
 pub(crate) type Interruption = (usize, Crash);
 
 impl Run<'_> {

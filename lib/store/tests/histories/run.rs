@@ -1,4 +1,4 @@
-//! One history, judged after each step.
+//! One history, checked against the oracle after each step.
 
 use std::collections::BTreeSet;
 

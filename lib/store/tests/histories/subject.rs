@@ -1,4 +1,4 @@
-//! The store that is judged, with the disk under it. Whatever of the store's interface changes, changes here.
+//! The store under test, with the disk under it. Whatever of the store's interface changes, changes here.
 
 use std::sync::Arc;
 

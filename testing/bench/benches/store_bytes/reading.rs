@@ -18,7 +18,7 @@ pub(crate) struct Scanned {
     pub(crate) columns: String,
     /// In a store that was just opened; the page cache was dropped, if that could be done.
     pub(crate) first: f64,
-    /// (group, window) pairs a CPU-second, of all threads; the median of the rounds behind the first.
+    /// (group, window) pairs a CPU-second, of all threads; the median of the rounds after the first.
     pub(crate) pairs_a_cpu_second: f64,
 }
 
@@ -94,7 +94,7 @@ async fn read(
     found.into_iter().next().context("one history for one group")
 }
 
-/// The windows behind `from_ms`, and the sum of those before.
+/// The windows after `from_ms`, and the sum of those before.
 fn equal(
     history: GroupHistory,
     groups: &Groups,

@@ -1,4 +1,4 @@
-//! What a receiver beyond loopback demands: TLS and a key.
+//! What a receiver beyond loopback demands: TLS and an API key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -48,7 +48,7 @@ impl Credentials {
         })
     }
 
-    /// The header of the next request. The keys take turns.
+    /// The header of the next request. The API keys are used round-robin.
     pub(super) fn next_authorization(&self) -> Option<HeaderValue> {
         let turn =
             self.requests.fetch_add(1, Ordering::Relaxed).checked_rem(self.authorizations.len())?;

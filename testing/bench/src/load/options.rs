@@ -17,7 +17,7 @@ pub struct Options {
     pub to: SocketAddr,
     #[arg(long, value_enum, default_value_t = Protocol::Grpc)]
     pub protocol: Protocol,
-    /// File with keys, one in each line, which requests over gRPC carry in turn
+    /// File with API keys, one in each line, which requests over gRPC carry in turn
     #[arg(long, value_name = "FILE", conflicts_with = "protocol")]
     pub keys: Option<PathBuf>,
     /// Speaks gRPC over TLS, and trusts the certificate in this file

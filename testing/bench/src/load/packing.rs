@@ -27,7 +27,7 @@ impl Packing {
         }
     }
 
-    /// A body compressed, behind a gRPC head that says so.
+    /// A body compressed, after a gRPC header that says so.
     pub(super) fn pack(self, body: &[u8]) -> anyhow::Result<Bytes> {
         let mut framed = Vec::with_capacity(body.len() / 2);
         framed.extend_from_slice(&[0; GRPC_HEAD_BYTES]);

@@ -11,7 +11,7 @@ use crate::spans::{self, Catalogue};
 pub struct Shape {
     #[arg(long, default_value_t = 600)]
     pub groups: usize,
-    /// Half of them before a month's end, half behind it
+    /// Half of them before a month's end, half after it
     #[arg(long, default_value_t = 48)]
     pub hours: u32,
     #[arg(long, default_value_t = 1)]

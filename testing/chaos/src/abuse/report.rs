@@ -193,7 +193,7 @@ impl fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "- memory {}: RSS was at most {:.1} MiB (VmHWM), the ceiling is {} MiB; with the judge's \
+            "- memory {}: RSS was at most {:.1} MiB (VmHWM), the ceiling is {} MiB; with the oracle's \
              queries {:.1} MiB",
             verdict(self.is_below_ceiling()),
             mib(self.peak),

@@ -16,9 +16,9 @@ pub(crate) struct Faults {
     pub(crate) fail_step: Option<Step>,
     /// Bytes that may still be written; beyond them a write answers ENOSPC.
     pub(crate) room_bytes: Option<u64>,
-    /// Planted: `fsync` of files with one of these in their path answers, and does nothing.
+    /// An injected bug: `fsync` of files with one of these in their path answers, and does nothing.
     pub(crate) ignore_sync: Option<&'static str>,
-    /// Planted: `fsync` of a folder answers, and does nothing.
+    /// An injected bug: `fsync` of a folder answers, and does nothing.
     pub(crate) ignore_folder_sync: bool,
     /// A sync takes up to so long, and now and then ten times as long.
     pub(crate) sync_latency: Duration,

@@ -1,4 +1,4 @@
-//! The product's Prometheus API, as far as the judge needs it.
+//! The product's Prometheus API, as far as the oracle needs it.
 
 use std::collections::HashMap;
 

@@ -13,7 +13,7 @@ pub(crate) enum Field {
     Calls,
     Count,
     SumMs,
-    /// By its place among the bounds.
+    /// By its position among the bounds.
     Bucket(usize),
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! round:  start ▸ send again what got no answer ▸ load ─┬─ fault, by mode ▸ the clients stop
-//!                                                       └─ every N rounds, instead: stop ▸ drain ▸ judge
+//!                                                       └─ every N rounds, instead: stop ▸ drain ▸ check
 //! ```
 //!
 //! Nothing of the product is repeatable to the microsecond, so a seed repeats what is drawn (what is

@@ -12,7 +12,7 @@ const SKIPPED: [u8; 12] = [0x5a, 0x2a, 0x4d, 0x18, 4, 0, 0, 0, 1, 2, 3, 4];
 /// Above the target's limit.
 const BOMB_BYTES: usize = 600 << 10;
 
-/// Each behind the byte that says how it is to be read.
+/// Each after the byte that says how it is to be read.
 pub(super) fn bodies(requests: &[Vec<u8>]) -> anyhow::Result<Vec<Vec<u8>>> {
     let mut bodies = Vec::new();
     for (number, request) in requests.iter().take(4).enumerate() {

@@ -115,11 +115,11 @@ impl SpanSeries {
         for shard in unread {
             if views.iter().any(|view| view.shard() == shard) {
                 warnings.push(format!(
-                    "shard {shard} may lack its latest data: this core lags behind, and no other one answers ({reason})"
+                    "shard {shard} may lack its latest data: this core is lagging, and no other core answers ({reason})"
                 ));
             } else if !failed.iter().any(|failure| failure.shard == shard) {
                 return Err(SourceError::Store(format!(
-                    "no core that has shard {shard} answers ({reason}): start the cores that are away"
+                    "no core that has shard {shard} answers ({reason}): start the cores that are down"
                 )));
             }
         }

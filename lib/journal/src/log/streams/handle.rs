@@ -40,7 +40,7 @@ fn op_bytes(op: &StreamOp) -> usize {
     OP_BYTES + RECORD_BYTES * op.records() + op.payload_bytes()
 }
 
-/// A pending operation, whose place in the order is fixed.
+/// A pending operation, whose position in the order is fixed.
 #[must_use = "an operation is not durable before it is acked"]
 pub struct Ack(oneshot::Receiver<Result<()>>);
 
@@ -57,7 +57,7 @@ impl StreamsHandle {
         &self.reader
     }
 
-    /// Waits for space in the queue, and adds the operation behind all earlier ones. A writer may
+    /// Waits for space in the queue, and adds the operation after all earlier ones. A writer may
     /// have several operations of a stream in the queue: if an append fails, the later ones do not
     /// continue the stream and fail as well. The exception is a stream without records, which may
     /// begin at any index, so wait for its first append.

@@ -59,7 +59,7 @@ pub(super) enum Item {
         stream: StreamId,
         from: Index,
     },
-    /// Removes the records below `before`. If that is behind the next index, the stream continues
+    /// Removes the records below `before`. If that is beyond the next index, the stream continues
     /// there.
     Purge {
         stream: StreamId,

@@ -14,7 +14,7 @@
 //! before a stream's next record shows what the stream lost. Each record contains the epoch of its
 //! stream, which is the position of the last truncation. If that truncation is lost, some of the
 //! stream's last records may have been replaced, so as many as could be affected are treated as
-//! lost. The next table has the correct state of all streams. Losses behind the last table stay
+//! lost. The next table has the correct state of all streams. Losses after the last table stay
 //! uncertain for every stream, and all later tables say so.
 
 use std::ops::Range;

@@ -236,7 +236,7 @@ impl<'a> Staging<'a> {
         self.drafts.get(&stream).copied().unwrap_or_else(current)
     }
 
-    /// Adds a purge. If `before` is behind the next index, the stream continues there.
+    /// Adds a purge. If `before` is beyond the next index, the stream continues there.
     fn push_purge(&mut self, stream: StreamId, before: Index) {
         let new = Draft { first: before, next: before, epoch: self.next };
         let draft = self.draft(stream).unwrap_or(new);

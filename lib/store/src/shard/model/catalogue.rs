@@ -160,7 +160,7 @@ impl Catalogue {
     }
 }
 
-/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search continues behind
+/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search continues after
 /// all keys with that prefix. `None` means that the key cannot be read: it is skipped here, and reported by the query
 /// that needs it.
 async fn visit_prefixes(

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! shards/00003         stream 3            the shard's data
-//! shards/00003.1       stream 1·2¹⁶ + 3    the new data: rows, and a stream that begins behind them
+//! shards/00003.1       stream 1·2¹⁶ + 3    the new data: rows, and a stream that begins after them
 //! shards/00003.place   "1"                 from now on the new data is valid
 //! ```
 //!

@@ -51,7 +51,7 @@ impl Replica {
         drop(self.requests.send(ShardRequest::LogIsDamaged(reason)).await);
     }
 
-    /// Replaces all data of this replica by an export of another one, and its log by an empty one that continues behind
+    /// Replaces all data of this replica by an export of another one, and its log by an empty one that continues after
     /// it, with this metadata. After an error the data is unchanged.
     pub async fn replace(
         &self,

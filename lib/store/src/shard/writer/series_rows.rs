@@ -10,7 +10,7 @@ pub(super) type SeriesRows = (Vec<u8>, Vec<KeyValue>);
 /// Number of rows that are read together.
 const PAGE_ROWS: usize = 512;
 
-/// Reads the next groups or series of `range`, each with all its rows, and moves the start of `range` behind them. The
+/// Reads the next groups or series of `range`, each with all its rows, and moves the start of `range` past them. The
 /// result is empty at the end of the range. `prefix_len` is the length of the key prefix that identifies one of them.
 pub(super) async fn next_series(
     snapshot: &dyn Snapshot,

@@ -31,7 +31,7 @@ pub(crate) struct Proposal {
     pub(crate) deletes: Arc<Deletion>,
     /// By the clock of whom it came through.
     pub(crate) came_ms: i64,
-    /// Whether a shard takes it where its turn has come.
+    /// Whether a shard takes it when it is next in sequence.
     pub(crate) is_sound: bool,
 }
 

@@ -92,7 +92,7 @@ pub(crate) struct Said {
 /// What a producer says. Numbers are relative to what it said before.
 #[derive(Clone, Debug)]
 pub(crate) enum Word {
-    /// Its next batch, behind those that were not answered yet.
+    /// Its next batch, after those that were not answered yet.
     DeltaBatch {
         says: Plain,
         promise_ms: i64,
@@ -215,7 +215,7 @@ impl fmt::Display for Step {
             Step::Release => write!(f, "the reader that began first is asked everything and ends"),
             Step::Crash(crash) => write!(f, "{crash}"),
             Step::CrashDuring { said, after_yields, crash } => {
-                write!(f, "{crash} after {after_yields} turns of:")?;
+                write!(f, "{crash} after {after_yields} yields of:")?;
                 list(f, said)
             }
             Step::Restart => write!(f, "a restart in peace"),
@@ -226,7 +226,7 @@ impl fmt::Display for Step {
             }
             Step::Heal => write!(f, "the disk is well again"),
             Step::Export { said, after_yields, crash } => {
-                write!(f, "an export{} after {after_yields} turns of:", Cut(crash))?;
+                write!(f, "an export{} after {after_yields} yields of:", Cut(crash))?;
                 list(f, said)
             }
             Step::Import => write!(f, "another store takes in the last export"),
@@ -244,7 +244,7 @@ struct Cut<'a>(&'a Option<Interruption>);
 impl fmt::Display for Cut<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some((after_yields, crash)) => write!(f, ", but {crash} after {after_yields} turns,"),
+            Some((after_yields, crash)) => write!(f, ", but {crash} after {after_yields} yields,"),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! The judge: maps of integers, and nothing of the store's own algebra.
+//! The oracle: maps of integers, and nothing of the store's own algebra.
 
 pub(crate) mod plain;
 pub(crate) mod state;

@@ -47,7 +47,7 @@ pub(crate) struct Opening {
     pub(crate) buckets: Vec<u128>,
 }
 
-/// What is told of a group in one layout: the sum up to the start of a range, and the windows behind it.
+/// What is told of a group in one layout: the sum up to the start of a range, and the windows after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) opening: Opening,
