@@ -1,4 +1,4 @@
-// Opens the page in Chromium. A test fails if the page logs an error or violates its Content-Security-Policy.
+// Opens the web UI in Chromium. A test fails if the web UI logs an error or violates its Content-Security-Policy.
 import assert from "node:assert/strict";
 import { after, afterEach } from "node:test";
 import axe from "axe-core";
@@ -30,7 +30,7 @@ afterEach(async () => {
 });
 after(() => browser.close());
 
-/** Waits until the page has the element, and nothing on it is still loading. */
+/** Waits until the web UI has the element, and nothing on it is still loading. */
 export async function loaded(selector) {
   await page.locator(selector).first().waitFor();
   await page.waitForFunction(() => !document.querySelector("[aria-busy=true]"));
@@ -65,7 +65,7 @@ export async function assertAccessible() {
   }
 }
 
-/** Changes the data in the answers of an API before the page gets them. */
+/** Changes the data in the answers of an API before the web UI gets them. */
 export function rewrite(path, change) {
   return page.route(`**/api/v1/${path}`, async (route) => {
     const json = await (await route.fetch()).json();

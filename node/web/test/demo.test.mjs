@@ -1,4 +1,4 @@
-// The page with the data of `--demo`, in which `payment` has had a bad version in eu-west-1 for 20 minutes.
+// The web UI with the data of `--demo`, in which `payment` has had a bad version in eu-west-1 for 20 minutes.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
@@ -31,7 +31,7 @@ async function assertOpensTrace(action) {
   await viewer.close();
 }
 
-test("three clicks lead from the start to a trace of the incident", async () => {
+test("three clicks lead from the overview to a trace of the incident", async () => {
   await open();
   await page.click(PAYMENT);
   assert.match(await page.innerText("a.cause"), /eu-west-1.*2\.4\.0[^]*\d of [\d,]+ requests/);
@@ -146,7 +146,7 @@ test("the editor completes names, marks errors and formats; the result can be sa
   assert.match(await readFile(await download.path(), "utf8"), /^time,\{\}\r\n[^]*Z,1\r\n/);
 });
 
-test("a region that is behind is named, and sums end instead of dropping", async () => {
+test("a lagging region is named, and sums end instead of dropping", async () => {
   const lateTo = Date.now() - 7 * 60_000;
   await rewrite("status/regions", (data) => {
     data.complete_to_ms = data.regions.find(({ region }) => region === "eu-west-1").complete_to_ms = lateTo;
@@ -158,11 +158,11 @@ test("a region that is behind is named, and sums end instead of dropping", async
     );
   });
   await open("cluster");
-  await page.getByText(/in eu-west-1 is away, and \d\smin behind/).waitFor();
+  await page.getByText(/in eu-west-1 is unreachable, and lagging by \d\smin/).waitFor();
   await page.locator("pre", { hasText: "tributary health --strict" }).waitFor();
 
   await open("service?name=payment");
-  await page.getByText(/eu-west-1 is \d\smin behind: its spans wait at the edge/).waitFor();
+  await page.getByText(/eu-west-1 is lagging by \d\smin: its spans wait at the edge/).waitFor();
   const graph = page.locator(".graph").first();
   await graph.locator(".graph-missing").waitFor();
   await graph.getByRole("button", { name: /^Table/ }).click();

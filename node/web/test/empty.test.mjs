@@ -1,4 +1,4 @@
-// The page of a server that begins without data. It has the Collector's names, and no viewer for traces.
+// The web UI of a server that begins without data. It has the Collector's names, and no viewer for traces.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, test } from "node:test";
@@ -11,7 +11,7 @@ const OPERATION = `</script><img src=x>'.*(\${1}`;
 const server = await startServer({ names: "otel" });
 after(() => server.stop());
 
-test("the page reports a rejected request and the first span, and then shows its service", async () => {
+test("the web UI reports a rejected request and the first span, and then shows its service", async () => {
   await page.goto(server.url);
   await page.getByText("Waiting for the first span").waitFor();
   await fetch(server.otlpUrl, { method: "POST", body: "not a span" });
@@ -53,7 +53,7 @@ test("hostile names stay text, in all views and with the Collector's names", asy
   assert.doesNotMatch(page.url(), /llm_/);
 });
 
-test("rejected OTLP logs are named, and the verdict does not say that all is well", async () => {
+test("rejected OTLP logs are named, and the verdict does not say Healthy", async () => {
   await fetch(server.otlpUrl.replace("/traces", "/logs"), {
     method: "POST",
     headers: { "Content-Type": "application/json" },

@@ -44,7 +44,7 @@ export function App() {
         {!(isReady && View === ServiceView) && <h1 class="unseen">{title}</h1>}
         {statusError.value && (
           <p class="message bad" role="alert">
-            {statusError.value} {isReady && `The page shows the state of ${clock(now.value, true)}.`}
+            {statusError.value} {isReady && `The data shown is from ${clock(now.value, true)}.`}
           </p>
         )}
         {keyRefusal.value && <KeyForm />}
@@ -54,7 +54,7 @@ export function App() {
       <footer>
         {isReady && <span>Updated {clock(now.value, true)}</span>}
         <a href="assets/licenses.txt">Licences</a>
-        {hasKey && <button onClick={() => changeKey()}>Forget key</button>}
+        {hasKey && <button onClick={() => changeKey()}>Forget API key</button>}
       </footer>
     </>
   );

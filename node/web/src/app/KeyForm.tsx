@@ -8,9 +8,12 @@ export function KeyForm() {
     changeKey(String(form.get("key")).trim(), String(form.get("tenant")).trim());
   }
   return (
-    <Card title="Key" note="A tenant's key that may read, or an operator key. Only this tab keeps it.">
+    <Card
+      title="API key"
+      note="Enter a tenant's API key with the read scope, or an operator key. It is kept only in this browser tab."
+    >
       <form class="tools" onSubmit={submit}>
-        <input type="password" name="key" aria-label="Key" placeholder="Key" autocomplete="off" required />
+        <input type="password" name="key" aria-label="API key" placeholder="API key" autocomplete="off" required />
         <input name="tenant" aria-label="Tenant" placeholder="Tenant, if the key has several" size={28} />
         <button class="primary">Open</button>
       </form>

@@ -18,7 +18,7 @@ export function LateRegions() {
       {late.map(({ region, complete_to_ms }) => (
         <p>
           <strong>
-            {region} is {duration(now.value - complete_to_ms)} behind:
+            {region} is lagging by {duration(now.value - complete_to_ms)}:
           </strong>{" "}
           its spans wait at the edge. Lines that include them end at {clock(complete_to_ms)}, and fill in when they
           arrive.

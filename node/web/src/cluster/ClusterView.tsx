@@ -19,12 +19,12 @@ export function ClusterView() {
       </div>
     );
   }
-  if (!state) return error ? <Problem error={error} /> : <p class="muted">Asking the cores…</p>;
+  if (!state) return error ? <Problem error={error} /> : <p class="muted">Loading the cluster status…</p>;
   return (
     <>
       <Problem error={error} />
       <Verdict {...state} />
-      <Card title="Edges" note="they count spans, and keep the counts until the cores have them">
+      <Card title="Edges" note="edges count spans, and buffer the counts until the cores have stored them">
         {state.edges.length > 0 && <EdgeTable edges={state.edges} />}
         <EdgeGraphs />
       </Card>
@@ -49,7 +49,7 @@ function Verdict(state: ClusterState) {
   ];
   return (
     <Card
-      title={problems.length ? `The cluster has ${plural(problems.length, "problem")}` : "The cluster is well"}
+      title={problems.length ? `The cluster has ${plural(problems.length, "problem")}` : "The cluster is healthy"}
       note={parts.join(" · ")}
     >
       {problems.map(({ level, text, detail, steps }) => (

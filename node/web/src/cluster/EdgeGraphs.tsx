@@ -17,7 +17,7 @@ export function EdgeGraphs() {
       <EdgeGraph title="Delay" note="of the oldest counts" query={delay} format={(value) => `${number(value)} s`} />
       <EdgeGraph
         title="Backlog"
-        note="an edge that is away reports it later"
+        note="an unreachable edge reports its backlog after it reconnects"
         query={backlog}
         format={(value) => `${compact(value)}B`}
       />

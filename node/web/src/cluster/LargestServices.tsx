@@ -19,20 +19,24 @@ export function LargestServices({ isOperator }: { isOperator: boolean }) {
   rows.sort((a, b) => b.value - a.value || a.name.localeCompare(b.name));
   const none =
     isOperator && hasKey
-      ? "An operator key reads no spans. A tenant's key shows its services."
-      : "No service has groups.";
+      ? "An operator key cannot read span metrics. Use a tenant's API key to see its services."
+      : "No service has span metrics.";
   return (
-    <Card title="Services with the most groups" note="a group is one set of labels" isStale={isStale}>
+    <Card
+      title="Services with the most label sets"
+      note="each distinct combination of label values is one label set"
+      isStale={isStale}
+    >
       <Problem error={error} />
       {data?.length === 0 && <p class="muted">{none}</p>}
       {total > 0 && (
         <Table
-          label="Groups by service"
+          label="Label sets by service"
           rows={rows.slice(0, MAX_SERVICES)}
           columns={[
             ["Service", ({ name }) => <a href={serviceHref(name)}>{name || "(no name)"}</a>],
-            ["Groups", (row) => count(row.value), "number"],
-            [`Share of ${count(total)}`, (row) => percent(row.value / total), "number"],
+            ["Label sets", (row) => count(row.value), "number"],
+            [`Share of all ${count(total)} label sets`, (row) => percent(row.value / total), "number"],
           ]}
         />
       )}

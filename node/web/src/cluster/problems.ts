@@ -16,26 +16,27 @@ const FOLLOW: [string, string] = ["Follow the progress", "tributary ctl status -
 
 /** What needs attention, the most urgent first. */
 export function findProblems({ well, warnings, cores, shards, edges, targets }: ClusterState): ClusterProblem[] {
-  // The server's warning about a core that is away belongs to that core's problem.
-  const fateOf = (core: Core) => warnings.find((text) => text.startsWith(`${coreName(core)} is away`));
+  // The server's warning about an unreachable core belongs to that core's problem.
+  const fateOf = (core: Core) => warnings.find((text) => text.startsWith(`${coreName(core)} is unreachable`));
   const others = warnings.filter((text) => !cores.some((core) => !core.leaving && fateOf(core) === text));
   const ofCores = [...cores.flatMap((core) => ofCore(core, fateOf(core))), ...ofShards(shards)];
   if (!well && !ofCores.length)
-    ofCores.push({ level: "warn", text: "The cluster's state lacks a replica.", steps: [FOLLOW] });
+    ofCores.push({ level: "warn", text: "The cluster metadata is under-replicated.", steps: [FOLLOW] });
   const all = [...ofCores, ...edges.flatMap(ofEdge), ...others.map(ofWarning), ...targets.flatMap(ofTarget)];
   return all.sort((a, b) => a.level.localeCompare(b.level));
 }
 
 function ofCore(core: Core, fate?: string): ClusterProblem[] {
   const name = coreName(core);
-  if (core.leaving) return [{ level: "warn", text: `${name} leaves the cluster: ${core.leaving}.`, steps: [FOLLOW] }];
+  if (core.leaving)
+    return [{ level: "warn", text: `${name} is leaving the cluster: ${core.leaving}.`, steps: [FOLLOW] }];
   if (!core.problem) return [];
   const zone = core.zone && ` --zone ${word(core.zone)}`;
   const steps: ClusterProblem["steps"] = [
-    ["See on its machine why it has stopped, and start it again", "journalctl -u tributary"],
+    ["Check its log to see why it stopped, then restart it", "journalctl -u tributary"],
     ["If its disk is lost, replace it", `tributary ctl core token --name ${word(name)}${zone} --host HOST`],
   ];
-  return [{ level: "bad", text: `${name} is away: ${core.problem}.`, detail: fate && `${fate}.`, steps }];
+  return [{ level: "bad", text: `${name} is unreachable: ${core.problem}.`, detail: fate && `${fate}.`, steps }];
 }
 
 /** Shards with the same fault are one problem. */
@@ -43,10 +44,14 @@ function ofShards(shards: Shard[]): ClusterProblem[] {
   const list: [string, string] = ["See their replicas", "tributary ctl shard list"];
   const fault = ({ failure, leader, shortage, moving }: Shard): ClusterProblem | undefined => {
     if (!leader)
-      return { level: "bad", text: `cannot take data: ${shortage ?? failure ?? "there is no leader"}`, steps: [list] };
+      return {
+        level: "bad",
+        text: `cannot accept writes: ${shortage ?? failure ?? "there is no leader"}`,
+        steps: [list],
+      };
     if (failure) return { level: "bad", text: `cannot be read: ${failure}`, steps: [list] };
     if (shortage) return { level: "warn", text: `with too few replicas: ${shortage}`, steps: [FOLLOW] };
-    if (moving) return { level: "warn", text: "on the way to other cores", steps: [FOLLOW] };
+    if (moving) return { level: "warn", text: "moving to other cores", steps: [FOLLOW] };
   };
   const faulty = shards.filter(fault);
   return [...Map.groupBy(faulty, (shard) => fault(shard)!.text).values()].map((group) => {
@@ -61,15 +66,15 @@ function ofEdge(edge: Edge): ClusterProblem[] {
   const { id, region, connected, behind, complete_to_ms: completeTo } = edge;
   const name = `The edge ${edgeName(edge)}${region && ` in ${region}`}`;
   const isLate = completeTo !== null && isBehind(completeTo);
-  const delay = isLate ? `, and ${duration(now.value - completeTo)} behind` : "";
-  const health: [string, string] = ["Ask it on its machine what is wrong", "tributary health --strict"];
+  const delay = isLate ? `, and lagging by ${duration(now.value - completeTo)}` : "";
+  const health: [string, string] = ["Run a health check on its machine", "tributary health --strict"];
   if (!connected) {
     const remove = `tributary ctl edge remove ${word(id || edgeName(edge))}`;
     const steps: ClusterProblem["steps"] = [
       health,
-      ["Only if it is gone for good, since what it has not sent is lost", remove],
+      ["If it will never return, remove it (its unsent data is lost)", remove],
     ];
-    return [{ level: isLate ? "bad" : "warn", text: `${name} is away${delay}.`, steps }];
+    return [{ level: isLate ? "bad" : "warn", text: `${name} is unreachable${delay}.`, steps }];
   }
   if (isLate) {
     const backlog = edge.waiting_bytes ? ` It has ${bytes(edge.waiting_bytes)} to send.` : "";
@@ -77,8 +82,8 @@ function ofEdge(edge: Edge): ClusterProblem[] {
     return [{ level: "bad", text, steps: [["See whether its backlog shrinks", "tributary ctl edge list"], health] }];
   }
   if (!behind) return [];
-  const text = `${name} lacks the latest tenants and keys. Restart it if this lasts.`;
-  return [{ level: "warn", text, steps: [["See whether it is still behind", "tributary ctl edge list"]] }];
+  const text = `${name} lacks the latest tenants and API keys. Restart it if this persists.`;
+  return [{ level: "warn", text, steps: [["See whether it is still lagging", "tributary ctl edge list"]] }];
 }
 
 /** The server's warnings say what to do. Where they say to run a command, it can be copied. */

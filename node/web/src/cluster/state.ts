@@ -31,7 +31,7 @@ export interface Edge {
   region: string;
   core: string;
   connected: boolean;
-  /** Whether the edge lacks the latest tenants and keys. */
+  /** Whether the edge lacks the latest tenants and API keys. */
   behind: boolean;
   complete_to_ms: number | null;
   /** When the edge last reported its backlog. */

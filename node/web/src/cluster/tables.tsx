@@ -18,9 +18,9 @@ export function EdgeTable({ edges }: { edges: Edge[] }) {
       columns={[
         ["Edge", edgeName],
         ["Region", (edge) => edge.region || "–"],
-        ["State", (edge) => (edge.connected ? badge("good", "connected") : badge("bad", "away"))],
+        ["State", (edge) => (edge.connected ? badge("good", "connected") : badge("bad", "unreachable"))],
         ["Reports to", (edge) => edge.core || "–", "wide-only"],
-        ["Complete to", completeTo, "number"],
+        ["Data complete up to", completeTo, "number"],
         ["Backlog", (edge) => (edge.connected && edge.reported_ms ? bytes(edge.waiting_bytes) : "–"), "number"],
       ]}
     />
@@ -29,10 +29,12 @@ export function EdgeTable({ edges }: { edges: Edge[] }) {
 
 export function Cores({ cores, shards }: ClusterState) {
   const state = ({ problem, leaving }: Core) =>
-    leaving ? badge("warn", leaving) : problem ? badge("bad", "away") : badge("good", "up");
+    leaving ? badge("warn", leaving) : problem ? badge("bad", "unreachable") : badge("good", "up");
   const roundTrip = (core: Core) => millis(Math.max(...Object.values(core.round_trips_ms)));
   const note =
-    cores.length > 1 ? "each shard has replicas on up to three of them; one leads it" : "one core, without replicas";
+    cores.length > 1
+      ? "each shard has replicas on up to three cores, one of which is its leader"
+      : "one core, without replicas";
   return (
     <Card title="Cores" note={note}>
       <Table
@@ -45,7 +47,7 @@ export function Cores({ cores, shards }: ClusterState) {
           ["Release", (core) => core.release || "–", "wide-only"],
           ["Longest round trip", roundTrip, "number wide-only"],
           ["Replicas", (core) => core.shards, "number"],
-          ["Leads", (core) => core.leaderships, "number"],
+          ["Shard leaderships", (core) => core.leaderships, "number"],
         ]}
       />
       <details>
@@ -61,12 +63,14 @@ export function Cores({ cores, shards }: ClusterState) {
 function ShardTable({ shards }: { shards: Shard[] }) {
   const state = ({ failure, leader, shortage, moving }: Shard) => {
     if (failure || !leader) return badge("bad", failure ? "failed" : "no leader");
-    return shortage || moving ? badge("warn", shortage ? "lacks a replica" : "moving") : badge("good", "current");
+    return shortage || moving ? badge("warn", shortage ? "under-replicated" : "moving") : badge("good", "healthy");
   };
   const replicas = (shard: Shard) =>
     shard.replicas.map(({ name, failure, current, entries }) => {
       if (failure) return `${name} (failed)`;
-      return current || entries >= shard.entries ? name : `${name} (${count(shard.entries - entries)} behind)`;
+      return current || entries >= shard.entries
+        ? name
+        : `${name} (lagging by ${count(shard.entries - entries)} entries)`;
     });
   return (
     <Table
@@ -78,7 +82,7 @@ function ShardTable({ shards }: { shards: Shard[] }) {
         ["Leader", (shard) => shard.leader ?? "–"],
         ["Replicas", (shard) => replicas(shard).join(", ")],
         ["Size", (shard) => bytes(shard.bytes), "number"],
-        ["Complete to", completeTo, "number"],
+        ["Data complete up to", completeTo, "number"],
       ]}
     />
   );
@@ -113,14 +117,14 @@ export function Targets({ targets }: { targets: Target[] }) {
 export function Regions() {
   const { regions } = completeness.value!;
   return (
-    <Card title="Regions" note="cores, shards and edges need an operator key">
+    <Card title="Regions" note="use an operator key to see cores, shards and edges">
       {regions.length > 0 && (
         <Table
           label="All regions"
           rows={regions}
           columns={[
             ["Region", (row) => row.region],
-            ["Complete to", completeTo, "number"],
+            ["Data complete up to", completeTo, "number"],
           ]}
         />
       )}

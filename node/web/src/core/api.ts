@@ -27,10 +27,10 @@ export class ApiError extends Error {
 const MAX_URL_BYTES = 6000;
 const TIMEOUT_MS = 60_000;
 
-/** The key is sent in a header and never in a cookie, so pages of other sites cannot use it. */
+/** The API key is sent in a header and never in a cookie, so pages of other sites cannot use it. */
 export const keyHeaders: Record<string, string> = JSON.parse(sessionStorage.headers ?? "{}");
 export const hasKey = "X-API-Key" in keyHeaders;
-/** The server's reason for demanding a key, or another one. */
+/** The server's reason for requiring an API key, or another one. */
 export const keyRefusal = signal<string>();
 
 export function changeKey(key = "", tenant = "") {

@@ -3,7 +3,7 @@ import { ApiError } from "./api";
 import { from, refreshedAt, to } from "./time";
 import { region } from "./url";
 
-/** What is slow to load is refreshed less often, so that an open page does not keep the server busy. */
+/** What is slow to load is refreshed less often, so that an open tab does not keep the server busy. */
 const REST_FACTOR = 5;
 const MAX_REST_MS = 60_000;
 

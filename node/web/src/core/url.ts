@@ -7,7 +7,7 @@ const SHARED_PARAMETERS = ["from", "to", "region", "tz"];
 
 const url = signal(new URL(location.href));
 
-/** The last part of the path, which is empty for the start. */
+/** The last part of the path, which is empty for the overview. */
 export const view = computed(() => url.value.pathname.split("/").at(-1)!);
 export const parameters = computed<Record<string, string | undefined>>(() =>
   Object.fromEntries(url.value.searchParams),
@@ -39,7 +39,7 @@ export function go(target: string, replace = false) {
   url.value = new URL(location.href);
 }
 
-/** Makes ordinary links between the views work without loading the page again. */
+/** Makes ordinary links between the views work without loading the web UI again. */
 export function followLinks() {
   addEventListener("popstate", () => (url.value = new URL(location.href)));
   addEventListener("click", (event) => {

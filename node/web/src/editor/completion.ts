@@ -2,7 +2,7 @@ import type { Completion, CompletionContext, CompletionResult } from "@codemirro
 import { newCompleteStrategy, type PrometheusClient } from "@prometheus-io/codemirror-promql";
 import type { Server } from "./options";
 
-/** The most names in one answer. The server filters them, so their total number does not slow the page down. */
+/** The most names in one answer. The server filters them, so their total number does not slow the web UI down. */
 const MAX_NAMES = 100;
 
 /** Completes names from the server, and those functions that the engine has. */

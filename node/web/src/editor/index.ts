@@ -1,4 +1,4 @@
-/** The PromQL editor. It is most of the page's code, and so is loaded only when a query opens. */
+/** The PromQL editor. It is most of the web UI's code, and so is loaded only when a query opens. */
 
 import {
   acceptCompletion,
@@ -72,7 +72,7 @@ export function createEditor(options: EditorOptions): Editor {
 const acceptSelectedOrFirst = (view: EditorView) =>
   acceptCompletion(view) || (moveCompletionSelection(true)(view) && acceptCompletion(view));
 
-/** Chromium would keep the colour of the selected text in a style attribute, which the page's policy forbids. */
+/** Chromium would keep the colour of the selected text in a style attribute, which the web UI's policy forbids. */
 function typeOverSelection({ inputType, data }: InputEvent, view: EditorView) {
   const { state } = view;
   if (inputType !== "insertText" || !data || state.selection.main.empty) return false;

@@ -1,4 +1,4 @@
-/** What the page and the editor, which is a bundle of its own, know of each other. */
+/** What the web UI and the editor, which is a bundle of its own, know of each other. */
 
 export interface Server {
   /** The functions and aggregations that the engine has. */

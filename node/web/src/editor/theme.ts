@@ -2,7 +2,7 @@ import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { EditorView } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 
-/** The editor's looks. The colours are the page's, so they follow its dark mode. */
+/** The editor's looks. The colours are the web UI's, so they follow its dark mode. */
 export const theme = [
   EditorView.theme({
     "&.cm-focused": { outline: "2px solid var(--accent)", borderRadius: "7px" },

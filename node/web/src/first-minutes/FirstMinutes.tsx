@@ -15,13 +15,13 @@ export function FirstMinutes() {
       <div class="recipes">
         {recipes().map(([title, note, text]) => (
           <Card title={title} note={note}>
-            <Copyable text={text} label={`the lines: ${title}`} />
+            <Copyable text={text} label={`the snippet: ${title}`} />
           </Card>
         ))}
       </div>
       <p class="note">
         {hasKey ? (
-          "KEY stands for a key that may write."
+          "Replace KEY with an API key that has the write scope."
         ) : (
           <>
             To look around first, start <code>tributary dev --demo</code>.
@@ -30,7 +30,7 @@ export function FirstMinutes() {
         {location.protocol === "https:" && (
           <>
             {" "}
-            Unless the node has a certificate of yours, senders have to trust the one that{" "}
+            Unless you have given the node your own certificate, senders have to trust the CA certificate that{" "}
             <code>tributary ctl ca show</code> prints.
           </>
         )}
@@ -43,7 +43,7 @@ function Reception() {
   const arrivals = useArrivals();
   const { spans = 0, rejections = [] } = arrivals ?? {};
   const dueAt = useRef<number | undefined>(undefined);
-  // The span's window has to end, and the page loads it at the refresh after that.
+  // The span's window has to end, and the web UI loads it at the refresh after that.
   if (spans) dueAt.current ??= (Math.ceil(Date.now() / REFRESH_MS) + 1) * REFRESH_MS;
   const waitMs = (dueAt.current ?? 0) - Date.now();
   const received = `${plural(spans, "span")} received`;
@@ -54,14 +54,14 @@ function Reception() {
           {spans ? received : "Waiting for the first span"}
         </strong>
         {!spans &&
-          (arrivals === null ? ". It appears here within 20 s." : ". Send one, and this page says so at once.")}
+          (arrivals === null ? ". It appears here within 20 s." : ". Send one, and it is confirmed here immediately.")}
         {spans > 0 &&
           (waitMs > -REFRESH_MS
             ? `; the graph follows in ${Math.max(1, Math.ceil(waitMs / 1000))} s.`
             : " by this node, but none belongs to this time range, region and tenant.")}
       </p>
       {hasKey && arrivals && (
-        <p class="message">An operator key reads no spans. Open the page with a tenant's key to see its services.</p>
+        <p class="message">An operator key cannot read span metrics. Use a tenant's API key to see its services.</p>
       )}
       <div role="status">
         {rejections.map((text) => (

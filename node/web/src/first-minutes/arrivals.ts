@@ -25,17 +25,17 @@ const EXPLANATIONS: Record<string, string> = {
   encoding: "the compression is not supported. Use gzip, or none",
   method: "spans have to be sent by POST",
   unknown_path: "the path is unknown. Spans go to /v1/traces",
-  key: "the key is missing or unknown, or may not write",
+  key: "the API key is missing or unknown, or lacks the write scope",
   tenant_limit: "the tenant is above one of its limits",
   slow: "the body did not arrive in time",
   cancelled: "the sender did not wait for the answer",
   late: "the end time is too long ago. Times are in nanoseconds; also check the sender's clock",
   future: "the end time is in the future. Check the sender's clock",
-  metrics: "Tributary takes traces over OTLP, and these are metrics",
-  logs: "Tributary takes traces over OTLP, and these are logs",
+  metrics: "Tributary accepts only traces over OTLP, and these are metrics",
+  logs: "Tributary accepts only traces over OTLP, and these are logs",
 };
 
-/** Watches the node's own metrics. Returns `null` if the key may not read them. */
+/** Watches the node's own metrics. Returns `null` if the API key may not read them. */
 export function useArrivals(): Arrivals | null | undefined {
   const [arrivals, setArrivals] = useState<Arrivals | null>();
   useEffect(() => {
@@ -48,7 +48,7 @@ export function useArrivals(): Arrivals | null | undefined {
       setArrivals(null);
     }
     async function poll() {
-      // The page reports elsewhere that the server does not answer.
+      // The web UI reports elsewhere that the server does not answer.
       if (!document.hidden) await read().catch(() => {});
       if (!abort.signal.aborted) setTimeout(poll, POLL_MS);
     }
@@ -74,7 +74,7 @@ function parse(text: string): Arrivals {
   return {
     spans: sum(samples.filter(({ metric }) => metric === "spans_accepted")),
     rejections: [...rejected].map(([reason, group]) => {
-      const explanation = EXPLANATIONS[reason] ?? `the node had a problem of its own (${reason}). Look at its log`;
+      const explanation = EXPLANATIONS[reason] ?? `the node had an internal problem (${reason}). Look at its log`;
       return `${plural(sum(group), NOUNS[group[0].metric])} rejected: ${explanation}.`;
     }),
   };

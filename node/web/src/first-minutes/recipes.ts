@@ -18,19 +18,24 @@ export function recipes(): [title: string, note: string, text: string][] {
     "export OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf",
     hasKey && "export OTEL_EXPORTER_OTLP_HEADERS=x-api-key=KEY",
   );
+  // The Collector merges the maps of several configuration files, but replaces lists. A pipeline with its own name
+  // therefore leaves the user's pipelines and their exporters as they are.
   const collector = lines(
+    "# Save as tributary.yaml, and add --config=tributary.yaml",
+    "# to the Collector's arguments, after your own --config.",
     "exporters:",
     "  otlphttp/tributary:",
     `    endpoint: ${endpoint}`,
     hasKey && "    headers: { x-api-key: KEY }",
     "service:",
     "  pipelines:",
-    "    traces:",
+    "    traces/tributary:",
+    "      receivers: [otlp] # as named in your configuration",
     "      exporters: [otlphttp/tributary]",
   );
   return [
     ["With curl", "one span, to try it", curl],
     ["From an OpenTelemetry SDK", `or from otel-cli; gRPC has port ${settings.otlpGrpcPort}`, sdk],
-    ["From a Collector", "add this exporter beside those that you have", collector],
+    ["From a Collector", "adds a pipeline, and keeps your exporters", collector],
   ];
 }

@@ -19,7 +19,7 @@ export interface Line {
 
 export interface Chart extends Range {
   lines: Line[];
-  /** The time from which data is missing, because a region is behind. */
+  /** The time from which data is missing, because a region is lagging. */
   missingFrom?: number;
   warnings: string[];
 }
@@ -36,7 +36,7 @@ export interface ChartOptions extends RequestOptions {
 
 type Matrix = { result: { metric: Labels; values?: [number, string][] }[] };
 
-/** Evaluates a query over the page's time range. A line ends where its data is missing. */
+/** Evaluates a query over the web UI's time range. A line ends where its data is missing. */
 export async function loadChart(query: string, options: ChartOptions = {}): Promise<Chart> {
   const { regions, ofSpans = true, offset = 0, name = seriesName } = options;
   const { start, end, step } = range.value;

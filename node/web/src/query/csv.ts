@@ -2,7 +2,7 @@ import { toIso } from "../core/time";
 import { timesOf } from "../graph/chart";
 import type { Results } from "./results";
 
-/** Saves all series, also those beyond the number that the page shows. */
+/** Saves all series, also those beyond the number that the web UI shows. */
 export function downloadCsv(results: Results) {
   const text = cellsOf(results).map((row) => row.map(field).join(",") + "\r\n");
   const href = URL.createObjectURL(new Blob(text, { type: "text/csv" }));

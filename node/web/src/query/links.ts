@@ -17,7 +17,7 @@ export function setQueries(texts: string[]) {
   update({ ...without(expressionNames()), ...given }, { replace: `${texts}` === `${queries.value}` });
 }
 
-/** Turns the times of Prometheus's first panel into the page's range, and drops what else the page does not use. */
+/** Turns the times of Prometheus's first panel into the web UI's range, and drops what else the web UI does not use. */
 export function adoptPrometheusLink() {
   const foreign = ownParameters().filter((name) => !/\.expr$|^g0\.tab$/.test(name));
   if (!foreign.length) return;

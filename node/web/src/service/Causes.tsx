@@ -44,7 +44,7 @@ export function Causes({ loaded: { data, error, isStale } }: { loaded: Loaded<Ex
   return (
     <Card
       title="What explains the change"
-      note={hasCauses && "A click narrows the graphs and traces."}
+      note={hasCauses && "Click a row to filter the graphs and traces."}
       isStale={isStale}
     >
       <Problem error={error} />

@@ -38,7 +38,7 @@ export const serviceMatchers = (service: string) => equal({ [settings.names.serv
 export function useScope(service: string): { scope?: Scope; error?: Error } {
   const { calls, spanName } = settings.names;
   const { data, error } = useLoad(service, async (signal) => {
-    // A region that has been behind for the whole range still belongs to the service.
+    // A region that has been lagging for the whole range still belongs to the service.
     const start = floorTo(Math.min(range.value.start, completeTo() - MINUTE), HOUR) / 1000;
     const end = (floorTo(range.value.end, MINUTE) + MINUTE) / 1000;
     const common = { "match[]": selector(calls, serviceMatchers(service)), start, end };

@@ -75,7 +75,7 @@ function Verdict({ overview, firing, failedRules, exhausted, unreadableRules, ha
     hasRejected && "Data is being rejected",
   ].filter(Boolean);
   const isPartial = completeTo !== null && completeTo < overview.end && isBehind(completeTo);
-  const calm = isPartial ? `All was well until ${clock(completeTo)}` : "All is well";
+  const calm = isPartial ? `Healthy until ${clock(completeTo)}` : "Healthy";
   return (
     <p class="verdict">
       <strong role="status">
@@ -93,7 +93,11 @@ function Firing({ alerts, exhausted }: { alerts: Alert[]; exhausted: Budget[] })
   const names = [...new Set(exhausted.map(({ service }) => service))];
   const all = <a href={href("alerts")}>{alerts.length > MAX_ALERTS ? `All ${alerts.length} alerts` : "Details"}</a>;
   return (
-    <Card title="Alerts and budgets" note={to.value !== "now" && "Alerts are those of now."} tools={all}>
+    <Card
+      title="Alerts and budgets"
+      note={to.value !== "now" && "Alerts show the present state, not that of the selected range."}
+      tools={all}
+    >
       <AlertList alerts={alerts.slice(0, MAX_ALERTS)} />
       {names.length > 0 && (
         <p class="note">

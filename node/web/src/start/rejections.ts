@@ -3,7 +3,7 @@ import { api } from "../core/api";
 import { plural } from "../core/format";
 import { useLoad } from "../core/load";
 
-const OTLP_ADVICE = "Tributary takes only traces over OTLP.";
+const OTLP_ADVICE = "Tributary accepts only traces over OTLP.";
 
 function describe(reason: string, count: number): string {
   switch (reason) {
