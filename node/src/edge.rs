@@ -165,7 +165,7 @@ async fn link_to_cores(
     process.health.watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,
         Some(problem) => ComponentHealth::degraded(format!(
-            "no core takes this edge's counts; it keeps them on disk: {problem}"
+            "no core accepts this edge's counts; it keeps them on disk: {problem}"
         )),
     });
     Ok((link, Arc::new(shards)))
@@ -218,7 +218,7 @@ fn state_router(
     let refusal = serde_json::json!({
         "status": "error",
         "errorType": "unavailable",
-        "error": format!("this is the edge {name}, which stores no series: ask a core, by its query API on {hosts}"),
+        "error": format!("this is the edge {name}, which stores no series: use the query API of a core, on {hosts}"),
     });
     let refusal = refusal.to_string();
     let refuse = move |_: Uri| async move {
@@ -232,7 +232,7 @@ fn state_router(
             |joined_cluster| format!("of cluster {}", joined_cluster.cluster),
         );
         format!(
-            "Edge {name}, {cluster}. It stores no series: ask a core, by its query API on {hosts}.\nOwn metrics: /metrics\n"
+            "Edge {name}, {cluster}. It stores no series: use the query API of a core, on {hosts}.\nOwn metrics: /metrics\n"
         )
     };
     Router::new().route("/", get(state)).fallback(refuse)

@@ -52,7 +52,7 @@ enum Command {
     },
     /// Checks whether the node on this machine is healthy
     Health(local::health::HealthArgs),
-    /// The steps for which install.sh needs the cluster
+    /// Internal commands that install.sh uses to talk to the cluster
     #[command(hide = true)]
     Installer(local::installer::InstallerArgs),
     /// Checks a configuration file and prints all errors
@@ -67,7 +67,7 @@ struct NodeArgs {
     /// Data folder. It is created if it does not exist
     #[arg(long, value_name = "DIR", default_value = "./data")]
     data: PathBuf,
-    /// IP address of all ports, instead of loopback. They then demand TLS and keys
+    /// IP address of all ports, instead of loopback. The ports then require TLS and API keys
     #[arg(long, value_name = "IP")]
     listen: Option<String>,
     /// Host name or IP address under which others reach this core. An edge has those that its token names
@@ -94,7 +94,7 @@ struct NodeArgs {
 struct NodeArgsWithDemo {
     #[command(flatten)]
     node: NodeArgs,
-    /// Also receives the generated traffic of a small web shop; `dev` with two edges more
+    /// Also receives generated traffic from a small web shop. With `dev`, it starts two more edges for this
     #[arg(long)]
     demo: bool,
     /// Seed of the generated traffic
@@ -105,7 +105,7 @@ struct NodeArgsWithDemo {
 /// What a node needs only at its first start.
 #[derive(clap::Args)]
 struct JoinArgs {
-    /// Admin ports of cores, through which a new node enrols. Its token is in TRIBUTARY_TOKEN or in --token-file
+    /// Admin ports of cores, through which a new node joins. Its token is in TRIBUTARY_TOKEN or in --token-file
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<String>,
     /// File with the token, or - for standard input
@@ -126,12 +126,12 @@ impl JoinArgs {
 struct CoreArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Founds a new cluster, with its authority and an operator key, unless the data folder has one
+    /// Bootstraps a new cluster, with its CA and an operator key, unless the data folder already belongs to a cluster
     #[arg(long, conflicts_with = "join")]
     init: bool,
     #[command(flatten)]
     join: JoinArgs,
-    /// Zone of the core that founds the cluster. The other cores have theirs in their tokens
+    /// Zone of the first core. The other cores get their zones from their tokens
     #[arg(long, value_name = "ZONE", requires = "init")]
     zone: Option<String>,
 }
@@ -223,7 +223,7 @@ fn enable_test_bug() -> Result<()> {
     let Some(name) = std::env::var_os(PLANT) else { return Ok(()) };
     let name = name.to_string_lossy();
     tributary_journal::injected_bugs::sow(&name).with_context(|| format!("{PLANT} is set"))?;
-    tracing::warn!(bug = %name, "a deliberate bug is enabled for a test: this process loses spans or counts them twice");
+    tracing::warn!(bug = %name, "an injected bug is enabled for a test: this process loses spans or counts them twice");
     Ok(())
 }
 
@@ -272,7 +272,7 @@ fn run<F: Future<Output = Result<()>>>(
         (Ok(()), _) => Ok(ExitCode::SUCCESS),
         (Err(error), _) if matches!(error.downcast_ref(), Some(MembershipError::Replaced)) => {
             tracing::warn!(
-                "the cluster has replaced this core while it was away; it starts again, and joins under a new id"
+                "the cluster has replaced this core while it was unreachable; it restarts, and joins under a new id"
             );
             Err(start_again()).context("cannot start again")
         }

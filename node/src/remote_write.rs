@@ -133,7 +133,7 @@ impl RemoteWrite {
         let _waiting = waiting.ok_or_else(|| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("{MAX_WAITING} requests of this tenant wait already: try again"),
+                format!("{MAX_WAITING} requests of this tenant are already waiting: try again"),
             )
         })?;
         let _running = self.running.acquire(tenant, self.access.share(tenant)).await;

@@ -10,8 +10,8 @@
 //! Cutoffs only move forward, by whole days, and setting one again has no effect. So the task keeps no state: each
 //! round sends the cutoffs of all tenants. The shards hide and delete the expired data.
 //!
-//! Expired data cannot be brought back, so no single core decides. The policies are those in the cluster's latest state, and
-//! the time is one that most cores have reached. If that time is far ahead of all data at the start, or jumps later, the task
+//! Expired data cannot be brought back, so no single core decides. The policies are those in the latest cluster metadata, and
+//! the time is one that most cores have reached. If that time is far ahead of all data at startup, or jumps later, the task
 //! waits, and the operator has time to correct the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,7 +120,7 @@ impl RetentionTask {
         }
     }
 
-    /// Waits until the core knows the latest settings and the time of most cores. A core that was away may have old settings.
+    /// Waits until the core knows the latest settings and the time of most cores. A core that was down may have old settings.
     async fn agreed(&self) -> (Options, i64) {
         let node = &self.groups.node;
         loop {

@@ -1,6 +1,6 @@
-//! The web page. Its files are built by `make web`, committed, and embedded here.
+//! The web UI. Its files are built by `make web`, committed, and embedded here.
 //!
-//! The server inserts nothing but a nonce. Clients choose the names of their spans, so the page inserts data only as text, and its
+//! The server inserts nothing but a nonce. Clients choose the names of their spans, so the web UI inserts data only as text, and its
 //! Content-Security-Policy allows only these files.
 
 use axum::Router;
@@ -27,7 +27,7 @@ pub fn router() -> Router {
     views.route("/assets/{name}", get(asset)).layer(CompressionLayer::new())
 }
 
-/// Whether a path is one of the page, which has no data and needs no key.
+/// Whether a path belongs to the web UI's files, which contain no data and need no API key.
 pub(crate) fn is_own(path: &str) -> bool {
     VIEWS.contains(&path) || path.starts_with("/assets/")
 }

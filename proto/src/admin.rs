@@ -3,7 +3,7 @@
 pub use crate::generated::admin::v1::*;
 
 impl std::fmt::Debug for NodeCredentials {
-    /// Leaves the authority's key out.
+    /// Leaves the CA's private key out.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("NodeCredentials").field("name", &self.name).finish_non_exhaustive()
     }

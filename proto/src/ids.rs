@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// The id of an edge's installation. It is random, and stored in the edge's data directory.
+/// The id of an edge's installation. It is random, and stored in the edge's data folder.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EdgeId(pub [u8; 16]);
 

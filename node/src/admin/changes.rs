@@ -1,4 +1,4 @@
-//! Changes of the cluster's state, with their errors as those of gRPC.
+//! Changes to the cluster metadata, with their errors converted to gRPC statuses.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tributary_raft::{ChangeError, Cluster, MetadataCommand};
 
 use super::edges::EdgeRegistry;
 
-/// How long the answer to a change of the directory waits for the nodes that run.
+/// How long the answer to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 
@@ -25,7 +25,7 @@ pub(super) async fn change(cluster: &Cluster, command: MetadataCommand) -> Resul
     cluster.groups.change_state(&command).await.map_err(refusal)
 }
 
-/// Changes the directory, waits until the nodes that run use the change, and names all nodes that do not.
+/// Changes the tenant registry, waits until the running nodes use the change, and names all nodes that do not.
 pub(super) async fn change_registry(
     cluster: &Cluster,
     wanted: RegistryChange,

@@ -26,7 +26,7 @@ pub(crate) async fn connect(address: &str, ca: Option<Fingerprint>) -> Result<Ch
     let found = Vec::from_iter(found);
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(&found[..])).await;
     let stream = stream.unwrap_or_else(|late| Err(late.into()));
-    let stream = stream.with_context(|| format!("cannot reach a core at {address}: it does not run, or a firewall blocks TCP to this port"))?;
+    let stream = stream.with_context(|| format!("cannot reach a core at {address}: it is not running, or a firewall blocks TCP to this port"))?;
     stream.set_nodelay(true)?;
     let Some(ca) = ca else { return channel(stream).await };
     let stream =
@@ -37,7 +37,7 @@ pub(crate) async fn connect(address: &str, ca: Option<Fingerprint>) -> Result<Ch
             "the core at {address} does not answer: it may still be starting, as its log would say"
         )
     })?;
-    channel(Box::new(stream.with_context(|| format!("{address} is no core of this cluster"))?))
+    channel(Box::new(stream.with_context(|| format!("{address} is not a core of this cluster"))?))
         .await
 }
 

@@ -1,4 +1,4 @@
-//! Cores and shards for programs: the same fields in `tributary ctl -o json` and for the web page.
+//! Cores and shards for programs: the same fields in `tributary ctl -o json` and for the web UI.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use serde_json::json;
 use tributary_proto::admin::{CoreStatus, ReplicaStatus, ShardStatus, StatusAnswer};
 use tributary_raft::Cluster;
 
-/// For the web page: `/api/v1/status/cluster`.
+/// For the web UI: `/api/v1/status/cluster`.
 pub(crate) fn router(cluster: Cluster) -> Router {
     let cluster = Arc::new(cluster);
     let status = move || async move {
@@ -35,7 +35,7 @@ pub(crate) fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
     })
 }
 
-/// Whether all cores are up and stay, and every replica is current and in its place.
+/// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
 pub(crate) fn is_well(status: &StatusAnswer) -> bool {
     status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
         && status.shards.iter().chain(&status.state).all(is_settled)

@@ -1,4 +1,4 @@
-//! What a core knows of the edges of its cluster, also of those that are away.
+//! What a core knows of the edges of its cluster, including those that are unreachable.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl EdgeRegistry {
     }
 }
 
-/// An edge for programs: the same fields in `tributary ctl -o json` and for the web page.
+/// An edge for programs: the same fields in `tributary ctl -o json` and for the web UI.
 pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
     json!({
         "name": edge.name,
@@ -107,7 +107,7 @@ pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
     })
 }
 
-/// For the web page: `/api/v1/status/edges`.
+/// For the web UI: `/api/v1/status/edges`.
 pub(crate) fn router(registry: Arc<EdgeRegistry>) -> Router {
     let list = move || async move {
         let edges: Vec<_> = registry.list().await.iter().map(to_json).collect();

@@ -1,4 +1,4 @@
-//! What `tributary ctl key` asks.
+//! The handlers for `tributary ctl key`, which manages API keys.
 
 use tonic::Status;
 use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope, new_secret};
@@ -14,7 +14,7 @@ use crate::clock::SystemClock;
 const OPERATOR: &str = "operator";
 const MAX_NAME_BYTES: usize = 64;
 
-/// Returns a random key. Its prefix lets scanners for leaked secrets find it.
+/// Returns a random API key. Its prefix lets scanners for leaked secrets find it.
 pub(crate) fn new_key() -> String {
     format!("trb_{}", new_secret())
 }
@@ -60,7 +60,7 @@ pub(super) async fn revoke(cluster: &Cluster, name: &str) -> Result<RegistryChan
     change(cluster, MetadataCommand::Barrier).await?;
     let fingerprint = cluster.node.state().tenant_registry.key_named(name);
     let fingerprint = fingerprint.ok_or_else(|| {
-        Status::not_found(format!("there is no key {name:?}: see 'tributary ctl key list'"))
+        Status::not_found(format!("there is no API key {name:?}: see 'tributary ctl key list'"))
     })?;
     change_registry(cluster, RegistryChange::RevokeKey { fingerprint }).await
 }
@@ -70,7 +70,7 @@ fn read_key(info: KeyInfo) -> Result<Key, String> {
     let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
         return Err(format!(
-            "the name of a key has 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.'"
+            "the name of an API key has 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.'"
         ));
     }
     let scope = |word: &String| {
@@ -84,7 +84,7 @@ fn read_key(info: KeyInfo) -> Result<Key, String> {
             tenants: tenants.iter().map(tenant).collect::<Result<_, _>>()?,
             scopes: scopes.iter().map(scope).collect::<Result<_, _>>()?,
         },
-        _ => return Err("a key is either an operator key, or has tenants and scopes".into()),
+        _ => return Err("an API key is either an operator key, or has tenants and scopes".into()),
     };
     Ok(Key { name, role, created_ms: SystemClock.now_ms(), expires_ms })
 }

@@ -1,4 +1,4 @@
-//! The admin port, 7444: gRPC for `tributary ctl`, and for nodes that enrol or renew their certificates. It also serves
+//! The admin port, 7444: gRPC for `tributary ctl`, and for nodes that join or renew their certificates. It also serves
 //! the core's release to new nodes.
 
 pub(crate) mod archive;

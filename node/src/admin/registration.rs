@@ -1,4 +1,4 @@
-//! The service by which nodes enrol, renew their certificates and take turns to upgrade. Anyone may call it, so it trusts only tokens and signatures.
+//! The service by which nodes join, renew their certificates and acquire the upgrade lock. Anyone may call it, so it trusts only tokens and signatures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +91,7 @@ impl Registration for RegistrationService {
         };
         warn!(
             core = core.name,
-            "the operator key is replaced, on the word of a core's private key"
+            "the operator key was replaced by a request signed with a core's private key"
         );
         let fingerprint = Fingerprint::try_from(sha256).map_err(Status::invalid_argument)?;
         put_operator_key(&self.cluster, fingerprint).await.map(Response::new)
@@ -138,7 +138,7 @@ impl RegistrationService {
         RegistrationService { cluster, identity, archive, caught_up: Mutex::default() }
     }
 
-    /// The name of the enrolled node that has this key.
+    /// The name of the registered node that has this public key.
     async fn name_of(&self, key: &PublicKey) -> Result<String, Status> {
         let key = key.fingerprint().to_string();
         let find =
@@ -149,7 +149,7 @@ impl RegistrationService {
         find().ok_or_else(|| Status::permission_denied(WAS_REMOVED))
     }
 
-    /// Enters an applicant into the cluster's state, unless it is there.
+    /// Registers a joining node in the cluster metadata, unless it is already there.
     async fn enter(&self, applicant: Applicant) -> Result<(), Status> {
         if !self.cluster.node.state().registrations.tokens.contains_key(&applicant.token) {
             self.catch_up().await?;
@@ -161,10 +161,10 @@ impl RegistrationService {
         let (name, _) = registrations.admit(&applicant).map_err(Status::permission_denied)?;
         if registrations.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
             return Err(Status::unavailable(format!(
-                "{name} is connected, and its name cannot be taken until it has been silent for a while"
+                "{name} is connected, and its name cannot be reused until it has been disconnected for a while"
             )));
         }
-        info!(name, "a node enrols");
+        info!(name, "a node is joining the cluster");
         self.cluster.groups.change_state(&MetadataCommand::Join(applicant)).await.map_err(|error| {
             match error {
                 ChangeError::Refused(reason) => Status::permission_denied(reason),
@@ -187,7 +187,7 @@ impl RegistrationService {
         Ok(())
     }
 
-    /// Issues certificates for a key that is enrolled. Only a call of `Join` by a core gets the authority's key.
+    /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the CA's private key.
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, Status> {
         let (state, membership) = (self.cluster.node.state(), self.cluster.node.membership());
         let registered = state.registrations.of_key(&key.fingerprint().to_string());

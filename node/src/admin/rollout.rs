@@ -1,4 +1,4 @@
-//! The turns in which nodes restart for a new release.
+//! Rolling upgrades: the upgrade lock, which a node must hold to restart with a new release.
 
 use tonic::Status;
 use tracing::{info, warn};
@@ -15,7 +15,7 @@ use super::cluster_json::is_well;
 use crate::clock::SystemClock;
 
 const MAX_RELEASE_BYTES: usize = 64;
-/// A longer reason for a failure is cut to this many characters.
+/// A longer reason for a failure is truncated to this many characters.
 const MAX_REASON_CHARS: usize = 300;
 
 pub(super) fn status(cluster: &Cluster) -> RolloutStatus {
@@ -36,8 +36,8 @@ pub(super) fn status(cluster: &Cluster) -> RolloutStatus {
     }
 }
 
-/// A core gets its turn only while all is well. The core before it has reported only once its replicas were current, so the
-/// check holds even if that core has had a whole turn since.
+/// A core gets the upgrade lock only while the cluster is healthy. The previous core released the lock only once its replicas had
+/// caught up, so the check stays valid even if that core has acquired and released the lock since.
 pub(super) async fn acquire_lock(
     cluster: &Cluster,
     node: String,
@@ -55,11 +55,13 @@ pub(super) async fn acquire_lock(
         let status = cluster.status().await;
         if !is_well(&status) {
             return Ok(wait(
-                "a core is away or a shard lacks a current replica, as 'tributary ctl status' shows",
+                "a core is unreachable or a shard is under-replicated, as 'tributary ctl status' shows",
             ));
         }
         if status.cores.len() == 2 {
-            return Ok(wait("the cluster has only two cores, and would stop with this one"));
+            return Ok(wait(
+                "the cluster has only two cores, and would lose its quorum while this one restarts",
+            ));
         }
     }
     let lock = RolloutChange::AcquireLock {
@@ -69,7 +71,7 @@ pub(super) async fn acquire_lock(
     };
     match cluster.groups.change_state(&MetadataCommand::ChangeRollout(lock)).await {
         Ok(()) => {
-            info!(node, release, "a node takes its turn to restart");
+            info!(node, release, "a node has acquired the upgrade lock");
             Ok(RolloutAnswer::default())
         }
         Err(ChangeError::Refused(reason)) => Ok(wait(reason)),
@@ -103,7 +105,7 @@ pub(super) async fn report(
         if let Some(name) = node.strip_prefix("core/").filter(|_| known.lock.is_some())
             && !has_caught_up(&cluster.status().await, name)
         {
-            return Ok(wait("the replicas of this core are not current"));
+            return Ok(wait("the replicas of this core have not caught up"));
         }
         RolloutChange::Installed { node, release, is_automatic }
     };

@@ -25,7 +25,7 @@ use crate::clock::SystemClock;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
 
-/// The size of the largest request that a caller without a key may send, in bytes.
+/// The size of the largest request that a caller without an API key may send, in bytes.
 const MAX_REGISTRATION_BYTES: usize = 4 << 10;
 
 pub(crate) struct AdminService {
@@ -309,9 +309,10 @@ impl Admin for AdminService {
     }
 
     async fn get_ca(&self, _: Request<GetCaRequest>) -> Result<Response<GetCaAnswer>, Status> {
-        let identity = self.identity.as_ref().ok_or_else(|| {
-            Status::failed_precondition("'tributary dev' on loopback has no authority")
-        })?;
+        let identity = self
+            .identity
+            .as_ref()
+            .ok_or_else(|| Status::failed_precondition("'tributary dev' on loopback has no CA"))?;
         Ok(Response::new(GetCaAnswer { certificate: identity.credentials().ca }))
     }
 }
@@ -333,7 +334,7 @@ impl AdminService {
         .merge(files)
     }
 
-    /// Removes edges for good. They are forgotten last, so that a repeated call finishes an interrupted one.
+    /// Removes edges permanently. They are forgotten last, so that a repeated call finishes an interrupted one.
     async fn remove(&self, request: RemoveEdgeRequest) -> Result<RemoveEdgeAnswer, Status> {
         let RemoveEdgeRequest { edge, force } = request;
         let is_meant = |name: &str, id: &str| {
@@ -355,7 +356,7 @@ impl AdminService {
         let cores = self.cluster.status().await.cores;
         if let Some(away) = cores.iter().find(|core| !core.problem.is_empty() && !force) {
             return Err(Status::failed_precondition(format!(
-                "the edge may be connected to {}, which does not answer: {}. --force removes it nevertheless",
+                "the edge may be connected to {}, which does not answer: {}. --force removes it anyway",
                 away.name, away.problem
             )));
         }
@@ -383,7 +384,7 @@ impl AdminService {
     }
 }
 
-/// What each method demands. Those of the enrolment check tokens and signatures themselves.
+/// The permission that each method requires. The registration methods check tokens and signatures themselves.
 pub(crate) fn demands(path: &str) -> Option<Permission> {
     if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
         return None;

@@ -1,4 +1,4 @@
-//! The tokens by which new nodes enrol.
+//! The tokens by which new nodes join.
 
 use tonic::Status;
 use tributary_access::Fingerprint;

@@ -1,4 +1,4 @@
-//! `services` and `causes`: what has changed in the requests of a tenant's services, and which labels hold the change.
+//! `services` and `causes`: what has changed in the requests of a tenant's services, and which labels account for the change.
 
 use axum::response::Response;
 use tributary_access::Caller;
@@ -92,7 +92,7 @@ fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> 
 
 fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
     let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
-    // PromQL demands a matcher that empty values do not satisfy.
+    // PromQL requires a matcher that empty values do not satisfy.
     let selector = format!("spans{text}");
     let mut matchers =
         parse_selector(&selector).map_err(|error| ApiError::bad_parameter("match", error))?;
@@ -106,7 +106,7 @@ fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
     Ok(matchers)
 }
 
-/// A region that the matchers leave out may be behind.
+/// A region that the matchers leave out may be lagging.
 async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, QueryError> {
     let is_selected = |region: &str| {
         matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))

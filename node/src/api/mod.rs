@@ -5,16 +5,16 @@
 //!             └ counts requests, catches panics       any error ──────▶ {"status":"error","errorType":…}
 //! ```
 //!
-//! * `demands` says which key each path needs. A handler gets the tenant of its request only through `TenantApi`.
+//! * `demands` says which API key each path needs. A handler gets the tenant of its request only through `TenantApi`.
 //! * All errors have a JSON body, even for unknown paths. A metric counts them by reason.
 //! * A handler that parses or reads anything runs on the workers, and only after `admission` has let its request in.
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as in Prometheus.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
 //! * `status/tsdb` returns the number of series, and how much memory and disk space the store uses.
-//! * `services` and `causes` say what has changed, and why. Pages share their answers.
-//! * `admin/…` has operations on the store. Browsers can only use them from this port's own web page.
+//! * `services` and `causes` say what has changed, and why. Browser tabs share their answers.
+//! * `admin/…` has operations on the store. Browsers can only use them from this port's own web UI.
 //!
-//! `tributary_query` evaluates the queries. The web page at `/` is in `web`.
+//! `tributary_query` evaluates the queries. The web UI at `/` is in `web`.
 
 mod admin;
 mod admission;

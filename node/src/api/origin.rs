@@ -22,7 +22,7 @@ pub(super) async fn reject_cross_origin(
     let (parts, body) = request.into_parts();
     if is_cross_origin(&parts) {
         let reason = "web pages of another origin cannot use the admin API; \
-                      use curl, or the web page of this port on localhost";
+                      use curl, or the web UI of this port on localhost";
         return Err(ApiError::new(ApiErrorKind::Origin, reason));
     }
     Ok(next.run(Request::from_parts(parts, body)).await)

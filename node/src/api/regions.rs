@@ -49,7 +49,7 @@ pub(super) async fn own_regions(
     Ok(own)
 }
 
-/// Up to when all these regions are complete. Without any, the spans come through cores, which are never behind.
+/// Up to when all these regions are complete. Without any, the spans come through cores, which never lag.
 pub(super) async fn complete_to_ms(
     api: &TenantApi,
     regions: &BTreeMap<String, i64>,

@@ -67,7 +67,7 @@ pub fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-/// What each path of the API's port demands. A path that is not listed needs an operator key with all rights.
+/// The permission that each path of the API's port requires. A path that is not listed needs an operator key with all rights.
 pub fn demands(path: &str) -> Option<Permission> {
     Some(match path.strip_prefix("/api/v1/").unwrap_or(path) {
         _ if crate::web::is_own(path) => return None,

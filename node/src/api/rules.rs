@@ -23,7 +23,8 @@ pub(super) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
     let filter = Filter::of(&parameters)?;
     let mut groups = api.storage().rules.groups(api.tenant());
     if let Some(next) = parameters.get("group_next_token") {
-        let problem = "no rule group has this token, so the rules have changed: begin again";
+        let problem =
+            "no rule group has this token, so the rules have changed: request the first page again";
         let at = groups.iter().position(|group| token(group) == next);
         groups.drain(..at.ok_or_else(|| ApiError::bad_parameter("group_next_token", problem))?);
     }

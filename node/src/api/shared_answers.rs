@@ -1,4 +1,4 @@
-//! Lets the viewers of a tenant share answers, so that many open pages cost little more than one.
+//! Lets the viewers of a tenant share answers, so that many open browser tabs cost little more than one.
 //!
 //! A GET request with the header `Cache-Control: max-age=N` gets the answer that an equal one got within N seconds, or waits for the one
 //! that is being computed. Other requests are never answered from here.

@@ -55,7 +55,7 @@ pub(super) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
         "startTime": started,
         "CWD": folder.to_string_lossy(),
         "serverTime": rfc3339::format(api.now_ms()),
-        // The configuration is read once, at the start.
+        // The configuration is read once, at startup.
         "reloadConfigSuccess": true,
         "lastConfigTime": started,
         "storageRetention": (api.options().retention)(),
@@ -63,7 +63,7 @@ pub(super) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
     success(data, &[], &[])
 }
 
-/// What the web page has to know of the server.
+/// What the web UI has to know about the server.
 pub(super) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
         &api.storage().naming;

@@ -43,7 +43,7 @@ impl FromRequestParts<Api> for TenantApi {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let caller = parts.extensions.get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| {
-            ApiError::new(ApiErrorKind::Internal, "the key of the request was not checked")
+            ApiError::new(ApiErrorKind::Internal, "the API key of the request was not checked")
         })?;
         Ok(TenantApi::new(api.clone(), caller))
     }

@@ -9,7 +9,7 @@ section! {
     pub struct Cluster {
         /// The longest round trip between two cores. A leader that is silent for 700ms and three times this long is replaced.
         pub max_round_trip: Duration = Duration::ms(100),
-        /// How long a core may be away before the others take over its shards. 0s: for ever.
+        /// How long a core may be unreachable before the other cores take over its shards. With 0s, they never do.
         pub replace_after: Duration = Duration::minutes(15),
         /// How long the certificates live by which nodes recognise each other. Nodes renew them after half of this time.
         pub certificate_lifetime: Duration = Duration::days(1),

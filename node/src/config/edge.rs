@@ -11,7 +11,7 @@ use super::{Duration, Size};
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
-/// A walker reads 64 attributes at most, among them the service and those that the rules of a tenant need.
+/// A walker reads 64 attributes at most, among them the service and those that a tenant's span processing needs.
 const MAX_DIMENSIONS: usize = 48;
 const MAX_EXTERNAL_LABELS: usize = 64;
 const MAX_NAME_BYTES: usize = 255;
@@ -34,7 +34,7 @@ section! {
         pub max_span_age: Duration = Duration::days(30),
         /// A span that ends further ahead of the clock than this is dropped, with reason `future`.
         pub max_span_ahead: Duration = Duration::minutes(10),
-        /// Whether to keep exemplars: the slowest span of each group and minute, which leads to its trace.
+        /// Whether to keep exemplars: the slowest span of each label set and minute, with a link to its trace.
         pub exemplars: bool = true,
         /// Recognises requests that are sent again, so that they count once.
         pub dedup: Dedup = Dedup::default(),

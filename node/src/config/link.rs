@@ -16,10 +16,10 @@ section! {
         pub cores: Vec<String> = Vec::new(),
         /// The address at which other nodes reach this core. Empty: its first host name, with the port of its link.
         pub address: String = String::new(),
-        /// Where this core is, such as a data centre or a rack. Each shard has its replicas in three zones, if there are so
-        /// many: what fails together should have the same zone. Empty: that of --zone or of the core's token.
+        /// The failure domain of this core, such as an availability zone or a data centre. Each shard has its replicas in three zones, if there are that
+        /// many, so cores that can fail together should have the same zone. If empty, the zone comes from --zone or from the core's token.
         pub zone: String = String::new(),
-        /// How the node finds out how fast it may send. `bbr` stays fast on long lines that lose packets. `cubic` slows down
+        /// The congestion control algorithm. `bbr` stays fast on high-latency links that lose packets. `cubic` slows down
         /// after each loss, as TCP usually does.
         pub congestion_control: CongestionControl = CongestionControl::Bbr,
     }

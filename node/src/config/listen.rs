@@ -30,19 +30,19 @@ section! {
         pub self_metrics: String = String::new(),
         /// The same for port 8889.
         pub span_metrics: String = String::new(),
-        /// The same for port 13133, which never has TLS or keys.
+        /// The same for port 13133, which never has TLS or API keys.
         pub health: String = String::new(),
         /// The same for UDP port 7443.
         pub link: String = String::new(),
-        /// The same for port 7444. Beyond loopback it demands TLS and an operator key, whatever the fields below say.
+        /// The same for port 7444. Beyond loopback it requires TLS and an operator key, whatever the fields below say.
         pub admin: String = String::new(),
-        /// Your own certificate for clients. Without it, they get one of the cluster's authority.
+        /// Your own TLS certificate for the ports that clients use. Without it, the node presents a certificate from the cluster's CA.
         pub tls: Tls = Tls::default(),
         /// Speaks plain HTTP beyond loopback too, for a proxy that ends TLS.
         pub without_tls: bool = false,
-        /// Demands no keys, and lets the header X-Scope-OrgID name the tenant, for a proxy that checks all clients.
+        /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a proxy that authenticates all clients.
         pub without_keys: bool = false,
-        /// Demands keys even if all ports are on loopback, for a proxy on this machine that does not check clients.
+        /// Requires API keys even if all ports are on loopback. Use it behind a proxy on this machine that does not authenticate clients.
         pub keys_on_loopback: bool = false,
     }
 }
@@ -50,7 +50,7 @@ section! {
 section! {
     /// Files in PEM, which are read again when they change.
     pub struct Tls {
-        /// The file with the certificate, and its chain behind it. It is read again when it changes.
+        /// The file with the certificate, followed by its chain. It is read again when it changes.
         pub certificate: String = String::new(),
         /// The file with its private key.
         pub key: String = String::new(),

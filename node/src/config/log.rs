@@ -10,7 +10,7 @@ use super::yaml::{choice, section};
 section! {
     /// The log on standard error.
     pub struct Log {
-        /// text, or json: one object a line. --log-format and TRIBUTARY_LOG_FORMAT win.
+        /// The log format: text, or json with one object per line. --log-format and TRIBUTARY_LOG_FORMAT override it.
         pub format: Format = Format::Text,
         /// error, warn, info, debug or trace; of libraries at most info. RUST_LOG wins.
         pub level: Level = Level::Info,

@@ -1,4 +1,4 @@
-//! The configuration of a node: a YAML file that is read and checked once, at the start.
+//! The configuration of a node: a YAML file that is read and checked once, at startup.
 //!
 //! ```text
 //! file ─▶ read: names, types ─▶ Config ─▶ checks: values ─▶ wire: options of the edge, the store and the receivers
@@ -72,7 +72,7 @@ section! {
         /// The names of span metrics and their labels: `tributary`, those of the Collector's span metrics connector (`otel`), or
         /// those of Tempo's metrics generator (`tempo`). They are applied when data is read, so a change also renames old data.
         pub names: Names = Names::Tributary,
-        /// Where the ports listen. If any but `health` listens beyond loopback, all others demand TLS and a key.
+        /// Where the ports listen. If any but `health` listens beyond loopback, all others require TLS and an API key.
         pub listen: Listen = Listen::default(),
         /// How spans are counted, and the limits of an edge.
         pub edge: Edge = Edge::default(),
@@ -82,13 +82,13 @@ section! {
         pub store: Store = Store::default(),
         /// Limits of queries.
         pub query: Query = Query::default(),
-        /// Rules and alerts. Give all cores the same section, since any of them may evaluate the rules.
+        /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
         pub rules: Rules = Rules::default(),
-        /// The web page.
+        /// The web UI.
         pub page: Page = Page::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
-        /// The timers that all cores share. Like retention, they count when a cluster is founded; `tributary ctl settings set`
+        /// The timers that all cores share. Like retention, they are read only when the cluster is bootstrapped; `tributary ctl settings set`
         /// changes them afterwards.
         pub cluster: Cluster = Cluster::default(),
         /// The log on standard error.

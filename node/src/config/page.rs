@@ -4,9 +4,9 @@ use super::checks::Checks;
 use super::yaml::section;
 
 section! {
-    /// The web page.
+    /// The web UI.
     pub struct Page {
-        /// Where a click on an exemplar leads, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Further places:
+        /// The URL that a click on an exemplar opens, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Other placeholders:
         /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the addresses of other viewers.
         pub trace_url: String = String::new(),
     }
@@ -21,7 +21,7 @@ impl Page {
             checks.invalid(
                 "trace_url",
                 url,
-                "a URL that begins with http:// or https://, and has the place {trace}",
+                "a URL that begins with http:// or https://, and contains the placeholder {trace}",
             );
         }
     }

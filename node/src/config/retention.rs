@@ -15,7 +15,7 @@ section! {
         pub minutes: Duration = Duration::ZERO,
         /// Still older windows, added up by the hour. 0s: no longer than `minutes`.
         pub hours: Duration = Duration::ZERO,
-        /// Exemplars: the slowest span of each group and minute, which leads to its trace.
+        /// Exemplars: the slowest span of each label set and minute, with a link to its trace.
         pub exemplars: Duration = Duration::days(14),
     }
 }
@@ -50,7 +50,7 @@ impl Retention {
             [kept.raw, kept.raw.max(kept.minutes), kept.longest(), kept.exemplars]
         };
         if !force && tiers(self).into_iter().zip(tiers(before)).any(|(new, old)| new < old) {
-            return Err("this shortens the retention, and older data is deleted at once and for good: --force confirms it".into());
+            return Err("this shortens the retention, and older data is deleted immediately and permanently: --force confirms it".into());
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::checks::Checks;
 use super::yaml::{ToYaml, YamlWriter, section};
 
 section! {
-    /// Rules and alerts. Give all cores the same section, since any of them may evaluate the rules.
+    /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
     pub struct Rules {
         /// Rule files for `tributary dev`, with `*` as a wildcard. It reads them again on SIGHUP and on a POST to `/-/reload`.
         /// A cluster gets its files from `tributary ctl rule apply`.
@@ -17,7 +17,7 @@ section! {
         /// The Alertmanagers, each of which gets all alerts: `[{url: "http://localhost:9093"}]`. A name stands for all its
         /// addresses. Further fields: `username` with `password_file`, or `token_file`; `ca_file`; `tenants`, if not all.
         pub alertmanagers: Vec<Alertmanager> = Vec::new(),
-        /// The address at which people reach the page, for the links in alerts. Empty: that of the core.
+        /// The URL at which users reach the web UI, for the links in alerts. If empty, the core's own address is used.
         pub external_url: String = String::new(),
         /// Labels that are added to the alerts that are sent, unless they have them.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
@@ -33,7 +33,7 @@ pub struct Alertmanager {
     pub username: String,
     pub password_file: String,
     pub token_file: String,
-    /// The authorities that are trusted, instead of those of the system.
+    /// A file with the CA certificates to trust, instead of those of the system.
     pub ca_file: String,
     /// The tenants whose alerts it gets. Empty: all.
     pub tenants: Vec<String>,

@@ -1,6 +1,6 @@
 //! The fields that all cores of a cluster share: the section `cluster`, and retention.
 //!
-//! A new cluster takes them from the file of its founder. From then on they are in the cluster's state, so that a slip in
+//! A new cluster takes them from the file of its first core. From then on they are in the cluster metadata, so that a mistake in
 //! the file of one core cannot expire the data of all.
 
 use tributary_access::TenantRegistry;

@@ -189,7 +189,7 @@ impl Metrics {
 
 fn check_pattern(field: &str, pattern: &str, checks: &mut Checks) {
     if let Err(error) = SpanRules::compile(pattern) {
-        // The lines before the last one draw the place of the error.
+        // The lines before the last one mark the position of the error.
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         checks.invalid(field, quoted(pattern), format!("a regular expression ({reason})"));

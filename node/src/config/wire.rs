@@ -59,7 +59,7 @@ impl Edge {
         }
     }
 
-    /// The rules by which spans are counted.
+    /// The span processing configuration, which decides how spans are counted.
     fn rules(&self, labels: &Labels) -> Rules {
         let configured = self.external_labels.iter().map(|(n, v)| (n.as_str(), v.as_str()));
         let mut rules = Rules {
@@ -207,7 +207,7 @@ impl Receivers {
     }
 }
 
-/// A hash of the rules, so that the same rules have the same version in every edge and after every restart.
+/// A hash of the span processing configuration, so that it has the same version in every edge and after every restart.
 fn version(rules: &Rules) -> ConfigVersion {
     let mut w = Writer::new();
     rules.layout.encode(&mut w);

@@ -31,14 +31,14 @@ Query it after at most 15 s:
         (String::new(), next)
     } else {
         let next = format!(
-            "Clients trust {data}/ca.pem, and get their keys from 'tributary ctl key create': see docs/guides/tenants.md"
+            "Clients trust {data}/ca.pem, and get their API keys from 'tributary ctl key create': see docs/guides/tenants.md"
         );
         (format!(" --data {data}"), next)
     };
     format!(
         "tributary {command} is ready. Data folder: {data}
   OTLP         {grpc} (gRPC), {http} (HTTP)
-  web page     {api}/
+  web UI       {api}/
   query API    {api}/api/v1/, also on port {api_second}
   own metrics  {self_metrics}/metrics
   span metrics {span_metrics}/metrics, for Prometheus to scrape

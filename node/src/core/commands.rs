@@ -30,7 +30,7 @@ pub async fn run(options: Options) -> Result<()> {
             CoreLink::listen(&options.config, &ports, &identity)?.join(&folder).await?;
         anyhow::Ok((Core::open(options, ports, folder, Some(identity), node).await?, link))
     };
-    // Cores that are away, or a log that cannot be read, hold up the start.
+    // Unreachable cores, or a log that cannot be read, delay startup.
     let (mut core, link) = tokio::select! {
         started = Box::pin(start) => started?,
         () = signals.received() => return Ok(()),

@@ -8,7 +8,7 @@ use crate::process::DiskSpace;
 
 /// A twentieth of a disk is kept free, but no more than this many bytes.
 const MAX_RESERVE_BYTES: u64 = 2 << 30;
-const NEARLY_FULL: &str = "the disk is nearly full. Where that holds for most replicas of a shard, the edges keep their counts: \
+const NEARLY_FULL: &str = "the disk is nearly full. If that is true for most replicas of a shard, the shard refuses writes and the edges buffer their counts: \
     enlarge the disk, add cores, delete data or shorten the retention";
 
 impl Core {
@@ -23,13 +23,13 @@ impl Core {
             }
         });
         let (node, mut space) = (self.cluster.node.clone(), process.disk_space.clone());
-        process.input_stage.spawn_finite("the watch over the free space", async move {
+        process.input_stage.spawn_finite("the free space monitor", async move {
             loop {
                 let DiskSpace { free_bytes, size_bytes } = *space.borrow_and_update();
                 let is_low = free_bytes < MAX_RESERVE_BYTES.min(size_bytes / 20);
                 match (node.is_low_on_space(node.id), is_low) {
                     (false, true) => warn!(free_bytes, "{NEARLY_FULL}"),
-                    (true, false) => info!("the disk has room again"),
+                    (true, false) => info!("the disk has free space again"),
                     _ => {}
                 }
                 node.set_low_on_space(is_low);

@@ -49,7 +49,7 @@ impl CoreLink {
         Ok(CoreLink { links, options: core_options(config, ports, identity)? })
     }
 
-    /// Finds the core's cluster. A core without data waits until it has joined or founded one.
+    /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one.
     pub(super) async fn join(self, folder: &DataFolder) -> Result<(Arc<RaftNode>, RunningLink)> {
         let CoreLink { links, options } = self;
         let core =
@@ -113,14 +113,17 @@ impl Core {
         let member =
             EdgeMember { name: identity.name().to_string(), region: String::new(), levels: LEVELS };
         self.renew_certificates(Some(endpoint));
-        // The core's own edge joins the cluster, so that queries on other cores do not wait for it while it is away.
+        // The core's own edge joins the cluster, so that queries on other cores do not wait for it while it is down.
         let join = MetadataCommand::JoinEdge { id: own_edge.to_string(), member };
         let groups = self.cluster.groups.clone();
-        self.process.input_stage.spawn_finite("the entry of the own edge", async move {
-            groups.node.await_membership(|membership| membership.cores.len() > 1).await;
-            if let Err(reason) = groups.change_state_eventually(&join).await {
-                error!("the cluster refuses the core's own edge: {reason}");
-            }
-        });
+        self.process.input_stage.spawn_finite(
+            "the registration of the core's own edge",
+            async move {
+                groups.node.await_membership(|membership| membership.cores.len() > 1).await;
+                if let Err(reason) = groups.change_state_eventually(&join).await {
+                    error!("the cluster refuses the core's own edge: {reason}");
+                }
+            },
+        );
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  edges, other cores ─▶ link, 7443 ─┐
-//!  4317, 4318 ─▶ receivers ─▶ edge ──┼─▶ store ◀─ query engine ◀─ API and web page on 9090 and 8428
+//!  4317, 4318 ─▶ receivers ─▶ edge ──┼─▶ store ◀─ query engine ◀─ API and web UI on 9090 and 8428
 //!  demo ─▶ receivers ─▶ two edges ───┤
 //!  prober ─ up, own metrics ─▶ edge ─┘
 //!  a Prometheus ◀─ span metrics of the local edges on 8889

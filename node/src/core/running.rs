@@ -1,4 +1,4 @@
-//! A running core: how it opens its shards and the cluster's state, and how it stops.
+//! A running core: how it opens its shards and the cluster metadata, and how it stops.
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -127,7 +127,7 @@ impl Core {
             .await
             .context("cannot make the first operator key")?;
         let file = self.process.options.data.join(OPERATOR_KEY_FILE);
-        info!("this core has founded a cluster, whose operator key is in {}", file.display());
+        info!("this core has bootstrapped a cluster, whose operator key is in {}", file.display());
         identity.finish_bootstrap().await
     }
 
@@ -206,7 +206,7 @@ impl Core {
     }
 }
 
-/// Opens the shards and the cluster's state, and starts their tasks in `stage`.
+/// Opens the shards and the cluster metadata, and starts their tasks in `stage`.
 async fn open_cluster(
     options: &Options,
     folder: &DataFolder,
@@ -224,7 +224,7 @@ async fn open_cluster(
     groups.ready().await;
     if groups.node.is_alone() && !groups.has_state() {
         bail!(
-            "{}: the cluster's state in it is damaged: see the log, and docs/guides/backup.md",
+            "{}: the cluster metadata in it is damaged: see the log, and docs/guides/backup.md",
             folder.cannot_open()
         );
     }

@@ -1,4 +1,4 @@
-//! A core's HTTP servers: the query API with the web page, the admin API, metrics and health.
+//! A core's HTTP servers: the query API with the web UI, the admin API, metrics and health.
 
 use std::sync::Arc;
 

@@ -41,13 +41,13 @@ pub struct AdminArgs {
         default_value = "localhost:7444"
     )]
     address: String,
-    /// Data folder of a core on this machine, which has the authority's certificate and an operator key
+    /// Data folder of a core on this machine, which contains the CA certificate and an operator key
     #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
     pub(super) data: PathBuf,
-    /// File with the authority's certificate, instead of that in the data folder
+    /// File with the CA certificate, instead of the one in the data folder
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
     ca: Option<PathBuf>,
-    /// File with an operator key, or - for standard input. The default is TRIBUTARY_KEY, or else the key in the data folder
+    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or else the key in the data folder
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Output format
@@ -87,7 +87,9 @@ impl AdminArgs {
         call: impl AsyncFnOnce(&mut Client) -> Result<Response<A>, Status>,
     ) -> Result<A> {
         let key = self.key()?.map(|key| format!("Bearer {key}").parse()).transpose();
-        let key = SendKey(key.context("the operator key has characters that no key has")?);
+        let key = SendKey(
+            key.context("the operator key contains characters that are not allowed in an API key")?,
+        );
         self.answer(Box::pin(call(&mut AdminClient::with_interceptor(self.connect().await?, key))))
             .await
     }
@@ -96,7 +98,7 @@ impl AdminArgs {
         let (address, ca) = (self.address(), self.ca()?);
         if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
             bail!(
-                "a core on another machine needs TLS: name the certificate of its authority with --ca, as 'tributary ctl ca show' prints it"
+                "a core on another machine needs TLS: give --ca a file with the CA certificate, which 'tributary ctl ca show' prints"
             );
         }
         Box::pin(connect(address, ca)).await
@@ -111,8 +113,8 @@ impl AdminArgs {
         let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may still be waiting for its cluster, as its log would say"))?;
         answer.map(Response::into_inner).map_err(|status| match status.code() {
             Code::Cancelled | Code::Unknown | Code::Internal if status.metadata().is_empty() => anyhow!(
-                "{address} needs TLS, is no admin port, or its core has just ended: --data names the data folder of a core on this \
-                 machine, and a core prints its admin port at the start"
+                "{address} needs TLS, is not an admin port, or its core has just exited: --data names the data folder of a core on this \
+                 machine, and a core prints its admin port at startup"
             ),
             Code::Unauthenticated => Denied(status.message().into()).into(),
             _ => anyhow!("{}", status.message()),
@@ -131,7 +133,7 @@ impl AdminArgs {
             .with_context(|| format!("cannot read {}", file.display()))?;
         fingerprint_of(&text)
             .map(Some)
-            .with_context(|| format!("{} holds no certificate", file.display()))
+            .with_context(|| format!("{} contains no certificate", file.display()))
     }
 
     fn key(&self) -> Result<Option<String>> {
@@ -154,7 +156,7 @@ impl AdminArgs {
 /// The core does not accept the operator key, so asking again does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}. 'tributary ctl' takes its key from --key-file, from {KEY_VARIABLE}, or from the data folder that --data names. On the \
+    "{0}. 'tributary ctl' takes its API key from --key-file, from {KEY_VARIABLE}, or from the data folder that --data names. On the \
      machine of a core, 'tributary ctl key recover' replaces a lost one"
 )]
 pub(super) struct Denied(String);
@@ -169,11 +171,11 @@ pub(super) fn print_json(value: &serde_json::Value) {
     println!("{value:#}");
 }
 
-/// Says which nodes have not confirmed a change of tenants or keys. `consequence` continues the sentence "they …".
+/// Says which nodes have not confirmed a change of tenants or API keys. `consequence` continues the sentence "they …".
 pub(super) fn warn_of_nodes_behind(changed: &RegistryChanged, consequence: &str) {
     if !changed.behind.is_empty() {
         eprintln!(
-            "Warning: these nodes are away or slow, and {consequence} until they are in touch again: {}.",
+            "Warning: these nodes are unreachable or slow, and {consequence} until they receive the change: {}.",
             changed.behind.join(", ")
         );
     }

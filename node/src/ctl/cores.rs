@@ -19,9 +19,9 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
-    /// Prints the command by which a new core joins the cluster
+    /// Prints the command that joins a new core to the cluster
     Token {
-        /// What may fail together with the core, such as its data centre. The replicas of a shard are in distinct zones
+        /// Failure domain of the core, such as its availability zone. The replicas of a shard are placed in different zones
         #[arg(long, default_value = "")]
         zone: String,
         #[command(flatten)]
@@ -29,7 +29,7 @@ pub enum NodeCommand {
     },
     /// Lists the cores of the cluster
     List(AdminArgs),
-    /// Moves all data away from a running core, which then leaves the cluster and ends
+    /// Moves all data off a running core, which then leaves the cluster and exits
     Drain {
         /// Drains the core even if fewer than three cores remain
         #[arg(long)]
@@ -37,7 +37,7 @@ pub enum NodeCommand {
         #[command(flatten)]
         leave: LeaveArgs,
     },
-    /// Removes a core that is lost for good, and ends its enrolment. The other cores take over its shards
+    /// Removes a permanently lost core and its node registration. The other cores take over its shards
     Remove(LeaveArgs),
 }
 
@@ -45,7 +45,7 @@ pub enum NodeCommand {
 pub struct LeaveArgs {
     /// Name or id
     core: String,
-    /// Returns at once. The cluster carries on by itself, as it does after Ctrl+C
+    /// Returns without waiting. The operation continues in the cluster, as it does after Ctrl+C
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]

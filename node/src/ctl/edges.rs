@@ -12,25 +12,25 @@ use crate::identity::Role;
 
 #[derive(Subcommand)]
 pub enum EdgeCommand {
-    /// Prints the command by which a new edge joins the cluster
+    /// Prints the command that joins a new edge to the cluster
     Token {
-        /// The label `region` of all that the edge counts
+        /// Value of the label `region` on all metrics of the edge
         #[arg(long, default_value = "")]
         region: String,
         #[command(flatten)]
         token: TokenArgs,
     },
-    /// Lists all edges of the cluster, also those that are away
+    /// Lists all edges of the cluster, including those that are unreachable
     List {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Ends the enrolment of an edge, and lets queries stop waiting for it. What it has not sent is lost
+    /// Removes an edge's node registration, so that queries stop waiting for it. Data that it has not sent is lost
     Remove {
         /// Name or id
         #[arg(value_name = "EDGE")]
         edge: String,
-        /// Removes it even if it is connected. It ends, and needs an empty folder and a new token to join again
+        /// Removes the edge even if it is connected. It exits, and needs an empty data folder and a new token to join again
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -71,13 +71,13 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
         return print_json(&edges.iter().map(to_json).collect());
     }
-    let header =
-        ["NAME", "REGION", "STATE", "COMPLETE", "WAITING", "KEYS", "ID"].map(str::to_owned);
+    let header = ["NAME", "REGION", "STATE", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
+        .map(str::to_owned);
     let row = |edge: &EdgeStatus| {
         let state = match (edge.is_connected, edge.reported_ms) {
             (true, _) => format!("connected to {}", edge.core),
-            (false, None) => "away".to_owned(),
-            (false, reported_ms) => format!("away, heard {}", age(reported_ms)),
+            (false, None) => "unreachable".to_owned(),
+            (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),
         };
         let EdgeStatus { name, region, id, .. } = edge.clone();
         let waiting = format!("{} KiB", edge.waiting_bytes.div_ceil(1024));
@@ -87,7 +87,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             state,
             age(edge.complete_to_ms),
             waiting,
-            if edge.is_behind { "behind" } else { "current" }.into(),
+            if edge.is_behind { "lagging" } else { "caught up" }.into(),
             id,
         ]
     };

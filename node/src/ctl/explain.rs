@@ -1,4 +1,4 @@
-//! `tributary ctl explain`. It reads a tenant's data, so it needs a key of that tenant where the core demands keys.
+//! `tributary ctl explain`. It reads a tenant's data, so it needs an API key of that tenant if the core requires API keys.
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -13,16 +13,16 @@ use crate::http::rfc3339;
 #[derive(Args)]
 pub struct ExplainArgs {
     service: String,
-    /// How long ago to begin, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
+    /// Start of the range: a duration before now, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     from: Option<i64>,
-    /// Where to end [default: now]
+    /// End of the range [default: now]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     to: Option<i64>,
     /// Only the spans with these labels, such as '{region="eu-1"}'
     #[arg(long = "match", value_name = "LABELS")]
     labels: Option<String>,
-    /// Compares the whole range with the one that is so much earlier, such as 1d
+    /// Compares the whole range with the range this much earlier, such as 1d
     #[arg(long, value_name = "DURATION")]
     offset: Option<String>,
     #[command(flatten)]

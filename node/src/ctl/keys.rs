@@ -1,4 +1,4 @@
-//! `tributary ctl key`. A key is made here, and only its hash is sent to the cluster.
+//! `tributary ctl key`. An API key is generated here, and only its hash is sent to the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -24,17 +24,17 @@ const MAX_KEY_BYTES: usize = 256;
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
-    /// Creates a key and prints it. It cannot be shown again
+    /// Creates an API key and prints it. It cannot be shown again
     Create(Box<CreateArgs>),
-    /// Lists the keys, without their secrets
+    /// Lists the API keys, without their secrets
     List(AdminArgs),
-    /// Revokes a key, and names the nodes that may still accept it
+    /// Revokes an API key, and names the nodes that may still accept it
     Revoke {
         name: String,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Replaces the key named `operator` by a new one in the data folder. It needs no key, only that folder of a running core
+    /// Replaces the API key named `operator` and writes the new one to the data folder. Needs only the data folder of a running core
     Recover(AdminArgs),
 }
 
@@ -42,7 +42,7 @@ pub enum KeyCommand {
 pub struct CreateArgs {
     /// Name by which the key is listed and revoked
     name: String,
-    /// Tenants whose data the key opens. With several, each request names one in the header X-Scope-OrgID
+    /// Tenants whose data the API key can access. With several, each request names one in the header X-Scope-OrgID
     #[arg(
         long = "tenant",
         value_name = "TENANT",
@@ -54,16 +54,16 @@ pub struct CreateArgs {
     /// What the key may do with that data
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', value_parser = ["write", "read", "delete"])]
     scopes: Vec<String>,
-    /// Makes an operator key, which opens the cluster itself and belongs to no tenant
+    /// Creates an operator key: an API key that administers the cluster and belongs to no tenant
     #[arg(long, conflicts_with_all = ["tenants", "scopes"])]
     operator: bool,
-    /// Lets an operator key change nothing, for scrapers and browsers. Edges accept only such operator keys
+    /// Makes the operator key read-only, for scrapers and browsers. Edges accept only read-only operator keys
     #[arg(long, requires = "operator", conflicts_with = "tenants")]
     read_only: bool,
     /// Time after which the key expires, such as 90d. The default is never
     #[arg(long, value_name = "DURATION")]
     ttl: Option<Duration>,
-    /// Takes over a key that clients already have, from this file or - for standard input
+    /// Imports an API key that clients already have, from this file or - for standard input
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
     #[command(flatten)]
@@ -81,7 +81,7 @@ pub(super) async fn run(command: KeyCommand) -> Result<()> {
                 Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
                 Output::Table => println!("revoked {name}"),
             }
-            warn_of_nodes_behind(&changed, "may still accept the key");
+            warn_of_nodes_behind(&changed, "may still accept the API key");
             Ok(())
         }
         KeyCommand::Recover(admin) => recover(admin).await,
@@ -111,7 +111,7 @@ async fn create(args: CreateArgs) -> Result<()> {
         (Output::Table, Some(key)) => println!("{key}"),
         (Output::Table, None) => println!("created {name}"),
     }
-    warn_of_nodes_behind(&changed, "refuse the key");
+    warn_of_nodes_behind(&changed, "refuse the API key");
     Ok(())
 }
 
@@ -121,7 +121,7 @@ fn read_existing(file: &Path) -> Result<String> {
         && key.bytes().all(|byte| byte.is_ascii_graphic());
     ensure!(
         is_valid,
-        "{} must hold one key of {MIN_KEY_BYTES} to {MAX_KEY_BYTES} visible ASCII characters",
+        "{} must contain one API key of {MIN_KEY_BYTES} to {MAX_KEY_BYTES} visible ASCII characters",
         file.display()
     );
     Ok(key)
@@ -147,7 +147,7 @@ async fn list(admin: AdminArgs) -> Result<()> {
         print_json(&keys.into_iter().map(to_json).collect());
         return Ok(());
     }
-    let header = ["NAME", "TENANTS", "MAY", "CREATED", "EXPIRES"].map(str::to_owned);
+    let header = ["NAME", "TENANTS", "PERMISSIONS", "CREATED", "EXPIRES"].map(str::to_owned);
     let row = |key: KeyInfo| {
         let may = match (key.is_operator, key.is_read_only) {
             (true, true) => "observe the cluster".into(),

@@ -22,7 +22,7 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Shows how the cluster is, and what needs attention
+    /// Shows the cluster status, and what needs attention
     Status(status::StatusArgs),
     /// Adds, lists, drains and removes cores
     #[command(subcommand, visible_alias = "core")]
@@ -36,18 +36,18 @@ pub enum Command {
     /// Creates, shows and deletes tenants
     #[command(subcommand)]
     Tenant(tenants::TenantCommand),
-    /// Creates, lists and revokes keys
+    /// Creates, lists and revokes API keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
     /// Applies, lists and tests recording and alerting rules
     #[command(subcommand)]
     Rule(rules::RuleCommand),
-    /// Shows and changes the objectives of services
+    /// Shows and changes service level objectives (SLOs)
     #[command(subcommand)]
     Slo(slos::SloCommand),
-    /// Names the labels that hold the additional failures, slow requests or traffic of a service
+    /// Shows which labels account for a change in the failures, slow requests or traffic of a service
     Explain(explain::ExplainArgs),
-    /// Lists and revokes the tokens by which nodes enrol
+    /// Lists and revokes join tokens
     #[command(subcommand)]
     Token(tokens::TokenCommand),
     /// Shows the certificate authority that clients have to trust
@@ -56,7 +56,7 @@ pub enum Command {
     /// Shows and changes the settings that all cores share, such as retention
     #[command(subcommand)]
     Settings(settings::SettingsCommand),
-    /// Follows and ends a rolling upgrade
+    /// Monitors and finishes a rolling upgrade
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
 }

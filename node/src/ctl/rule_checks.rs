@@ -20,7 +20,7 @@ pub(super) fn check(paths: &[PathBuf]) -> Result<Vec<(FileChange, usize)>> {
     }
     ensure!(
         valid.len() == paths.len(),
-        "files with mistakes: {} of {}",
+        "files with errors: {} of {}",
         paths.len() - valid.len(),
         paths.len()
     );

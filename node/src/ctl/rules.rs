@@ -32,7 +32,7 @@ pub struct TenantArgs {
 
 #[derive(Subcommand)]
 pub enum RuleCommand {
-    /// Gives rule files in the format of Prometheus to the cluster. Each replaces the one with the same path
+    /// Uploads Prometheus rule files to the cluster. Each replaces the file with the same path
     Apply {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
@@ -47,14 +47,14 @@ pub enum RuleCommand {
         #[command(flatten)]
         of: TenantArgs,
     },
-    /// Deletes rule files. What they have recorded stays
+    /// Deletes rule files. The series that they have recorded are kept
     Delete {
         #[arg(value_name = "FILE", required = true)]
         files: Vec<String>,
         #[command(flatten)]
         of: TenantArgs,
     },
-    /// Computes the past of recording rules in the background, and replaces values that differ
+    /// Evaluates recording rules over a past time range in the background, and replaces recorded values that differ
     Backfill(BackfillArgs),
     /// Checks rule files, without a cluster
     Check {
@@ -70,16 +70,16 @@ pub enum RuleCommand {
 
 #[derive(Args)]
 pub struct BackfillArgs {
-    /// How long ago to begin, such as 30d, or a time such as 2026-01-02T15:04:05Z
+    /// Start of the range: a duration before now, such as 30d, or a time such as 2026-01-02T15:04:05Z
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     from: i64,
-    /// Where to end [default: now]
+    /// End of the range [default: now]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     to: Option<i64>,
     /// Only the rules of this file
     #[arg(long)]
     file: Option<String>,
-    /// Only the rules of this group
+    /// Only the rules of this rule group
     #[arg(long)]
     group: Option<String>,
     /// Only the rules that record this metric
@@ -182,7 +182,7 @@ async fn backfill(
             "The backfill runs in the background. 'tributary ctl rule list' shows its progress."
         ),
     }
-    ensure!(status.errors.is_empty(), "some rules were left out");
+    ensure!(status.errors.is_empty(), "some rules were skipped");
     Ok(())
 }
 
@@ -218,7 +218,7 @@ fn print_list(ListRulesAnswer { groups, backfills, unreadable }: &ListRulesAnswe
     let mut gaps = BTreeMap::<_, Vec<&str>>::new();
     for group in groups {
         group.errors.iter().for_each(|error| {
-            println!("Error in the group {} of {}: {error}", group.name, group.file);
+            println!("Error in the rule group {} of {}: {error}", group.name, group.file);
         });
         for RuleGap { from_ms, to_ms, reason } in &group.gaps {
             gaps.entry((*from_ms, *to_ms, reason)).or_default().push(&group.name);
@@ -227,7 +227,7 @@ fn print_list(ListRulesAnswer { groups, backfills, unreadable }: &ListRulesAnswe
     for ((from_ms, to_ms, reason), groups) in &gaps {
         let [from, to] = [*from_ms, *to_ms].map(rfc3339::format);
         println!(
-            "From {from} to {to}, recorded values are incomplete, because {reason}. Groups: {}.",
+            "From {from} to {to}, recorded values are incomplete, because {reason}. Rule groups: {}.",
             groups.join(", ")
         );
     }
@@ -251,7 +251,7 @@ fn print_backfill(BackfillStatus { request, permille, is_finished, errors, .. }:
     let progress =
         if *is_finished { "has finished".into() } else { format!("is {} % done", permille / 10) };
     println!("The backfill from {from} to {to} {progress}.");
-    errors.iter().for_each(|error| println!("  It has left out {error}"));
+    errors.iter().for_each(|error| println!("  It skipped {error}"));
 }
 
 fn group_to_json(group: &RuleGroupStatus) -> Value {

@@ -18,7 +18,7 @@ pub enum SettingsCommand {
         name: String,
         /// A duration, such as 30d
         value: String,
-        /// Confirms a shorter retention, which deletes older data for good
+        /// Confirms a shorter retention, which deletes older data permanently
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -49,7 +49,7 @@ async fn list(admin: AdminArgs) -> Result<()> {
         print_json(&shards_to_json(&status));
         return Ok(());
     }
-    let header = ["SHARD", "LEADER", "REPLICAS", "ENTRIES", "COMPLETE", "PROBLEM"];
+    let header = ["SHARD", "LEADER", "REPLICAS", "ENTRIES", "COMPLETE UP TO", "PROBLEM"];
     let header = header.map(str::to_owned);
     let row = |shard: &ShardStatus| {
         let leader = given(&shard.leader).map_or("none", |leader| name(&status, leader));
@@ -58,7 +58,7 @@ async fn list(admin: AdminArgs) -> Result<()> {
             match shard.entries - replica.entries {
                 _ if !replica.failure.is_empty() => format!("{name} (failed)"),
                 0 => name.to_owned(),
-                behind => format!("{name} ({behind} behind)"),
+                behind => format!("{name} (lagging by {behind} entries)"),
             }
         };
         let mut replicas: Vec<_> = shard.replicas.iter().map(replica).collect();

@@ -13,7 +13,7 @@ use crate::admin::cluster_json::{given, is_well, name, status_to_json};
 
 #[derive(Args)]
 pub struct StatusArgs {
-    /// Shows the progress until all cores are up and every replica is current and in its place
+    /// Shows the progress until all cores are up and every replica is caught up and on its assigned core
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -33,13 +33,20 @@ pub(super) fn print_status(status: &StatusAnswer, output: Output) {
     let open = status.shards.iter().filter(|shard| shard.failure.is_empty()).count();
     let complete = status.shards.iter().filter_map(|shard| shard.complete_to_ms).min();
     println!("cluster   {}", status.cluster);
-    println!("version   {}, format level {}", status.version, status.level);
+    println!(
+        "version   {}\nformat    level {} (the version of the storage and network formats in use)",
+        status.version, status.level
+    );
     println!("node      {}", name(status, &status.node));
     println!(
         "rules     evaluated by {}",
         given(&status.evaluator).map_or("no core yet", |node| name(status, node))
     );
-    println!("shards    {open} of {} open, complete {}\n", status.shards.len(), age(complete));
+    println!(
+        "shards    {open} of {} open\ndata      latest complete time window: {}\n",
+        status.shards.len(),
+        age(complete)
+    );
     if status.cores.len() > 1 {
         println!("{}", table_of_cores(status));
     }
@@ -47,12 +54,11 @@ pub(super) fn print_status(status: &StatusAnswer, output: Output) {
     status.warnings.iter().for_each(|warning| println!("Warning: {warning}."));
     if is_well(status) {
         let replicas = match status.cores.len() {
-            1 => "is on this one core, without another replica",
-            2 => "has two current replicas",
-            _ => "has three current replicas",
+            1 => "has a single replica, on this core",
+            2 => "has two caught-up replicas",
+            _ => "has three caught-up replicas",
         };
-        let verdict =
-            if status.warnings.is_empty() { "All is well" } else { "Otherwise all is well" };
+        let verdict = if status.warnings.is_empty() { "Healthy" } else { "Otherwise healthy" };
         println!("{verdict}: every shard {replicas}.");
     }
 }
@@ -61,7 +67,8 @@ pub(super) fn print_status(status: &StatusAnswer, output: Output) {
 fn print_shortages(status: &StatusAnswer) {
     let mut by_reason = BTreeMap::<_, Vec<_>>::new();
     for shard in &status.shards {
-        let what = if shard.leader.is_empty() { "take no data" } else { "lack a replica" };
+        let what =
+            if shard.leader.is_empty() { "accept no writes" } else { "are under-replicated" };
         if let Some(reason) =
             given(&shard.shortage).or(shard.leader.is_empty().then_some("they have no leader"))
         {
@@ -72,7 +79,7 @@ fn print_shortages(status: &StatusAnswer) {
         println!("These shards {what}, since {reason}: {}.", ranges(&shards));
     }
     if let Some(reason) = status.state.as_ref().and_then(|state| given(&state.shortage)) {
-        println!("The cluster's state lacks a replica, since {reason}.");
+        println!("The cluster metadata is under-replicated, since {reason}.");
     }
     let moving = status.shards.iter().filter(|shard| shard.is_moving).count();
     if moving > 0 {
@@ -93,21 +100,22 @@ fn ranges(numbers: &[u32]) -> String {
 }
 
 pub(super) fn table_of_cores(status: &StatusAnswer) -> String {
-    let header = ["CORE", "ZONE", "ADDRESS", "BUILD", "SHARDS", "LEADS", "ROUND TRIPS", "STATE"]
-        .map(str::to_owned);
+    let header =
+        ["CORE", "ZONE", "ADDRESS", "BUILD", "SHARDS", "LEADERSHIPS", "ROUND TRIPS", "STATE"]
+            .map(str::to_owned);
     let row = |core: &CoreStatus| {
         let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
             core.clone();
         let state = match (given(&core.leaving), given(&core.problem)) {
             (None, None) => "up".into(),
-            (None, Some(problem)) => format!("away: {problem}"),
+            (None, Some(problem)) => format!("unreachable: {problem}"),
             (Some(leaving), None) => leaving.into(),
-            (Some(leaving), Some(_)) => format!("away, {leaving}"),
+            (Some(leaving), Some(_)) => format!("unreachable, {leaving}"),
         };
         let ms = core.round_trips_us.values().map(|us| us.div_ceil(1000));
         let round_trips =
             ms.clone().min().zip(ms.max()).map(|(least, most)| format!("{least} to {most} ms"));
-        let build = format!("{release}, level {newest_level}");
+        let build = format!("{release}, format level {newest_level}");
         [
             name(status, &node).into(),
             zone,

@@ -17,7 +17,7 @@ use crate::config::{Config, TenantFile};
 
 #[derive(Subcommand)]
 pub enum TenantCommand {
-    /// Lists the tenants, with their use beside each limit
+    /// Lists the tenants, with their usage next to each limit
     List(AdminArgs),
     /// Prints a tenant as a file that `apply` reads
     Get {
@@ -30,16 +30,16 @@ pub enum TenantCommand {
         /// One file for each tenant, or - for standard input
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
-        /// Confirms a shorter retention, which deletes older data for good
+        /// Confirms a shorter retention, which deletes older data permanently
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Deletes a tenant with its keys and all its data
+    /// Deletes a tenant with its API keys and all its data
     Delete {
         name: String,
-        /// Confirms that the data is deleted for good
+        /// Confirms that the data is deleted permanently
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -73,7 +73,7 @@ pub(super) async fn run(command: TenantCommand) -> Result<()> {
         TenantCommand::Delete { name, force, admin } => {
             ensure!(
                 force,
-                "this deletes the keys and all data of {name}, at once and for good: --force confirms it"
+                "this deletes the API keys and all data of {name}, immediately and permanently: --force confirms it"
             );
             let request = DeleteTenantRequest { name: name.clone() };
             let changed = admin.call(async |core| core.delete_tenant(request).await).await?;
@@ -81,7 +81,7 @@ pub(super) async fn run(command: TenantCommand) -> Result<()> {
                 Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
                 Output::Table => println!("deleted {name}"),
             }
-            warn_of_nodes_behind(&changed, "may still accept its keys");
+            warn_of_nodes_behind(&changed, "may still accept its API keys");
         }
     }
     Ok(())
@@ -147,8 +147,8 @@ fn to_json(tenant: &TenantStatus) -> serde_json::Value {
 }
 
 fn print_table(tenants: &[TenantStatus]) {
-    let header =
-        ["NAME", "KEYS", "SPANS/S", "SAMPLES/S", "GROUPS TODAY", "QUERIES"].map(str::to_owned);
+    let header = ["NAME", "API KEYS", "SPANS/S", "SAMPLES/S", "LABEL SETS TODAY", "QUERIES"]
+        .map(str::to_owned);
     let row = |tenant: &TenantStatus| {
         let (total, highest) =
             (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());

@@ -23,13 +23,13 @@ pub struct TokenArgs {
     /// Host name or IP address under which others reach the node. Without one, the node listens on loopback only
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// Name of the node, which takes the place of an earlier one that is not connected. The default is a free name
+    /// Name of the node. It replaces a disconnected node of the same name. The default is an unused name
     #[arg(long)]
     name: Option<String>,
     /// How long the token can be used. A node needs it only for its first start
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     ttl: Duration,
-    /// How many nodes can enrol by the token
+    /// How many nodes can join with the token
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
     /// Writes only the token to this file, for the node's --token-file
@@ -43,7 +43,7 @@ pub struct TokenArgs {
 pub enum TokenCommand {
     /// Lists the tokens that can still be used
     List(AdminArgs),
-    /// Revokes a token. The nodes that have used it stay
+    /// Revokes a token. Nodes that have already joined with it stay in the cluster
     Revoke {
         id: String,
         #[command(flatten)]
@@ -53,7 +53,7 @@ pub enum TokenCommand {
 
 #[derive(Subcommand)]
 pub enum CaCommand {
-    /// Prints the certificate of the cluster's authority
+    /// Prints the certificate of the cluster's CA
     Show(AdminArgs),
 }
 
@@ -109,7 +109,7 @@ impl TokenArgs {
     }
 }
 
-/// A line for a shell that fetches `install.sh` from a core, and runs it if its hash is right. The hashes take the place of the
+/// The install command: it fetches `install.sh` from a core, and runs it if its hash is right. The hashes stand in for the
 /// core's certificate, which the new machine cannot verify yet. `echo` is part of the shell, so no process has the token as an
 /// argument.
 fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {

@@ -24,7 +24,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(900);
 pub enum UpgradeCommand {
     /// Lists the release that install.sh has put on each node
     Status {
-        /// Waits until the cores and the edges of Terraform run the release. Fails if the release has failed on one of them
+        /// Waits until the cores and the Terraform-managed edges run the release. Fails if the release has failed on one of them
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -32,9 +32,9 @@ pub enum UpgradeCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Lets the nodes try the releases again that have failed
+    /// Lets the nodes retry releases that have failed
     Retry(AdminArgs),
-    /// Lets the cluster use the newest format level of its cores. No node can go back to an older release afterwards
+    /// Switches the cluster to the newest storage and network format that its cores support. No node can be downgraded afterwards
     Finish(AdminArgs),
 }
 
@@ -117,8 +117,10 @@ async fn wait(admin: &AdminArgs, wanted: &WantedReleases) -> Result<()> {
         }
         let mut line = format!("nodes left: {} of {}", left.len(), awaited().count());
         match left.iter().find(|node| !node.installing.is_empty()) {
-            Some(node) => line += &format!("; it is the turn of {}", node.name),
-            None => line += &format!("; waiting for install.sh, as on {}", left[0].name),
+            Some(node) => line += &format!("; {} holds the upgrade lock", node.name),
+            None => {
+                line += &format!("; waiting for install.sh to run, for example on {}", left[0].name)
+            }
         }
         if line != printed {
             eprintln!("{line}");
@@ -138,7 +140,7 @@ fn print_rollout(rollout: &RolloutStatus, output: Output) {
     }
     let header = ["NODE", "RELEASE", "UPGRADED", "INSTALLING"].map(str::to_owned);
     let row = |node: &NodeRelease| {
-        let upgraded = if node.is_automatic { "by its timer" } else { "by hand" };
+        let upgraded = if node.is_automatic { "automatically" } else { "manually" };
         [&node.name, given(&node.release).unwrap_or("unknown"), upgraded, &node.installing]
             .map(str::to_owned)
     };

@@ -26,7 +26,7 @@ pub struct Traffic {
     /// The file with the progress.
     path: String,
     progress: Progress,
-    /// Times whose visits were missed. The latest are sent first, so that the page never shows a drop.
+    /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a drop.
     missed_ms: Range<i64>,
     /// Whether this is the region that gets the new version.
     has_incident: bool,

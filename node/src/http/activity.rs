@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tributary_model::Tenant;
 
-/// A connection without a valid key counts as this many of a tenant when one has to be closed.
+/// A connection without a valid API key counts as this many of a tenant when one has to be closed.
 const STRANGER_WEIGHT: usize = 4;
 
 struct Activity {

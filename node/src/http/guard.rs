@@ -1,4 +1,4 @@
-//! Checks the key of each request before a handler sees it.
+//! Checks the API key of each request before a handler sees it.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tributary_proto::{Clock, Counter};
 
 use super::activity::SharedActivity;
 
-/// Returns what a path demands of a request, or `None` if it is open.
+/// Returns the permission that a path requires, or `None` if it is open.
 pub type Demands = fn(&str) -> Option<Permission>;
 
 #[derive(Clone)]
@@ -39,7 +39,7 @@ async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // The sender of any valid key may learn that a path does not exist.
+    // The sender of any valid API key may learn that a path does not exist.
     let exists = request.extensions().get::<MatchedPath>().is_some();
     let Some(wanted) = demands(request.uri().path())
         .map(|wanted| if exists { wanted } else { Permission::AnyKey })

@@ -1,4 +1,4 @@
-//! The first start of a node: it founds a cluster, or enrols in one by a token.
+//! The first start of a node: it bootstraps a cluster, or joins one with a token.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -29,17 +29,17 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// The longest name that a node takes from its machine. It leaves room for a suffix.
 const MAX_HOST_NAME_BYTES: usize = 48;
 
-/// What the command line says about the first start. A node that is enrolled needs none of it.
+/// What the command line says about the first start. A node that has already joined needs none of it.
 #[derive(Clone, Debug, Default)]
 pub struct Joining {
-    /// Whether a core founds a cluster.
+    /// Whether a core bootstraps a cluster.
     pub init: bool,
     /// The admin ports of cores.
     pub join: Vec<String>,
     pub token_file: Option<PathBuf>,
     /// The name that the node would like, instead of that of its machine.
     pub name: Option<String>,
-    /// The zone of a core that founds a cluster.
+    /// The zone of a core that bootstraps a cluster.
     pub zone: Option<String>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum Role {
     Edge,
 }
 
-/// Why a call of the enrolment service has failed.
+/// Why a call of the registration service has failed.
 pub(crate) enum CallError {
     /// No core has answered.
     Unavailable(String),
@@ -57,7 +57,7 @@ pub(crate) enum CallError {
 }
 
 impl Joining {
-    /// Returns the record of a node that is enrolled. It waits for as long as no core answers. A founder keeps `hosts`
+    /// Returns the record of a node that has joined. It waits for as long as no core answers. The first core keeps `hosts`
     /// for its later starts, as other nodes keep those of their tokens.
     pub(super) async fn registered(
         &self,
@@ -106,7 +106,7 @@ impl Joining {
         if self.join.is_empty() {
             bail!(match role {
                 Role::Core =>
-                    "this core belongs to no cluster yet: found a new one with --init, or join one with the command that 'tributary ctl core token' prints",
+                    "this core belongs to no cluster yet: bootstrap a new one with --init, or join one with the command that 'tributary ctl core token' prints",
                 Role::Edge =>
                     "this edge belongs to no cluster yet: start it with the command that 'tributary ctl edge token' prints",
             });
@@ -140,14 +140,14 @@ impl Joining {
                 Ok(credentials) => {
                     info!(
                         name = credentials.name,
-                        "this node is enrolled, and needs no token from now on"
+                        "this node has joined the cluster, and needs no token from now on"
                     );
                     return Ok(credentials);
                 }
                 Err(CallError::Refused(reason)) => return Err(anyhow!(reason)),
                 Err(CallError::Unavailable(problems)) if Instant::now() >= log_next => {
                     log_next = Instant::now() + LOG_EVERY;
-                    warn!("this node cannot enrol yet, and goes on trying: {problems}");
+                    warn!("this node cannot join yet, and keeps trying: {problems}");
                 }
                 Err(CallError::Unavailable(_)) => {}
             }
@@ -156,7 +156,7 @@ impl Joining {
     }
 }
 
-/// Calls the enrolment service of one core after the other, until one of them answers.
+/// Calls the registration service of one core after the other, until one of them answers.
 pub(crate) async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
     addresses: &[String],
     ca: Fingerprint,

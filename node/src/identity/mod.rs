@@ -1,11 +1,11 @@
-//! Who a node is: its key, its certificates, and how it gets and renews them.
+//! A node's identity: its private key, its certificates, and how it gets and renews them.
 //!
 //! ```text
-//! core --init ───────────── makes the authority, and an operator key
+//! core --init ───────────── creates the CA and an operator key
 //! core or edge --join ───── token, public key ──▶ admin port of a core ──▶ name, certificates, addresses of the cores
 //! ```
 //!
-//! A core has the authority's key, and issues its own certificates. An edge asks a core for new ones, with its key as proof.
+//! A core has the CA's private key, and issues its own certificates. An edge asks a core for new ones, with its own private key as proof.
 
 mod join;
 mod node_identity;

@@ -22,7 +22,7 @@ use crate::health::ComponentHealth;
 
 pub(crate) struct NodeIdentity {
     pub(super) key: NodeKey,
-    /// The hash of the authority's certificate.
+    /// The hash of the CA certificate.
     pub(crate) ca: Fingerprint,
     /// The host names and IP addresses in the certificate for clients.
     pub(crate) hosts: Vec<String>,
@@ -42,7 +42,7 @@ impl NodeIdentity {
         files: Arc<dyn Files>,
     ) -> Result<Arc<Self>> {
         let record = joining.registered(role, &config.listen.names, &*files).await?;
-        let mut credentials = record.credentials.clone().expect("the node is enrolled");
+        let mut credentials = record.credentials.clone().expect("the node has joined");
         if credentials.name.parse::<PeerName>()?.is_core() != (role == Role::Core) {
             bail!(
                 "the data folder is that of {}, which has the other role: name another folder",
@@ -66,8 +66,7 @@ impl NodeIdentity {
         let link = Identity::new(&credentials.ca, &credentials.link_certificate, &key)?;
         let identity = NodeIdentity {
             key,
-            ca: fingerprint_of(&credentials.ca)
-                .context("the authority's certificate is damaged")?,
+            ca: fingerprint_of(&credentials.ca).context("the CA certificate is damaged")?,
             hosts: credentials.hosts.clone(),
             link: link.with_congestion_control(match config.link.congestion_control {
                 config::CongestionControl::Bbr => CongestionControl::Bbr,
@@ -82,15 +81,15 @@ impl NodeIdentity {
     }
 
     pub(crate) fn credentials(&self) -> NodeCredentials {
-        self.record().credentials.clone().expect("the node is enrolled")
+        self.record().credentials.clone().expect("the node has joined")
     }
 
-    /// The authority with its key. Only a core has that.
+    /// The CA with its private key. Only a core has that.
     pub(crate) fn issuer(&self) -> CertificateAuthority {
         ca_of(&self.credentials())
     }
 
-    /// Whether this core has made the authority, and its cluster may not exist yet or lack an operator key.
+    /// Whether this core has created the CA, and its cluster may not exist yet or lack an operator key.
     pub(crate) fn is_bootstrapping(&self) -> bool {
         self.record().is_bootstrapping
     }
@@ -108,7 +107,7 @@ impl NodeIdentity {
 
     /// Changes the credentials for this run, and then saves them for later ones.
     pub(super) async fn update(&self, change: impl FnOnce(&mut NodeCredentials)) -> Result<()> {
-        change(self.record().credentials.as_mut().expect("the node is enrolled"));
+        change(self.record().credentials.as_mut().expect("the node has joined"));
         self.save().await
     }
 

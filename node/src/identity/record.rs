@@ -7,17 +7,17 @@ use tributary_link::pki::NodeKey;
 use tributary_proto::admin::NodeCredentials;
 
 const FILE: &str = "IDENTITY";
-/// The certificate of the cluster's authority, for clients and for `tributary ctl`.
+/// The certificate of the cluster's CA, for clients and for `tributary ctl`.
 pub(crate) const CA_FILE: &str = "ca.pem";
 /// The operator key for `tributary ctl` on the machine of a core.
 pub(crate) const OPERATOR_KEY_FILE: &str = "operator.key";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct IdentityRecord {
-    /// The private key as PEM. It is saved before the node enrols, so that a crash does not waste the token.
+    /// The private key as PEM. It is saved before the node joins, so that a crash does not waste the token.
     pub(super) key: String,
     pub(super) credentials: Option<NodeCredentials>,
-    /// Whether the node has made the authority, and still has to found its cluster and make the first operator key.
+    /// Whether the node has created the CA, and still has to bootstrap its cluster and create the first operator key.
     pub(super) is_bootstrapping: bool,
 }
 
@@ -34,7 +34,7 @@ impl IdentityRecord {
         files.read(FILE).await?.map(|stored| Self::parse(&stored)).transpose()
     }
 
-    /// Reads the key and the credentials of the enrolled node that may be running in a data folder.
+    /// Reads the private key and the credentials of the registered node that may be running in a data folder.
     pub(crate) fn read(folder: &std::path::Path) -> Result<(NodeKey, NodeCredentials)> {
         let path = folder.join(FILE);
         let stored = std::fs::read(&path).with_context(|| {
@@ -43,7 +43,7 @@ impl IdentityRecord {
         let record = Self::parse(&stored)?;
         Ok((
             NodeKey::from_pem(&record.key)?,
-            record.credentials.context("this node is not enrolled yet")?,
+            record.credentials.context("this node has not joined a cluster yet")?,
         ))
     }
 

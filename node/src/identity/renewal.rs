@@ -92,7 +92,7 @@ pub(crate) async fn renew_as_edge(
                     log_next = Instant::now() + LOG_EVERY;
                     warn!(
                         remaining_s,
-                        "the edge cannot renew its certificate, and goes on trying: {problems}"
+                        "the edge cannot renew its certificate, and keeps trying: {problems}"
                     );
                 }
                 Err(CallError::Unavailable(_)) => {}

@@ -28,7 +28,7 @@ pub async fn run(HealthArgs { strict, node }: HealthArgs) -> Result<()> {
     let answer =
         timeout(ANSWER_TIMEOUT, get_status(address)).await.unwrap_or_else(|late| Err(late.into()));
     let status = answer.with_context(|| {
-        format!("no node answers on {address}: it is starting, or does not run")
+        format!("no node answers on {address}: it is starting, or is not running")
     })?;
     if status["healthy"] != true {
         bail!("the node is stopping");
@@ -39,7 +39,7 @@ pub async fn run(HealthArgs { strict, node }: HealthArgs) -> Result<()> {
     match Vec::from_iter(problems).join("; ") {
         problems if problems.is_empty() => println!("The node is healthy."),
         problems if strict => bail!(problems),
-        problems => println!("The node runs, with problems. {problems}"),
+        problems => println!("The node is running, but has problems. {problems}"),
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ pub struct InstallerArgs {
     join: Vec<String>,
     #[command(flatten)]
     node: PortArgs,
-    /// How long to go on asking
+    /// How long to keep retrying
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: config::Duration,
     #[command(subcommand)]
@@ -41,16 +41,16 @@ pub struct InstallerArgs {
 
 #[derive(Subcommand)]
 enum Step {
-    /// Prints the node's name. Fails if it is not enrolled
+    /// Prints the node's name. Fails if it has not joined a cluster
     Name,
     /// Prints the SHA-256 and the URL of the archive that a core serves
     FindArchive,
-    /// Succeeds once the node may restart for a release
+    /// Waits for the upgrade lock, which allows the node to restart with a release
     AcquireLock { release: String },
-    /// Says that the node runs a release, and ends its turn
+    /// Reports that the node runs a release, and gives up the upgrade lock
     Report {
         release: String,
-        /// Says instead that the release has failed, and why
+        /// Reports instead that the release has failed, and why
         #[arg(long, value_name = "REASON")]
         failure: Option<String>,
         /// A timer installs the releases of this node
@@ -76,7 +76,7 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
         .filter(|admin| !join.contains(admin));
     let cores = Cores {
         addresses: own.into_iter().chain(join.iter().cloned()).chain(known).collect(),
-        ca: fingerprint_of(&credentials.ca).context("the authority's certificate is damaged")?,
+        ca: fingerprint_of(&credentials.ca).context("the CA certificate is damaged")?,
     };
     match step {
         Step::Name => println!("{}", credentials.name),

@@ -6,11 +6,11 @@
 //! each 10 s └─ POST ─▶ receivers     ┘─▶ samples: up{job,instance,…}, own metrics ─▶ edge
 //! ```
 //!
-//! A core probes its own metrics page, the API and all OTLP/HTTP receivers, including those of the demo. It
+//! A core probes its own metrics endpoint, the API and all OTLP/HTTP receivers, including those of the demo. It
 //! does not probe OTLP/gRPC, the health port and the API's second port. The probe of a receiver is a request without
 //! spans, which the receiver counts as accepted: six a minute.
 //!
-//! `up` is 1 for a target that answered successfully in time, else 0. While the node's own metrics page answers, the
+//! `up` is 1 for a target that answered successfully in time, else 0. While the node's own metrics endpoint answers, the
 //! node's metrics are stored too, with the labels of that target. Both are ordinary samples, which an edge sends to the
 //! store.
 

@@ -19,7 +19,7 @@ use crate::self_metrics::Registry;
 
 pub struct Prober {
     options: Options,
-    /// The first target is the node's own metrics page.
+    /// The first target is the node's own metrics endpoint.
     targets: Vec<Target>,
     registry: Registry,
     edge: EdgeHandle,
@@ -55,7 +55,7 @@ impl Handle {
 }
 
 impl Prober {
-    /// `own` is the page with the metrics of `registry`. Samples are stored through `edge`.
+    /// `own` is the endpoint with the metrics of `registry`. Samples are stored through `edge`.
     pub fn new(
         options: Options,
         own: Target,

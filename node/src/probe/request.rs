@@ -19,7 +19,7 @@ pub(super) struct ProbeRequest {
     /// Additional headers, each with its line end.
     headers: &'static str,
     pub(super) key: Option<String>,
-    /// The authority of the port's certificate, if the port speaks TLS.
+    /// The CA that issued the port's certificate, if the port speaks TLS.
     pub(super) ca: Option<Fingerprint>,
 }
 

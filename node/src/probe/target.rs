@@ -16,7 +16,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// A page that is expected to answer GET with a status of 2xx.
+    /// An endpoint that is expected to answer GET with a status of 2xx.
     pub fn page(job: &str, address: SocketAddr, path: &str) -> Self {
         Target::new(job, ProbeRequest::get(address, path))
     }
@@ -27,7 +27,7 @@ impl Target {
         Target::new(job, ProbeRequest::post_no_spans(address))
     }
 
-    /// Sends a key with each probe, over TLS if there is an `ca`.
+    /// Sends an API key with each probe, over TLS if there is a `ca`.
     pub fn with_credentials(mut self, key: &str, ca: Option<Fingerprint>) -> Self {
         self.request.key = Some(key.into());
         self.request.ca = ca;

@@ -41,7 +41,7 @@ impl DataFolder {
         config: &Config,
     ) -> Result<Arc<NodeIdentity>> {
         set_permissions(&self.path, Permissions::from_mode(0o700)).with_context(|| {
-            format!("{} holds private keys, and cannot be closed to other users: run the node as its owner", self.path.display())
+            format!("{} contains private keys, and its permissions cannot be restricted: run the node as its owner", self.path.display())
         })?;
         Box::pin(NodeIdentity::obtain(role, joining, config, self.disk.clone())).await
     }

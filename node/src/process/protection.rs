@@ -1,4 +1,4 @@
-//! Which ports demand TLS and keys. That depends on where the node listens, and never on where a request comes from: a proxy
+//! Which ports require TLS and API keys. That depends on where the node listens, and never on where a request comes from: a proxy
 //! on the same machine would otherwise open everything.
 
 use std::sync::Arc;
@@ -65,7 +65,7 @@ fn keys(listen: &Listen, is_exposed: bool) -> KeyPolicy {
 pub(super) fn remind_of_open_ports(listen: &Listen) {
     if listen.without_tls {
         warn!(
-            "listen.without_tls is set: keys and data cross the network in plain text, unless a proxy ends TLS on this machine"
+            "listen.without_tls is set: API keys and data cross the network in plain text, unless a proxy terminates TLS on this machine"
         );
     }
     if listen.without_keys {

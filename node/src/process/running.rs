@@ -43,7 +43,7 @@ pub(crate) struct Process {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) registry: Registry,
     pub(crate) health: Health,
-    /// What the prober checks besides the page of the process's own metrics.
+    /// What the prober checks besides the endpoint with the process's own metrics.
     pub(crate) probe_targets: Vec<Target>,
     pub(crate) scraped_edges: scrape::Edges,
     pub(crate) own_edges: Vec<EdgeStatus>,
@@ -70,7 +70,7 @@ impl Process {
             && !(Protection::is_needed(listen, ports.is_exposed()) || listen.without_keys)
         {
             anyhow::bail!(
-                "this node serves as {host}, and would now listen on loopback without keys: add --listen 0.0.0.0, or set listen.keys_on_loopback for a proxy"
+                "this node serves as {host}, and would now listen on loopback without API keys: add --listen 0.0.0.0, or set listen.keys_on_loopback for a proxy"
             );
         }
         let certificates =
@@ -122,7 +122,7 @@ impl Process {
         self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
         let Guard { access, denied, .. } = self.guard.clone();
         self.registry.add(&[], move || access.collect());
-        let help = "Requests to other ports than those for OTLP that had no valid key for what they asked.";
+        let help = "Requests denied because the API key was missing, invalid or lacked the permission. OTLP requests are not included.";
         self.registry
             .add(&[], move || vec![denied.metric("tributary_http_requests_denied_total", help)]);
         if let Some(identity) = self.identity.clone() {
@@ -132,7 +132,7 @@ impl Process {
         }
     }
 
-    /// Whether the node and its cores are all on loopback, with no keys. Its own metrics then belong to the tenant `default`,
+    /// Whether the node and its cores are all on loopback, with no API keys. Its own metrics then belong to the tenant `default`,
     /// so that `up` can be queried at once.
     fn is_local(&self) -> bool {
         let cores = self.identity.iter().flat_map(|identity| identity.credentials().cores);

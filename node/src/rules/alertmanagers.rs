@@ -1,4 +1,4 @@
-//! Delivers alerts to all Alertmanagers. Each address has a queue and a task of its own, so one that is away holds up no other.
+//! Delivers alerts to all Alertmanagers. Each address has a queue and a task of its own, so one that is down does not delay the others.
 //!
 //! A queue has only the latest notification of each alert. So an Alertmanager that comes back gets the present state.
 
@@ -82,7 +82,7 @@ impl Alertmanagers {
         let of_target = |target: &Arc<Target>| {
             let labels = [("alertmanager", &*target.client.config.url)];
             [
-                target.sent.labelled("tributary_notifications_sent_total", "Alerts that an Alertmanager has taken.", &labels),
+                target.sent.labelled("tributary_notifications_sent_total", "Alerts that an Alertmanager has accepted.", &labels),
                 target.errors.labelled("tributary_notifications_errors_total", "Attempts to reach an Alertmanager that failed.", &labels),
                 target.dropped.labelled(
                     "tributary_notifications_dropped_total",
@@ -227,7 +227,7 @@ impl Queue {
         waiting.role.clone().filter(|_| !waiting.alerts.is_empty()).zip(Some(alerts.collect()))
     }
 
-    /// Removes alerts, unless a newer notification has taken their place.
+    /// Removes alerts, unless a newer notification has replaced them.
     fn remove(&self, alerts: &[Encoded]) {
         let mut waiting = lock(&self.waiting);
         for (labels, alert) in alerts {

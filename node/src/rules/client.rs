@@ -78,7 +78,7 @@ impl Client {
             let Some(tls) = &self.tls else { return self.exchange(stream, body, may_send).await };
             let stream = tls.connect(ServerName::try_from(self.host().to_owned())?, stream).await;
             self.exchange(
-                stream.context("TLS fails; ca_file names the authority to trust")?,
+                stream.context("the TLS handshake failed; ca_file names the CA to trust")?,
                 body,
                 may_send,
             )

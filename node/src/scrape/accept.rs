@@ -1,4 +1,4 @@
-//! Chooses the format and the encoding of the page from the headers `Accept` and `Accept-Encoding`.
+//! Chooses the format and the encoding of the scrape response from the headers `Accept` and `Accept-Encoding`.
 
 use axum::http::{HeaderMap, HeaderName, header};
 

@@ -1,4 +1,4 @@
-//! The edges whose span metrics are on the page.
+//! The edges whose span metrics are exposed for scraping.
 
 use tributary_edge::{EdgeHandle, TotalsHandle};
 use tributary_model::Labels;

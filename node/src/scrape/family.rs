@@ -21,7 +21,7 @@ impl Family {
     pub(super) const ALL: [Family; 2] = [Family::Calls, Family::Latency];
 }
 
-/// Writes the lines of the page.
+/// Writes the lines of the scrape response.
 pub(super) struct Lines {
     format: Format,
     naming: Naming,

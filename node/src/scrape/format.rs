@@ -1,4 +1,4 @@
-//! The two formats of the page:
+//! The two exposition formats:
 //! <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format> and
 //! <https://prometheus.io/docs/specs/om/open_metrics_spec/>.
 

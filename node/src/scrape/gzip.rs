@@ -1,4 +1,4 @@
-//! Compresses the page while it is written.
+//! Compresses the scrape response while it is written.
 
 use std::io::{self, Write};
 

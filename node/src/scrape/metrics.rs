@@ -1,4 +1,4 @@
-//! The metrics of the page with span metrics.
+//! Self-metrics of the span metrics endpoint.
 
 use tributary_proto::{Counter, Histogram, Metric};
 
@@ -14,15 +14,15 @@ impl ScrapeMetrics {
         vec![
             self.requests.metric(
                 "tributary_scrape_requests_total",
-                "Requests for the page of span metrics.",
+                "Scrapes of the span metrics endpoint.",
             ),
             self.rejected.metric(
                 "tributary_scrape_requests_refused_total",
-                "Requests for that page that were rejected because too many were running.",
+                "Scrapes of the span metrics endpoint that were rejected because too many were running.",
             ),
             self.seconds.metric(
                 "tributary_scrape_seconds",
-                "Time until that page was sent completely, which depends on how fast the client reads.",
+                "Time until a scrape response was sent completely, which depends on how fast the client reads.",
             ),
         ]
     }

@@ -1,4 +1,4 @@
-//! Writes the text of the page in chunks of limited size.
+//! Writes the text of the scrape response in chunks of limited size.
 
 use std::collections::BTreeMap;
 use std::vec;

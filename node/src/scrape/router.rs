@@ -107,7 +107,7 @@ struct ResponseBody {
 
 impl ResponseBody {
     /// Returns the next bytes, and the rest of the body. An error closes the connection, so that the client notices
-    /// that the page is incomplete.
+    /// that the response is incomplete.
     async fn next(body: Option<Self>) -> io::Result<Option<(Bytes, Option<Self>)>> {
         let Some(mut body) = body else { return Ok(None) };
         loop {

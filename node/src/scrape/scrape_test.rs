@@ -1,4 +1,4 @@
-//! Tests of the page with real edges and a real port.
+//! Tests of the span metrics endpoint with real edges and a real port.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -35,7 +35,7 @@ struct World {
 }
 
 impl World {
-    /// Starts an edge for each region, and a page with all of them.
+    /// Starts an edge for each region, and an endpoint with all of them.
     async fn start(regions: &[&str]) -> Self {
         World::with_clock(regions, Arc::new(SystemClock)).await
     }
@@ -94,7 +94,7 @@ impl World {
         self.edges[edge].ingest(TraceRequest { tenant, encoding, body }).await.unwrap();
     }
 
-    /// Requests the page. Returns the headers and the decoded body.
+    /// Scrapes the endpoint. Returns the headers and the decoded body.
     async fn get(&self, headers: &str) -> (String, Vec<u8>) {
         let (mut stream, mut answer) = (self.request(headers).await, Vec::new());
         stream.read_to_end(&mut answer).await.unwrap();
@@ -141,7 +141,7 @@ fn unchunked(mut rest: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Parses the page into series and values. Checks that no series is there twice, and that the samples of each family
+/// Parses the response into series and values. Checks that no series is there twice, and that the samples of each family
 /// are together.
 fn series(text: &str) -> BTreeMap<String, f64> {
     let mut found = BTreeMap::new();
@@ -256,7 +256,7 @@ async fn clients_that_do_not_read_are_disconnected() {
     let write_timeout = Duration::from_millis(300);
     let http_options = http::Options { write_timeout, ..Default::default() };
     let world = World::serving(options, http_options, &["north"], Arc::new(SystemClock)).await;
-    // The page must not fit into the kernel's buffers.
+    // The response must not fit into the kernel's buffers.
     world.send(0, &names(4000)).await;
     let _never_read = [world.request("").await, world.request("").await];
     let is_busy = async || world.get("").await.0.starts_with("HTTP/1.1 503");
@@ -273,7 +273,7 @@ async fn clients_that_do_not_read_are_disconnected() {
 async fn a_million_groups_stream_in_bounded_memory() {
     const GROUPS: usize = 1_000_000;
     const MAX_MIB: f64 = 32.0;
-    // The clock stands still, so no window ends. Flushing windows uses and frees memory, which would hide the page's
+    // The clock stands still, so no window ends. Flushing windows uses and frees memory, which would hide the response's
     // own use.
     let clock = Arc::new(ManualClock::at_ms(SystemClock.now_ms()));
     let world = World::with_clock(&["north"], clock).await;

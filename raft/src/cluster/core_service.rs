@@ -65,7 +65,9 @@ impl CoreService {
                 edges.watermarks(request).await.unwrap_or_else(Into::into)
             }
             RequestKind::Watch(request) => edges.watch(request).await.unwrap_or_else(Into::into),
-            _ if !peer.name.is_core() => AnswerKind::Rejected(format!("{} is no core", peer.name)),
+            _ if !peer.name.is_core() => {
+                AnswerKind::Rejected(format!("{} is not a core", peer.name))
+            }
             request if self.is_removed(peer) => self.answer_removed_core(&request),
             RequestKind::Identify(_) => unreachable!("`LinkedCore` answers this request"),
             RequestKind::Join(request) => match Box::pin(self.join(peer, request)).await {
@@ -130,7 +132,7 @@ impl CoreService {
         self.cluster.node.membership().has_revoked(&core.key.to_string())
     }
 
-    /// A core whose enrolment has ended gets nothing but the roster, from which it learns that.
+    /// A core whose registration was removed gets only the membership, from which it learns of its removal.
     fn answer_removed_core(&self, request: &RequestKind) -> AnswerKind {
         let RequestKind::Heartbeat(heartbeat) = request else {
             return AnswerKind::Rejected(MembershipError::Removed.to_string());
@@ -143,7 +145,7 @@ impl CoreService {
         })
     }
 
-    /// Enters a new core into the roster. It takes the place of an earlier core of its name, unless that one still runs.
+    /// Adds a new core to the membership. It replaces an earlier core of the same name, unless that one is still running.
     async fn join(
         &self,
         peer: &PeerIdentity,
@@ -154,7 +156,10 @@ impl CoreService {
             peer.name == PeerName::Core(member.name.clone()) && member.key == peer.key.to_string()
         });
         let member = member.ok_or_else(|| {
-            ChangeError::Refused(format!("{} can only join with its own name and key", peer.name))
+            ChangeError::Refused(format!(
+                "{} can only join with its own name and public key",
+                peer.name
+            ))
         })?;
         // A request that cannot succeed now must not stay in the log: the earlier core may be back by the time it is applied.
         groups.change_state(&MetadataCommand::Barrier).await?;
@@ -169,7 +174,7 @@ impl CoreService {
             }
             if is_heard(&self.cluster.status().await, earlier) {
                 return Err(ChangeError::Unavailable(
-                    "the earlier core of this name was heard a moment ago".into(),
+                    "the earlier core of this name was still reachable a moment ago".into(),
                 ));
             }
         }

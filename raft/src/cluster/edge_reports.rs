@@ -24,7 +24,7 @@ pub struct EdgeReports {
 }
 
 impl EdgeReports {
-    /// An edge that has not reported for this long is away. It reports every ten seconds.
+    /// An edge that has not reported for this long counts as unreachable. It reports every ten seconds.
     pub const UNREACHABLE_AFTER_MS: i64 = 30_000;
 
     pub fn new(clock: Arc<dyn Clock>) -> Self {
@@ -59,7 +59,7 @@ impl EdgeReports {
         self.clock.now_ms() - report.at_ms <= Self::UNREACHABLE_AFTER_MS
     }
 
-    /// Returns whether the edge was away before.
+    /// Returns whether the edge was unreachable before.
     pub(crate) fn add(&self, edge: EdgeId, report: EdgeReport) -> bool {
         let report = EdgeReport { at_ms: self.clock.now_ms(), ..report };
         let mut reports = self.by_edge.lock().expect("nothing panics while it is held");

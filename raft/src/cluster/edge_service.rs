@@ -25,12 +25,12 @@ use crate::replication::raft_groups::ChangeError;
 use crate::state::cluster_metadata::EdgeMember;
 use crate::state::metadata_command::MetadataCommand;
 
-const NO_MAJORITY: &str = "this core does not hear most of its cluster";
-/// How long a new edge waits for its entry in the cluster's state. Then it tries another core.
+const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
+/// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a `Watch` waits for a change.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a `Watch` looks whether the edge was removed, the roster has changed, or this core stops.
+/// How often a `Watch` looks whether the edge was removed, the membership has changed, or this core stops.
 const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
@@ -108,7 +108,7 @@ impl EdgeService<'_> {
         loop {
             self.check_cluster(&request.cluster)?;
             self.check_registered().map_err(Refusal::Rejected)?;
-            // A core that is cut off would keep the edge from hearing of a revoked key.
+            // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
             let (tenant_registry, membership) =
                 (registries.borrow_and_update().clone(), node.membership());
@@ -188,7 +188,7 @@ impl EdgeService<'_> {
         .await
     }
 
-    /// Enters an edge into the cluster's state. A refused edge keeps its data, so the refusal is not for good.
+    /// Registers an edge in the cluster metadata. A refused edge keeps its data, so the refusal is not permanent.
     async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
         let (id, state) = (id.to_string(), self.cluster.node.state());
         state.check_edge(&id, &member).map_err(Refusal::Unavailable)?;
@@ -233,14 +233,14 @@ impl EdgeService<'_> {
         } else if node.departure().is_some() {
             "this core is leaving the cluster"
         } else if !self.cluster.groups.has_state() {
-            "this core has no copy of the cluster's state yet"
+            "this core has no copy of the cluster metadata yet"
         } else {
             return Ok(());
         };
         Err(Refusal::Elsewhere(reason.into()))
     }
 
-    /// Sends the edge away if this core hears less than half of the cores: the edge may reach the others.
+    /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the others.
     fn check_majority(&self) -> Answered<()> {
         let (node, membership) = (&self.cluster.node, self.cluster.node.membership());
         let heard =

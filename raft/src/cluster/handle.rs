@@ -54,7 +54,7 @@ impl Cluster {
         for other in membership.staying().map(|(other, _)| other).collect::<Vec<_>>() {
             if !force && !self.answers(other).await {
                 return Err(ChangeError::Refused(format!(
-                    "{} is away, and the drain would wait for it: start or remove it first, or use --force",
+                    "{} is unreachable, and the drain would wait for it: start or remove it first, or use --force",
                     membership.name(other)
                 )));
             }
@@ -112,7 +112,7 @@ impl Cluster {
                 placement.voters.contains(&id) && !is_majority(&placement.voters, works)
             }) {
                 return Err(format!(
-                    "{group} has no majority without {name} ({}): start the cores that are away first",
+                    "{group} has no majority without {name} ({}): start the cores that are down first",
                     shard.shortage
                 ));
             }
@@ -212,7 +212,7 @@ impl Cluster {
     /// Closes the producers of edges in all shards.
     pub async fn close_edges(&self, ids: &[String]) -> Result<(), String> {
         let mut done = self.close_edges_here(ids).await?;
-        let mut problem = "no core has a sound replica".to_owned();
+        let mut problem = "no core has a healthy replica".to_owned();
         let mut others = self.node.peers().into_iter();
         while let Some(missing) = (0..u32::from(self.store.shards())).find(|id| !done.contains(id))
         {

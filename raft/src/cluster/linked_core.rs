@@ -98,7 +98,7 @@ impl LinkedCore {
         }))
     }
 
-    /// Finds the core's cluster. A core without data waits until it has joined or founded one. The link must answer meanwhile.
+    /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one. The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut membership = match self.file.record().membership {
             Some(membership) => membership,
@@ -129,7 +129,7 @@ impl LinkedCore {
 
     async fn find_cluster(&self) -> Result<Membership, MembershipError> {
         let (id, options) = (self.id, &self.options);
-        // A folder that has shards but no roster was restored from an export. It begins alone, and others can join it.
+        // A folder that has shards but no membership was restored from an export. It begins alone, and others can join it.
         let restored_shards = Store::shard_count(&*self.file.disk).await?;
         let record = match self.links.as_ref().filter(|_| !options.founds) {
             Some(_) if restored_shards.is_some() => return Err(MembershipError::Restored),
@@ -154,7 +154,7 @@ impl LinkedCore {
         Ok(self.file.record().membership.expect("it was just written"))
     }
 
-    /// Asks the peers until one of them has entered this core into its roster.
+    /// Asks the peers until one of them has added this core to the membership.
     async fn ask_to_join(&self, links: &CoreLinks) -> Result<Membership, MembershipError> {
         let peers = &self.options.peers;
         let mut log_next = Instant::now() + LOG_EVERY;
@@ -171,8 +171,9 @@ impl LinkedCore {
                 match links.to(address, ANSWER_TIMEOUT).ask(join, Bytes::new()).await {
                     Ok(membership) => match checked_json::decode(&membership) {
                         Some(membership) => return Ok(membership),
-                        None => problems
-                            .push(format!("{address} has sent a roster that cannot be read")),
+                        None => problems.push(format!(
+                            "{address} has sent a membership list that cannot be read"
+                        )),
                     },
                     Err(LinkError::Rejected(reason)) => {
                         return Err(MembershipError::Refused(reason));
@@ -188,7 +189,7 @@ impl LinkedCore {
         }
     }
 
-    /// Returns the roster of the first other core that answers, if it is newer. The core does not wait for one to come up.
+    /// Returns the membership of the first other core that answers, if it is newer. The core does not wait for one to come up.
     async fn newer_membership(
         &self,
         links: &CoreLinks,
@@ -272,7 +273,7 @@ impl LinkService for LinkedCore {
     }
 }
 
-/// Checks that a roster has a place for this core and its build.
+/// Checks that the membership includes this core and allows its build.
 pub(super) fn check_membership(
     id: u64,
     options: &CoreOptions,

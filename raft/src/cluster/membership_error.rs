@@ -30,7 +30,7 @@ pub enum MembershipError {
     )]
     OtherCluster { address: String },
     #[error(
-        "the data folder was restored from an export, so it cannot join a cluster: found a new one with --init"
+        "the data folder was restored from an export, so it cannot join a cluster: bootstrap a new one with --init"
     )]
     Restored,
     #[error(
@@ -44,11 +44,9 @@ pub enum MembershipError {
     )]
     Drained,
     #[error(
-        "the cluster has replaced this core while it was away; it joins under a new id at its next start"
+        "the cluster has replaced this core while it was unreachable; it joins under a new id at its next start"
     )]
     Replaced,
-    #[error(
-        "another core has taken the place of this one under the same name: switch this one off"
-    )]
+    #[error("another core with the same name has replaced this one: switch this one off")]
     NameTaken,
 }

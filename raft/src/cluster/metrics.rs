@@ -1,4 +1,4 @@
-//! What a core reports about the other nodes of its cluster. A node that is away cannot deliver its own metrics.
+//! What a core reports about the other nodes of its cluster. An unreachable node cannot deliver its own metrics.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ impl Cluster {
         metrics
     }
 
-    /// An edge with several ids is as far behind as the slowest of them, since queries wait for each.
+    /// An edge with several ids lags as much as the slowest of them, since queries wait for each.
     fn edge_lags(&self, now_ms: i64) -> Vec<Metric> {
         let mut by_id = BTreeMap::<EdgeId, i64>::new();
         for view in self.store.views() {
@@ -66,7 +66,7 @@ impl Cluster {
         for (node, installation) in &state.rollout.nodes {
             metrics.push(Metric {
                 name: "tributary_rollout_has_lock",
-                help: "Whether it is a node's turn to restart for another release.",
+                help: "Whether a node holds the upgrade lock, which allows it to restart with another release.",
                 labels: vec![("node", node.clone())],
                 value: MetricValue::Gauge(f64::from(installation.lock_at(now_ms).is_some())),
             });

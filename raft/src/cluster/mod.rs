@@ -1,6 +1,6 @@
 //! The cluster as a whole.
 //!
-//! - `linked_core` finds a core's cluster at its start: it founds one, or joins one.
+//! - `linked_core` finds a core's cluster at startup: it bootstraps one, or joins one.
 //! - `core_service` answers other cores, and `edge_service` answers edges. `shard_reads` reads through other cores.
 //! - `handle` has what an operator does, and `status` and `warnings` what an operator sees. `upkeep` is what a core does
 //!   without being asked. `usage` adds up what tenants use. `metrics` reports on the other nodes.

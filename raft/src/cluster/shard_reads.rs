@@ -119,7 +119,7 @@ impl OtherNodes for ShardReads {
                     }
                     Err(refusal) => {
                         let (lacking, error) = match refusal {
-                            Refusal::LagsIn(shards) => (shards, "it lags behind".to_owned()),
+                            Refusal::LagsIn(shards) => (shards, "it is lagging".to_owned()),
                             Refusal::Failed(error) => {
                                 self.avoid(core);
                                 (part, error)
@@ -137,7 +137,7 @@ impl OtherNodes for ShardReads {
 
     async fn ask(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
         self.read(core, shards, request).await.map_err(|refusal| match refusal {
-            Refusal::LagsIn(_) => "it lags behind".into(),
+            Refusal::LagsIn(_) => "it is lagging".into(),
             Refusal::Failed(error) => {
                 self.avoid(core);
                 error
@@ -152,7 +152,7 @@ impl OtherNodes for ShardReads {
 
 /// Why a core did not answer a query.
 enum Refusal {
-    /// It lags behind in these shards, and could answer for the others.
+    /// It is lagging in these shards, and could answer for the others.
     LagsIn(Vec<ShardId>),
     Failed(String),
 }

@@ -25,7 +25,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 type Reports = BTreeMap<u64, Result<StatusAnswer, String>>;
 
 impl Cluster {
-    /// The report of this core. Its list of shards includes the cluster's state.
+    /// The report of this core. Its list of shards includes the cluster metadata.
     pub(crate) async fn own_status(&self) -> StatusAnswer {
         let (views, failures) = self.store.views_and_failures();
         let membership = self.node.membership();
@@ -174,7 +174,7 @@ impl Cluster {
                 Some(_) => "is catching up",
                 None if topology.membership.is_lost(*core) => "was lost",
                 None if reports.get(core).is_some_and(Result::is_ok) => "waits for a copy",
-                None => "is away",
+                None => "is unreachable",
             };
             Some(format!("{} {fault}", topology.membership.name(*core)))
         };
@@ -216,7 +216,7 @@ fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) 
 fn in_words(departure: Option<&Departure>) -> &'static str {
     match departure {
         None => "",
-        Some(Departure::Draining) => "draining, sends its journal",
+        Some(Departure::Draining) => "draining, sending its journal",
         Some(Departure::JournalSent) => "draining",
         Some(Departure::Lost) => "being replaced",
     }
@@ -228,7 +228,7 @@ fn merge<'a>(
     reports: impl Iterator<Item = &'a ShardStatus>,
 ) -> Vec<ShardStatus> {
     let missing = |RaftGroupId(shard)| {
-        let failure = "no core that answers has a sound replica".into();
+        let failure = "no reachable core has a healthy replica".into();
         (shard, ShardStatus { shard, failure, ..ShardStatus::default() })
     };
     let mut all: BTreeMap<_, _> = ids.map(missing).collect();

@@ -14,7 +14,7 @@ use crate::state::metadata_command::MetadataCommand;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Keeps the core's entry in the roster up to date, replaces dead cores, and counts the groups of tenants. Returns when this core has to end.
+    /// Keeps the core's entry in the membership up to date, replaces dead cores, and counts the groups of tenants. Returns when this core has to end.
     pub async fn keep_up(&self) -> MembershipError {
         let node = &self.node;
         let work = Box::pin(async {
@@ -29,7 +29,7 @@ impl Cluster {
             never = work => never,
             never = Box::pin(self.limit_groups()) => never,
             () = node.await_membership(|membership| check_membership(node.id, &node.options, membership).is_err()) => {
-                check_membership(node.id, &node.options, &node.membership()).expect_err("a core never gets its place back")
+                check_membership(node.id, &node.options, &node.membership()).expect_err("a removed core never becomes a member again")
             }
         }
     }
@@ -41,7 +41,7 @@ impl Cluster {
             && let Err(error) =
                 self.groups.change_state(&MetadataCommand::PutCore { id, member }).await
         {
-            debug!(%error, "the core's entry in the roster cannot be changed yet");
+            debug!(%error, "the core's membership entry cannot be changed yet");
         }
     }
 
@@ -67,7 +67,7 @@ impl Cluster {
         }
     }
 
-    /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of the cluster's state does so.
+    /// Declares a core lost that has been silent for `cluster.replace_after`. Only the leader of the cluster metadata does so.
     async fn replace_dead_core(&self) {
         let membership = self.node.membership();
         let Some(after) =
@@ -84,7 +84,7 @@ impl Cluster {
             {
                 warn!(
                     core = membership.name(id),
-                    "a core has been silent for {} s, and the others take over its shards",
+                    "a core has been unreachable for {} s, and the others take over its shards",
                     after.as_secs()
                 );
             }

@@ -1,7 +1,7 @@
 //! What tenants use of the whole cluster, and their limits of groups.
 //!
 //! A shard cannot enforce a limit of groups, since what it remembers of active series differs between its replicas. So the leader
-//! of the cluster's state has the groups of the day counted, and enters the tenants that are full into the directory. Edges then
+//! of the cluster metadata has the groups of the day counted, and marks the tenants that are full in the tenant registry. Edges then
 //! count their new groups as overflow.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +88,7 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Keeps the list of full tenants up to date while this core leads the cluster's state. It never returns.
+    /// Keeps the list of full tenants up to date while this core leads the cluster metadata. It never returns.
     pub(super) async fn limit_groups(&self) -> MembershipError {
         let mut pause = COUNT_EVERY;
         loop {
@@ -124,7 +124,7 @@ impl Cluster {
             return;
         }
         for tenant in tenants.difference(&tenant_registry.full_tenants) {
-            warn!(%tenant, "a tenant has reached its limit of groups for today, so new groups lose their names and dimensions");
+            warn!(%tenant, "a tenant has reached its daily limit of label sets, so new label sets lose their span names and dimensions");
         }
         let change = MetadataCommand::ChangeRegistry(RegistryChange::SetFullTenants { tenants });
         if let Err(error) = self.groups.change_state(&change).await {
@@ -132,7 +132,7 @@ impl Cluster {
         }
     }
 
-    /// The limits of all tenants, and their groups. Only the leader of the cluster's state has these metrics.
+    /// The limits of all tenants, and their groups. Only the leader of the cluster metadata has these metrics.
     pub fn collect_limits(&self) -> Vec<Metric> {
         let mut metrics = Vec::new();
         if self.groups.meta.leader() != Some(self.node.id) {
@@ -149,7 +149,7 @@ impl Cluster {
             metrics.extend(spec.limits.groups.and(counted.get(tenant.as_str())).map(|groups| {
                 Metric {
                     name: "tributary_tenant_groups",
-                    help: "Groups that have had spans today, of a tenant with a limit of groups.",
+                    help: "Label sets (groups) that have had spans today, for a tenant that has a limit on them.",
                     labels: vec![("tenant", tenant.to_string())],
                     value: MetricValue::Gauge(*groups as f64),
                 }

@@ -55,7 +55,7 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
         (Settings::MAX_ROUND_TRIP, settings.max_round_trip().as_millis() as u64);
     let advised_ms = (longest_ms * 5 / 4).next_multiple_of(50);
     (longest_ms > allowed_ms).then(|| format!(
-        "cores are up to {longest_ms} ms apart, and {name} is {allowed_ms} ms, so a lost packet can cause an election: run \
+        "round trips between cores take up to {longest_ms} ms, and {name} is {allowed_ms} ms, so a lost packet can cause an election: run \
          'tributary ctl settings set {name} {advised_ms}ms'"
     ))
 }
@@ -63,13 +63,13 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
 fn about_absence(node: &RaftNode, membership: &Membership, id: u64, name: &str) -> String {
     if let Err(reason) = node.state().may_replace(id, |other| node.is_up(other)) {
         return format!(
-            "{name} is away, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
+            "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
         );
     }
     let silence = node.peer(id).map(|peer| peer.silence()).unwrap_or_default();
     let left = membership.settings.replace_after().unwrap_or_default().saturating_sub(silence);
     format!(
-        "{name} is away: unless it returns, the others replace it in about {} s, if its shards have a majority",
+        "{name} is unreachable: unless it returns, the others replace it in about {} s, if its shards have a majority",
         left.as_secs()
     )
 }

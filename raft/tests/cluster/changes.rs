@@ -39,7 +39,7 @@ async fn a_core_with_a_new_disk_takes_its_own_place() {
     settle(&[&first, &second, &third], 6).await;
     until("the third core's membership", || third.groups.node.membership().cores.len() == 3).await;
     second.stop().await;
-    assert!(cluster.refusal(2, old_disk).await.contains("has taken the place"));
+    assert!(cluster.refusal(2, old_disk).await.contains("has replaced this one"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
