@@ -13,7 +13,7 @@ PATH=$PATH:/usr/sbin:/sbin
 
 usage() {
     cat <<'END'
-Usage: install.sh core --init --host HOST [--zone ZONE]      found a cluster
+Usage: install.sh core --init --host HOST [--zone ZONE]      bootstrap a cluster
        install.sh core|edge --join HOST:PORT,... --token-file FILE|-
                                                              join one: 'tributary ctl core token' and 'edge token' print this
        install.sh                                            upgrade, or apply a changed /etc/tributary/config.yaml
@@ -26,7 +26,7 @@ Usage: install.sh core --init --host HOST [--zone ZONE]      found a cluster
   --host HOST      a name or address under which others reach this core. It can be repeated
   --listen IP      the address of all ports. The default is loopback, or 0.0.0.0 with --host
   --name NAME      the name of a new node, instead of that of the machine
-  --now            restart a core without waiting for its turn
+  --now            restart a core without waiting for the upgrade lock
 END
 }
 
@@ -311,7 +311,7 @@ install_first() {
         die "a new node needs --join and --token-file, as 'tributary ctl $role token' prints them. The first core of a cluster needs --init"
     fi
     id tributary >/dev/null 2>&1 || useradd --system --user-group --home-dir $data --no-create-home --shell /usr/sbin/nologin tributary
-    # The folder is gone after this run. So the token is not kept, and a core that loses its disk founds no second cluster.
+    # The folder is gone after this run. So the token is not kept, and a core that loses its disk does not bootstrap a second cluster.
     install -d -m 750 -g tributary $first_start
     say "TRIBUTARY_FIRST_START=\"$arguments\"" >$first_start/service.env
     [ ! -e "$work/token" ] || install -m 640 -g tributary "$work/token" $first_start/
@@ -374,7 +374,7 @@ acquire_lock() {
     if runs_steadily; then
         # The timer comes again, and may find another release then.
         patience=${is_automatic:+2min}
-        ask --wait "${patience:-30min}" acquire-lock "$release" || die "this node has not got its turn, and runs as before. --now does not wait for one"
+        ask --wait "${patience:-30min}" acquire-lock "$release" || die "this node did not get the upgrade lock, and runs as before. --now restarts it without the lock"
     elif ! refusal=$(ask acquire-lock "$release" 2>&1); then
         case $refusal in *"is not tried again"*) die "${refusal#tributary: }" ;; esac
         return 0
@@ -393,7 +393,7 @@ runs_steadily() {
     return 1
 }
 
-# Ends the turn. The cluster takes the report of a core once its replicas are current.
+# Gives up the upgrade lock. The cluster accepts the report of a core once its replicas have caught up.
 confirm() {
     if [ -n "$has_lock" ]; then
         problem=$(report --wait ${start_timeout}s report "$release" 2>&1 >/dev/null) || { problem=${problem#tributary: } && return 1; }
@@ -418,7 +418,7 @@ follow() {
     install_timer
     systemctl --quiet enable --now tributary-follow.timer
     systemctl start --no-block tributary-follow.service
-    say "'journalctl -u tributary-follow' shows how the installation goes on."
+    say "'journalctl -u tributary-follow' shows the progress of the installation."
 }
 
 install_timer() {

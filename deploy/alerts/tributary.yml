@@ -1,7 +1,7 @@
 # The alerts of a cluster about itself. They are built into the program; docs/guides/operations.md says what to do about each.
 #
 # A node that stops writes no stale markers, so its last samples would count for five minutes. Gauges are therefore read
-# with last_over_time(...[1m]). A node that is away delivers no metrics, so the alerts about it use those of the cores.
+# with last_over_time(...[1m]). An unreachable node delivers no metrics, so the alerts about it use those of the cores.
 #
 # Test with: promtool test rules deploy/alerts/tributary_test.yml
 groups:
@@ -20,15 +20,15 @@ groups:
   - name: tributary-edges
     interval: 15s
     rules:
-      # The lowest value counts, since a core that is catching up sees all edges behind.
+      # The lowest value counts, since a core that is catching up sees all edges as lagging.
       - alert: TributaryEdgeBehind
         expr: min by (edge, region) (last_over_time(tributary_cluster_edge_lag_seconds[1m])) > 120
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "The edge {{ $labels.edge }} is more than two minutes behind."
-          description: "The edge is stopped, is cut off, or is sending a backlog. Queries lack its latest counts."
+          summary: "The edge {{ $labels.edge }} is lagging by more than two minutes."
+          description: "The edge is down, is unreachable, or is sending a backlog. Queries lack its latest counts."
           runbook: docs/guides/operations.md#tributaryedgebehind
 
       - alert: TributaryRegionBehind
@@ -37,7 +37,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "All edges of the region {{ $labels.region }} are behind."
+          summary: "All edges of the region {{ $labels.region }} are lagging."
           description: "Queries and rules lack the latest counts of the whole region."
           runbook: docs/guides/operations.md#tributaryregionbehind
 
@@ -51,7 +51,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} refuses spans, with the reason {{ $labels.reason }}."
-          description: "The node cannot take all requests. Spans are lost once their exporters stop retrying."
+          description: "The node cannot accept all requests. Spans are lost once their exporters stop retrying."
           runbook: docs/guides/operations.md#tributaryrequestsrefused
 
       - alert: TributaryRequestsInvalid
@@ -74,7 +74,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} drops spans, with the reason {{ $labels.reason }}."
-          description: "The spans end too long ago or too far ahead. The clock of a client or of the node is probably wrong."
+          description: "The spans end too far in the past or in the future. The clock of a client or of the node is probably wrong."
           runbook: docs/guides/operations.md#tributaryspansdropped
 
       - alert: TributaryGroupsOverflowing
@@ -84,7 +84,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
-          description: "There are too many groups. New ones lose their span names and dimensions."
+          description: "There are too many label sets (groups). New ones lose their span names and dimensions."
           runbook: docs/guides/operations.md#tributarygroupsoverflowing
 
       - alert: TributaryBatchesLost
@@ -96,7 +96,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} could not deliver some of its batches."
-          description: "A shard has rejected them for good, or they were damaged. Their counts may be lost."
+          description: "A shard has rejected them permanently, or they were damaged. Their counts may be lost."
           runbook: docs/guides/operations.md#tributarybatcheslost
 
       - alert: TributaryTenantAtLimit
@@ -117,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "Samples of the tenant {{ $labels.tenant }} are rejected: {{ $labels.reason }}."
-          description: "Remote write requests have had samples that cannot be stored for five minutes. Senders do not repeat them."
+          description: "For five minutes, remote write requests have contained samples that cannot be stored. Senders do not retry them."
           runbook: docs/guides/operations.md#tributarysamplesrejected
 
   - name: tributary-nodes
@@ -129,7 +129,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The core {{ $labels.core }} answers no other core."
+          summary: "The core {{ $labels.core }} is unreachable from all other cores."
           description: "Its shards have one replica less. If a second core fails, some of them may stop."
           runbook: docs/guides/operations.md#tributarycoredown
 
@@ -178,7 +178,7 @@ groups:
   - name: tributary-shards
     interval: 15s
     rules:
-      # The lowest value counts, since a core that is cut off knows no leader at all.
+      # The lowest value counts, since a core that is partitioned from the others knows no leader at all.
       - alert: TributaryShardsWithoutLeader
         expr: min(last_over_time(tributary_raft_shards_without_leader[1m])) > 0
         for: 1m
@@ -186,7 +186,7 @@ groups:
           severity: critical
         annotations:
           summary: "Some shards have no leader."
-          description: "These shards take no counts, which wait at the edges."
+          description: "These shards accept no writes. The edges buffer their counts meanwhile."
           runbook: docs/guides/operations.md#tributaryshardswithoutleader
 
       # In an upgrade, one core after the other is catching up.
@@ -198,8 +198,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Some shards lack a current replica."
-          description: "A core is away, is catching up, or has damaged replicas. Another failure may stop these shards."
+          summary: "Some shards are under-replicated."
+          description: "A core is unreachable, is catching up, or has damaged replicas. Another failure may stop these shards."
           runbook: docs/guides/operations.md#tributaryshardsunderreplicated
 
       - alert: TributaryShardFailed
@@ -252,7 +252,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
-          description: "The node will soon be unable to take counts."
+          description: "The node will soon be unable to store counts."
           runbook: docs/guides/operations.md#tributarydisknearlyfull
 
       - alert: TributaryDiskSlow
@@ -310,8 +310,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Some cores that run cannot reach each other."
-          description: "The query tributary_core_up == 0 shows which cores do not hear which."
+          summary: "Some running cores cannot reach each other."
+          description: "The query tributary_core_up == 0 shows which cores cannot reach which."
           runbook: docs/guides/operations.md#tributarycorelinkbroken
 
       # The highest value of the last day stands for the lifetime, which is a setting. Nodes renew after half of it.
@@ -335,7 +335,7 @@ groups:
           severity: warning
         annotations:
           summary: "Nodes get answers that the protocol does not allow."
-          description: "Their releases do not fit together, or there is a bug."
+          description: "Their releases are incompatible, or there is a bug."
           runbook: docs/guides/operations.md#tributaryprotocolerrors
 
       # The offset gives a change a minute to reach all nodes.
@@ -347,8 +347,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses outdated tenants and keys."
-          description: "The node refuses new keys, and still accepts revoked ones."
+          summary: "{{ $labels.instance }} uses outdated tenants and API keys."
+          description: "The node refuses new API keys, and still accepts revoked ones."
           runbook: docs/guides/operations.md#tributarytenantregistrylagging
 
   - name: tributary-rollouts
@@ -370,7 +370,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} has had its turn to upgrade for ten minutes."
+          summary: "{{ $labels.node }} has held the upgrade lock for ten minutes."
           description: "The node has reported neither success nor failure, and other nodes wait for it."
           runbook: docs/guides/operations.md#tributaryrolloutstuck
 
@@ -395,7 +395,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Rules of the group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
+          summary: "Rules of the rule group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
           description: "These rules in {{ $labels.file }} record nothing, and their alerts do not change."
           runbook: docs/guides/operations.md#tributaryrulesfailing
 
@@ -405,7 +405,7 @@ groups:
           severity: critical
         annotations:
           summary: "A rule file or a saved state of the tenant {{ $labels.tenant }} cannot be read."
-          description: "The rules of such a file are not evaluated, and the alerts of such a state begin anew."
+          description: "The rules in an unreadable file are not evaluated. If the saved state is unreadable, its alerts start again as inactive."
           runbook: docs/guides/operations.md#tributaryrulesunreadable
 
       # Evaluations wait for about a minute while an edge is late.
@@ -415,8 +415,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The group {{ $labels.group }} of the tenant {{ $labels.tenant }} is more than three minutes behind."
-          description: "The alerts and recorded series of this group in {{ $labels.file }} come late."
+          summary: "The rule group {{ $labels.group }} of the tenant {{ $labels.tenant }} is lagging by more than three minutes."
+          description: "The alerts and recorded series of this rule group in {{ $labels.file }} come late."
           runbook: docs/guides/operations.md#tributaryrulegroupbehind
 
       - alert: TributaryRuleEvaluationsMissed

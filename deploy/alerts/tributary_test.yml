@@ -4,7 +4,7 @@ rule_files:
 evaluation_interval: 15s
 
 tests:
-  - name: an edge is behind only if all cores say so, and a region only if all its edges are
+  - name: an edge is lagging only if all cores say so, and a region only if all its edges are
     interval: 15s
     input_series:
       - series: 'tributary_cluster_edge_lag_seconds{instance="core-1:8888", edge="edge-1", region="eu"}'
@@ -19,7 +19,7 @@ tests:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
         eval_time: 2m
         exp_samples: []
-      # Only core-2 sees edge-2 behind.
+      # Only core-2 sees edge-2 as lagging.
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
         eval_time: 6m
         exp_samples:
@@ -32,7 +32,7 @@ tests:
         exp_samples:
           - { labels: '{region="eu", severity="critical"}', value: 1 }
 
-  - name: a core that is away causes one alert, and a restart causes none
+  - name: an unreachable core causes one alert, and a restart causes none
     interval: 15s
     input_series:
       - series: 'tributary_core_up{instance="core-1:8888", core="core-3"}'
@@ -96,7 +96,7 @@ tests:
         exp_samples:
           - { labels: '{core="core-3", severity="warning"}', value: 1 }
 
-  - name: shards may lack a replica while cores take their turns
+  - name: shards may be under-replicated during a rolling upgrade
     interval: 15s
     input_series:
       - series: 'tributary_raft_shards_under_replicated{instance="core-1:8888"}'
@@ -152,7 +152,7 @@ tests:
         exp_samples:
           - { labels: '{instance="core-1:8888", severity="critical"}', value: 1 }
 
-  - name: a certificate is judged by its own lifetime
+  - name: a certificate alert is relative to the certificate's own lifetime
     interval: 15s
     input_series:
       - series: 'tributary_link_certificate_remaining_seconds{instance="edge-1:8888"}'
@@ -169,7 +169,7 @@ tests:
         exp_samples:
           - { labels: '{instance="edge-1:8888", severity="critical"}', value: 1 }
 
-  - name: a node may follow a changing directory with a delay, but may not stay behind
+  - name: a node may follow a changing tenant registry with a delay, but may not keep lagging
     interval: 15s
     input_series:
       - series: 'tributary_tenant_registry_version{instance="core-1:8888"}'

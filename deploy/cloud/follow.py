@@ -20,7 +20,7 @@ from web import Failure
 
 RELEASES = "/opt/tributary/releases"
 INSTALL = "/opt/tributary/good/install.sh"
-# An archive is fetched once, also while its node waits for a turn or the release has failed.
+# An archive is fetched once, also while its node waits for the upgrade lock or the release has failed.
 FETCHED = "/opt/tributary/published.tar.gz"
 RETRY_SECONDS = 3
 

@@ -1,7 +1,7 @@
-"""What the cores keep in the cloud's secret store: the operator's key, and a token for each machine.
+"""What the cores keep in the cloud's secret store: the operator's API key, and a token for each machine.
 
 A secret holds JSON: `{"key": ..., "ca": ...}`, or the tokens by the names of their machines. Each token has its machine's
-name, so a machine that has lost its disk takes its own earlier place in the cluster.
+name, so a machine that has lost its disk rejoins the cluster under its earlier name.
 """
 import hashlib
 import json
@@ -33,7 +33,7 @@ def write(secret, fields):
 
 
 def keep_up(settings, name):
-    """Runs on each core. Only the one that leads the cluster's state writes tokens."""
+    """Runs on each core. Only the leader of the cluster metadata's Raft group writes tokens."""
     key = operator_key(settings, name)
     status = ctl(key, "status")
     if not any(core["leads_state"] and core["node"] == status["node"] for core in status["cores"]):
@@ -45,7 +45,7 @@ def keep_up(settings, name):
 
 
 def operator_key(settings, name):
-    """The first core publishes a new key if there is none, or if it was revoked."""
+    """The first core publishes a new operator key if there is none, or if it was revoked."""
     key = read(settings["operator_key"]).get("key")
     if name == settings["first"] and (not key or is_revoked(key, settings["join"])):
         ctl("", "key", "recover")

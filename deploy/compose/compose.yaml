@@ -1,6 +1,6 @@
 # A cluster for a laptop: three cores, the edges of two regions, and Grafana. README.md says how to start it.
 #
-# Its ports for clients have neither TLS nor keys, so they are published on loopback only.
+# Its ports for clients have neither TLS nor API keys, so they are published on loopback only.
 name: tributary
 
 x-image: &image
@@ -14,7 +14,7 @@ x-node: &node
   <<: *image
   restart: unless-stopped
 
-# Each of these asks the first core for one token, and ends. A node that is enrolled does not look at its token.
+# Each of these asks the first core for one token, and exits. A node that has already joined ignores its token.
 x-token: &token
   <<: *image
   restart: on-failure
@@ -23,7 +23,7 @@ x-token: &token
   volumes: ["core-1:/var/lib/tributary:ro", "tokens:/run/tributary"]
 
 services:
-  # With an empty volume, this core founds a new cluster. So remove the volumes only all together.
+  # With an empty volume, this core bootstraps a new cluster. So remove the volumes only all together.
   core-1:
     <<: *node
     command: core --config /etc/tributary.yaml --init --name core-1 --host core-1 --zone a

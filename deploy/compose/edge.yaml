@@ -1,4 +1,4 @@
-# A single edge that forwards to cores elsewhere. Its OTLP ports demand TLS and a key. README.md says how to start it.
+# A single edge that forwards to cores elsewhere. Its OTLP ports require TLS and an API key. README.md says how to start it.
 name: tributary-edge
 
 services:

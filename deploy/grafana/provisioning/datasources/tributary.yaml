@@ -1,5 +1,5 @@
-# The data sources for a cluster without TLS and keys, in which the header X-Scope-OrgID chooses the tenant.
-# ../../README.md has those for a cluster with TLS and keys.
+# The data sources for a cluster without TLS and API keys, in which the header X-Scope-OrgID chooses the tenant.
+# ../../README.md has those for a cluster with TLS and API keys.
 apiVersion: 1
 datasources:
   - name: Tributary
