@@ -2,7 +2,7 @@ framework: [terraform]
 skip-download: true
 output: json
 skip-check:
-  # The machines need public addresses: nodes in other clouds and in racks connect to the cores, whose firewall knows the edges by theirs.
+  # The machines need public addresses: nodes in other clouds and at on-premises sites connect to the cores, whose firewall knows the edges by theirs.
   - CKV_GCP_40
   # Disks, objects and secrets are encrypted with the cloud's own keys. A key of the modules would be destroyed with them, and the last
   # snapshots would be unreadable. On AWS, disks use the account's default key, which may be the customer's.

@@ -13,9 +13,9 @@ output "fetch_operator_key" {
   value       = module.cores.fetch_operator_key
 }
 
-output "add_rack" {
-  description = "The command that prints the line which installs an edge in a rack."
-  value       = module.cores.add_rack
+output "add_on_premises_edge" {
+  description = "The command that prints the install command for an edge at an on-premises site."
+  value       = module.cores.add_on_premises_edge
 }
 
 output "upgrade_status" {

@@ -9,7 +9,7 @@ variable "project" {
 }
 
 variable "allowed_cidrs" {
-  description = "The public addresses of operators and racks. `tributary ctl` works only from these."
+  description = "The public addresses of operators and on-premises sites. `tributary ctl` works only from these."
   type        = list(string)
 }
 
@@ -48,7 +48,7 @@ variable "client_cidrs" {
 }
 
 variable "size" {
-  description = "The size of the machines: small, medium or large."
+  description = "The instance size: small, medium or large."
   type        = string
   default     = "small"
   nullable    = false

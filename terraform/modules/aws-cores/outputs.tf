@@ -18,9 +18,9 @@ output "fetch_operator_key" {
   value       = module.settings.fetch_operator_key
 }
 
-output "add_rack" {
-  description = "The command that prints the line which installs an edge in a rack."
-  value       = module.settings.add_rack
+output "add_on_premises_edge" {
+  description = "The command that prints the install command for an edge at an on-premises site."
+  value       = module.settings.add_on_premises_edge
 }
 
 output "upgrade_status" {

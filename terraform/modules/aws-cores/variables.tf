@@ -18,7 +18,7 @@ variable "config" {
 }
 
 variable "size" {
-  description = "The size of the machines and their disks: small, medium or large."
+  description = "The instance size, which also sets the disk size: small, medium or large."
   type        = string
   default     = "small"
   nullable    = false
@@ -41,7 +41,7 @@ variable "edges" {
 }
 
 variable "allowed_cidrs" {
-  description = "Who may reach 7443/udp and 7444/tcp besides the nodes of these modules: racks and operators."
+  description = "Who may reach 7443/udp and 7444/tcp besides the nodes of these modules: on-premises sites and operators."
   type        = list(string)
   default     = []
   nullable    = false
@@ -86,7 +86,7 @@ variable "dns_names" {
 }
 
 variable "ssh_public_key" {
-  description = "A public key for the user admin. It reaches only machines that are created afterwards."
+  description = "An SSH public key for the user admin. It applies only to machines that are created afterwards."
   type        = string
   default     = null
 }

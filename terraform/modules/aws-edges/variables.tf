@@ -18,14 +18,14 @@ variable "config" {
 }
 
 variable "size" {
-  description = "The size of the machines and their disks: small, medium or large."
+  description = "The instance size, which also sets the disk size: small, medium or large."
   type        = string
   default     = "small"
   nullable    = false
 }
 
 variable "regions" {
-  description = "The regions that have edges. Each may have a size of its own, an existing network or the range of a new one, and DNS names."
+  description = "The regions that have edges. Each may have its own instance size, an existing network or the range of a new one, and DNS names."
   type = map(object({
     count     = optional(number, 2)
     size      = optional(string)
@@ -41,7 +41,7 @@ variable "cluster" {
 
   validation {
     condition     = var.cluster.cloud == "aws"
-    error_message = "Edges on AWS cannot read their tokens from cores on Google Cloud. Run the cores on AWS, or add these edges as racks."
+    error_message = "Edges on AWS cannot read their tokens from cores on Google Cloud. Run the cores on AWS, or add these edges with the install command, like on-premises edges."
   }
 }
 
@@ -53,7 +53,7 @@ variable "client_cidrs" {
 }
 
 variable "ssh_public_key" {
-  description = "A public key for the user admin. It reaches only machines that are created afterwards."
+  description = "An SSH public key for the user admin. It applies only to machines that are created afterwards."
   type        = string
   default     = null
 }

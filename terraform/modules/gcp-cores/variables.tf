@@ -18,7 +18,7 @@ variable "config" {
 }
 
 variable "size" {
-  description = "The size of the machines and their disks: small, medium or large."
+  description = "The instance size, which also sets the disk size: small, medium or large."
   type        = string
   default     = "small"
   nullable    = false
@@ -41,12 +41,12 @@ variable "edges" {
 
   validation {
     condition     = alltrue([for group in var.edges : group.cloud == "gcp"])
-    error_message = "Edges on AWS cannot read their tokens from cores on Google Cloud. Run the cores on AWS, or add these edges as racks."
+    error_message = "Edges on AWS cannot read their tokens from cores on Google Cloud. Run the cores on AWS, or add these edges with the install command, like on-premises edges."
   }
 }
 
 variable "allowed_cidrs" {
-  description = "Who may reach 7443/udp and 7444/tcp besides the nodes of these modules: racks and operators."
+  description = "Who may reach 7443/udp and 7444/tcp besides the nodes of these modules: on-premises sites and operators."
   type        = list(string)
   default     = []
   nullable    = false
@@ -91,7 +91,7 @@ variable "dns_names" {
 }
 
 variable "ssh_public_key" {
-  description = "A public key for the user admin."
+  description = "An SSH public key for the user admin."
   type        = string
   default     = null
 }

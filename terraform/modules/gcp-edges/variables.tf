@@ -18,14 +18,14 @@ variable "config" {
 }
 
 variable "size" {
-  description = "The size of the machines and their disks: small, medium or large."
+  description = "The instance size, which also sets the disk size: small, medium or large."
   type        = string
   default     = "small"
   nullable    = false
 }
 
 variable "regions" {
-  description = "The regions that have edges. Each may have a size of its own, an existing network or the range of a new one, and DNS names."
+  description = "The regions that have edges. Each may have its own instance size, an existing network or the range of a new one, and DNS names."
   type = map(object({
     count     = optional(number, 2)
     size      = optional(string)
@@ -48,7 +48,7 @@ variable "client_cidrs" {
 }
 
 variable "ssh_public_key" {
-  description = "A public key for the user admin."
+  description = "An SSH public key for the user admin."
   type        = string
   default     = null
 }

@@ -70,7 +70,7 @@ run "machines" {
   }
   assert {
     condition     = aws_instance.this["edge-1"].metadata_options[0].http_tokens == "required" && length(aws_vpc_security_group_ingress_rule.ssh) == 0
-    error_message = "The machine demands IMDSv2, and SSH is closed."
+    error_message = "The machine requires IMDSv2, and SSH is closed."
   }
   assert {
     condition     = jsondecode(aws_iam_role_policy.bucket.policy).Statement[*].Action == ["s3:GetObject"]

@@ -69,8 +69,8 @@ output "fetch_operator_key" {
   SHELL
 }
 
-output "add_rack" {
-  value = "tributary ctl edge token --region rack-1 --host HOST"
+output "add_on_premises_edge" {
+  value = "tributary ctl edge token --region site-1 --host HOST"
 }
 
 output "upgrade_status" {

@@ -23,7 +23,7 @@ variable "edges" {
 }
 
 variable "operator_key" {
-  description = "Where the operator's key is stored. This and the next two name secrets, and do not contain them."
+  description = "Where the operator's API key is stored. This and the next two name secrets, and do not contain them."
   type        = map(string)
 }
 
@@ -36,6 +36,6 @@ variable "edge_tokens" {
 }
 
 variable "read_operator_key" {
-  description = "The command that prints the secret with the operator's key."
+  description = "The command that prints the secret with the operator's API key."
   type        = string
 }

@@ -54,7 +54,7 @@ resource "google_compute_disk" "data" {
         for account in data.google_service_accounts.present.accounts :
         try(tonumber(regex("^${var.prefix} with disks of ([0-9]+) GB$", account.display_name)[0]), 0) <= var.disk_gb
       ])
-      error_message = "The disk of ${each.key} is larger than ${var.disk_gb} GB, and disks cannot shrink. Go back to the earlier size."
+      error_message = "The disk of ${each.key} is larger than ${var.disk_gb} GB, and disks cannot shrink. Go back to the earlier instance size."
     }
   }
 }

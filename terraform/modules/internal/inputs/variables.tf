@@ -45,7 +45,7 @@ variable "size" {
 
   validation {
     condition     = contains(["small", "medium", "large"], var.size)
-    error_message = "The size must be \"small\", \"medium\" or \"large\"."
+    error_message = "The instance size must be \"small\", \"medium\" or \"large\"."
   }
 }
 
@@ -70,7 +70,7 @@ variable "regions" {
   }
   validation {
     condition     = alltrue([for given in var.regions : contains(["small", "medium", "large"], coalesce(given.size, "small"))])
-    error_message = "The size of a region must be \"small\", \"medium\" or \"large\"."
+    error_message = "The instance size of a region must be \"small\", \"medium\" or \"large\"."
   }
   validation {
     condition = alltrue([
