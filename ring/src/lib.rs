@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 /// The number of replicas of each shard.
 pub const REPLICAS: usize = 3;
 /// The number of ring positions of each node. With more of them, nodes hold more equal numbers of shards.
-const PLACES: usize = 128;
+const POSITIONS: usize = 128;
 
 pub struct Ring<'a> {
     cores: &'a Cores,
@@ -28,7 +28,7 @@ impl<'a> Ring<'a> {
     pub fn new(cores: &'a Cores) -> Self {
         let nodes = cores
             .iter()
-            .map(|(id, core)| Node::new(Name(core.name.clone())).value(*id).quantity(PLACES));
+            .map(|(id, core)| Node::new(Name(core.name.clone())).value(*id).quantity(POSITIONS));
         Ring { cores, ring: StaticHashRing::new(Bytes, nodes) }
     }
 

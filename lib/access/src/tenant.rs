@@ -1,7 +1,7 @@
 //! The configuration of a tenant. A field that is `None` has the cluster's default.
 
 use serde::{Deserialize, Serialize};
-use tributary_model::{Limit, LimitExceeded, METRIC_NAME, SpanRules, Tenant};
+use tributary_model::{Limit, LimitExceeded, METRIC_NAME, SpanProcessing, Tenant};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSpec {
@@ -113,7 +113,7 @@ impl SeriesLimits {
 pub struct MetricRules {
     pub dimensions: Option<Vec<String>>,
     pub histogram: Option<Histogram>,
-    pub spans: SpanRules,
+    pub spans: SpanProcessing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Injected bugs, which `make check SUITE=chaos` must find: this proves that the chaos tests can find bugs at all.
 //!
-//! Only builds with the feature `injected-bugs` contain them, and there `sow` switches one on. In every other build [`is`]
+//! Only builds with the feature `injected-bugs` contain them, and there `inject` switches one on. In every other build [`is`]
 //! is constantly `false`, so the compiler removes their code.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,10 +23,10 @@ pub const fn is(_: InjectedBug) -> bool {
 }
 
 #[cfg(feature = "injected-bugs")]
-pub use sown::{UnknownBug, is, sow};
+pub use injected::{UnknownBug, inject, is};
 
 #[cfg(feature = "injected-bugs")]
-mod sown {
+mod injected {
     use std::sync::OnceLock;
 
     use thiserror::Error;
@@ -54,7 +54,7 @@ mod sown {
     }
 
     /// Switches a bug on for the rest of the process. Only the first call has an effect.
-    pub fn sow(name: &str) -> Result<(), UnknownBug> {
+    pub fn inject(name: &str) -> Result<(), UnknownBug> {
         let named = NAMES.into_iter().find(|(known, _)| *known == name);
         let (_, bug) = named.ok_or_else(|| UnknownBug { name: name.to_owned() })?;
         SOWN.get_or_init(|| bug);

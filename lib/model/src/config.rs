@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::labels::Labels;
 use crate::layout::Layout;
-use crate::rules::SpanRules;
+use crate::rules::SpanProcessing;
 
 /// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,7 +18,7 @@ pub struct Config {
     /// Attributes that become dimensions of a group. A span's attribute takes precedence over its
     /// resource's.
     pub dimensions: Vec<String>,
-    pub rules: SpanRules,
+    pub rules: SpanProcessing,
     /// Labels that the edge adds to all of its groups, such as its region.
     pub external: Labels,
     /// The maximum age of a span when it arrives, by its end time. Older spans are dropped and
@@ -37,7 +37,7 @@ impl Default for Config {
             version: ConfigVersion(1),
             layout: Layout::default(),
             dimensions: Vec::new(),
-            rules: SpanRules::default(),
+            rules: SpanProcessing::default(),
             external: Labels::default(),
             max_span_age: Duration::from_secs(30 * 24 * 3600),
             max_span_ahead: Duration::from_secs(600),

@@ -63,7 +63,7 @@ pub use metadata::Metadata;
 pub use naming::Naming;
 pub use request_deltas::{Cell, RequestDeltas};
 pub use request_samples::{RequestSamples, RequestSamplesBuilder};
-pub use rules::{Rename, SpanFilter, SpanRules};
+pub use rules::{Rename, SpanFilter, SpanProcessing};
 pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
 pub use section::{Deltas, Section, sections};
 pub use tenant::{InvalidTenant, Tenant};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::group::{Group, SpanKind};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpanRules {
+pub struct SpanProcessing {
     /// Whether the spans of HTTP, RPC and database calls get the names that OpenTelemetry's conventions give them.
     pub name_by_conventions: bool,
     pub rename: Vec<Rename>,
@@ -52,7 +52,7 @@ const CONVENTIONS: [&str; 8] = [
 /// The most memory that one compiled expression may take, in bytes.
 const MAX_REGEX_BYTES: usize = 1 << 20;
 
-impl SpanRules {
+impl SpanProcessing {
     /// Compiles a regular expression so that it has to match a whole text, as in PromQL.
     pub fn compile(pattern: &str) -> Result<Regex, regex::Error> {
         let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build();
@@ -69,7 +69,7 @@ impl SpanRules {
 }
 
 #[derive(Debug)]
-pub(crate) struct CompiledRules {
+pub(crate) struct CompiledProcessing {
     name_by_conventions: bool,
     rename: Vec<(Regex, String)>,
     leave_out: Vec<Vec<(Subject, Regex)>>,
@@ -83,11 +83,11 @@ enum Subject {
     Attribute(String),
 }
 
-impl CompiledRules {
-    /// The expressions must have been checked with [`SpanRules::compile`].
-    pub(crate) fn new(rules: &SpanRules) -> Self {
+impl CompiledProcessing {
+    /// The expressions must have been checked with [`SpanProcessing::compile`].
+    pub(crate) fn new(rules: &SpanProcessing) -> Self {
         let compile =
-            |pattern: &str| SpanRules::compile(pattern).expect("the patterns were checked");
+            |pattern: &str| SpanProcessing::compile(pattern).expect("the patterns were checked");
         let conditions = |filter: &SpanFilter| {
             let fields =
                 [(Subject::Service, &filter.service), (Subject::SpanName, &filter.span_name)];
@@ -100,7 +100,7 @@ impl CompiledRules {
                 .map(|(name, pattern)| (Subject::Attribute(name.clone()), pattern));
             fields.chain(attributes).map(|(subject, pattern)| (subject, compile(pattern))).collect()
         };
-        CompiledRules {
+        CompiledProcessing {
             name_by_conventions: rules.name_by_conventions,
             rename: rules
                 .rename

@@ -28,7 +28,7 @@ pub(crate) fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
         "level": status.level,
         "node": status.node,
         "evaluator": given(&status.evaluator).map(|node| name(status, node)),
-        "well": is_well(status),
+        "well": is_healthy(status),
         "warnings": status.warnings,
         "cores": cores_to_json(status),
         "shards": shards_to_json(status),
@@ -36,7 +36,7 @@ pub(crate) fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
 }
 
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
-pub(crate) fn is_well(status: &StatusAnswer) -> bool {
+pub(crate) fn is_healthy(status: &StatusAnswer) -> bool {
     status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
         && status.shards.iter().chain(&status.state).all(is_settled)
 }

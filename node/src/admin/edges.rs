@@ -61,7 +61,7 @@ impl EdgeRegistry {
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
-                is_behind: report.registry_version < state.tenant_registry.version,
+                is_lagging: report.registry_version < state.tenant_registry.version,
                 ..report
             }
         };
@@ -80,7 +80,7 @@ impl EdgeRegistry {
                 edges.push(EdgeStatus {
                     name: name.clone(),
                     region: registration.location.clone(),
-                    is_behind: true,
+                    is_lagging: true,
                     ..EdgeStatus::default()
                 });
             }
@@ -101,7 +101,7 @@ pub(crate) fn to_json(edge: &EdgeStatus) -> serde_json::Value {
         "complete_to_ms": edge.complete_to_ms,
         "reported_ms": edge.reported_ms,
         "directory_version": edge.registry_version,
-        "behind": edge.is_behind,
+        "behind": edge.is_lagging,
         "waiting_messages": edge.waiting_messages,
         "waiting_bytes": edge.waiting_bytes,
     })

@@ -11,7 +11,7 @@ use tributary_raft::{
 };
 
 use super::changes::{change, refusal};
-use super::cluster_json::is_well;
+use super::cluster_json::is_healthy;
 use crate::clock::SystemClock;
 
 const MAX_RELEASE_BYTES: usize = 64;
@@ -53,7 +53,7 @@ pub(super) async fn acquire_lock(
     }
     if node.starts_with("core/") {
         let status = cluster.status().await;
-        if !is_well(&status) {
+        if !is_healthy(&status) {
             return Ok(wait(
                 "a core is unreachable or a shard is under-replicated, as 'tributary ctl status' shows",
             ));

@@ -51,6 +51,6 @@ mod units;
 mod api_test;
 
 pub use metrics::ApiMetrics;
-pub use options::{Options, PageSettings};
+pub use options::{Options, WebUiSettings};
 pub use router::{demands, router};
 pub use state::{Api, Storage};

@@ -24,12 +24,12 @@ pub struct Options {
     pub retention: Arc<dyn Fn() -> String + Send + Sync>,
     /// The time up to which each region is complete, for `status/regions`.
     pub regions: Arc<dyn Fn() -> BTreeMap<String, i64> + Send + Sync>,
-    pub page: PageSettings,
+    pub web_ui: WebUiSettings,
 }
 
 /// For `status/page`.
 #[derive(Clone, Default)]
-pub struct PageSettings {
+pub struct WebUiSettings {
     pub otlp_http_port: u16,
     pub otlp_grpc_port: u16,
     pub trace_url: String,
@@ -46,7 +46,7 @@ impl Default for Options {
             alertmanagers: Vec::new(),
             retention: Arc::new(String::new),
             regions: Arc::new(BTreeMap::new),
-            page: PageSettings::default(),
+            web_ui: WebUiSettings::default(),
         }
     }
 }

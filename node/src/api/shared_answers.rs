@@ -51,7 +51,7 @@ pub(super) async fn share(
     request: Request,
     next: Next,
 ) -> Response {
-    let Some(place) = answers.place_of(&request) else { return next.run(request).await };
+    let Some(place) = answers.slot_of(&request) else { return next.run(request).await };
     let (mut unanswered, mut own) = (Some((request, next)), None);
     let compute = async || {
         let (request, next) = unanswered.take().expect("it is computed at most once");
@@ -68,7 +68,7 @@ pub(super) async fn share(
 
 impl SharedAnswers {
     /// `None` if the request does not share, or if there is no room.
-    fn place_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
+    fn slot_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
         let (headers, uri) = (request.headers(), request.uri());
         let seconds = headers
             .get(header::CACHE_CONTROL)?

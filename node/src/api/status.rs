@@ -9,7 +9,7 @@ use tributary_model::Naming;
 
 use super::envelope::success;
 use super::error::ApiError;
-use super::options::PageSettings;
+use super::options::WebUiSettings;
 use super::state::Api;
 use crate::http::rfc3339;
 
@@ -67,7 +67,7 @@ pub(super) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
 pub(super) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
         &api.storage().naming;
-    let PageSettings { otlp_http_port, otlp_grpc_port, trace_url } = &api.options().page;
+    let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url } = &api.options().web_ui;
     let data = json!({
         "otlpHttpPort": otlp_http_port,
         "otlpGrpcPort": otlp_grpc_port,

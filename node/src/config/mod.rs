@@ -23,7 +23,6 @@ mod link;
 mod listen;
 mod log;
 mod machine;
-mod page;
 mod query;
 mod read;
 mod receivers;
@@ -33,11 +32,13 @@ mod settings;
 mod size;
 mod store;
 mod tenant;
+mod web_ui;
 pub mod wire;
 mod yaml;
 
 use std::path::Path;
 
+use checks::Checks;
 pub use checks::InvalidValue;
 pub use cluster::Cluster;
 pub use duration::Duration;
@@ -47,18 +48,16 @@ pub use link::{CongestionControl, Link};
 pub use listen::{Listen, ListenAddress, Tls};
 pub use log::{Format, InvalidFormat, Level, Log};
 pub use machine::Machine;
-pub use page::Page;
 pub use query::Query;
 pub use receivers::{Cors, Receivers};
 pub use retention::{Retention, TenantRetention};
 pub use rules::{Alertmanager, Rules};
+use serde::de::DeserializeOwned;
 pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
 pub(crate) use tenant::TenantFile;
-
-use checks::Checks;
-use serde::de::DeserializeOwned;
+pub use web_ui::WebUi;
 use yaml::{YamlWriter, choice, section};
 
 choice! {
@@ -85,7 +84,7 @@ section! {
         /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
         pub rules: Rules = Rules::default(),
         /// The web UI.
-        pub page: Page = Page::default(),
+        pub web_ui: WebUi = WebUi::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
         /// The timers that all cores share. Like retention, they are read only when the cluster is bootstrapped; `tributary ctl settings set`
@@ -138,7 +137,7 @@ impl Config {
         checks.section("store", |checks| self.store.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("rules", |checks| self.rules.check(checks));
-        checks.section("page", |checks| self.page.check(checks));
+        checks.section("web_ui", |checks| self.web_ui.check(checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));
         checks.into_invalid_values()

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
-use tributary_model::{Rename, SpanFilter, SpanRules, Tenant};
+use tributary_model::{Rename, SpanFilter, SpanProcessing, Tenant};
 
 use super::checks::{Checks, InvalidValue};
 use super::edge::check_dimensions;
@@ -69,7 +69,7 @@ impl TenantFile {
 
     pub(crate) fn new(name: &Tenant, spec: TenantSpec) -> Self {
         let MetricRules { dimensions, histogram, spans } = spec.metrics;
-        let SpanRules { name_by_conventions, rename, leave_out } = spans;
+        let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
         let histogram = histogram.map(|histogram| match histogram {
             access::Histogram::BoundsNs(bounds) => Buckets {
                 bounds: bounds.into_iter().map(Duration::ns).collect(),
@@ -109,7 +109,7 @@ impl TenantFile {
             metrics: MetricRules {
                 dimensions,
                 histogram,
-                spans: SpanRules { name_by_conventions, rename, leave_out },
+                spans: SpanProcessing { name_by_conventions, rename, leave_out },
             },
         }
     }
@@ -188,7 +188,7 @@ impl Metrics {
 }
 
 fn check_pattern(field: &str, pattern: &str, checks: &mut Checks) {
-    if let Err(error) = SpanRules::compile(pattern) {
+    if let Err(error) = SpanProcessing::compile(pattern) {
         // The lines before the last one mark the position of the error.
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");

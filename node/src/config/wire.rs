@@ -9,7 +9,7 @@ use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
 use tributary_model::codec::Writer;
-use tributary_model::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanRules};
+use tributary_model::{Config as Rules, ConfigVersion, Labels, Layout, Naming, SpanProcessing};
 use tributary_query::{MemoryCheck, POINT_BYTES};
 use tributary_raft::CoreOptions;
 use xxhash_rust::xxh3::xxh3_64;
@@ -66,7 +66,7 @@ impl Edge {
             version: ConfigVersion(0),
             layout: self.layout(),
             dimensions: self.dimensions.clone(),
-            rules: SpanRules::default(),
+            rules: SpanProcessing::default(),
             external: Labels::from_pairs(configured.chain(labels.iter())),
             max_span_age: self.max_span_age.get(),
             max_span_ahead: self.max_span_ahead.get(),
@@ -227,9 +227,10 @@ fn version(rules: &Rules) -> ConfigVersion {
 mod tests {
     use std::path::Path;
 
+    use tributary_model::Tenant;
+
     use super::*;
     use crate::config::{Config, TenantRetention};
-    use tributary_model::Tenant;
 
     fn parsed(text: &str) -> Config {
         Config::parse(Path::new("test.yaml"), text).expect(text)

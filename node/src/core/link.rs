@@ -97,8 +97,13 @@ fn core_options(config: &Config, ports: &Ports, identity: &NodeIdentity) -> Resu
         options.zone = credentials.location;
     }
     options.peers.extend(credentials.cores.into_iter().map(|core| core.link));
-    let (key, founds) = (identity.link.key().to_string(), identity.is_bootstrapping());
-    Ok(CoreOptions { admin_address: with_port(&host, ports.admin.port), key, founds, ..options })
+    let (key, bootstraps) = (identity.link.key().to_string(), identity.is_bootstrapping());
+    Ok(CoreOptions {
+        admin_address: with_port(&host, ports.admin.port),
+        key,
+        bootstraps,
+        ..options
+    })
 }
 
 impl Core {

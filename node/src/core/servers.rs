@@ -128,10 +128,10 @@ impl Core {
         let options = api::Options {
             workers: self.query_workers.clone(),
             regions: Arc::new(move || edges.regions()),
-            page: api::PageSettings {
+            web_ui: api::WebUiSettings {
                 otlp_http_port: ports.otlp_http.port,
                 otlp_grpc_port: ports.otlp_grpc.port,
-                trace_url: config.page.trace_url.clone(),
+                trace_url: config.web_ui.trace_url.clone(),
             },
             alertmanagers: config
                 .rules

@@ -172,7 +172,7 @@ pub(super) fn print_json(value: &serde_json::Value) {
 }
 
 /// Says which nodes have not confirmed a change of tenants or API keys. `consequence` continues the sentence "they …".
-pub(super) fn warn_of_nodes_behind(changed: &RegistryChanged, consequence: &str) {
+pub(super) fn warn_of_lagging_nodes(changed: &RegistryChanged, consequence: &str) {
     if !changed.behind.is_empty() {
         eprintln!(
             "Warning: these nodes are unreachable or slow, and {consequence} until they receive the change: {}.",

@@ -11,7 +11,7 @@ use super::client::{AdminArgs, Output, print_json};
 use super::progress::wait_until;
 use super::status::{print_status, table_of_cores};
 use super::tokens::TokenArgs;
-use crate::admin::cluster_json::{cores_to_json, is_well};
+use crate::admin::cluster_json::{cores_to_json, is_healthy};
 use crate::identity::Role;
 
 /// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.
@@ -87,7 +87,7 @@ async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Res
     let status =
         wait_until(admin, |status| status.cores.iter().all(|core| core.node != id)).await?;
     eprintln!("{core} has left the cluster, and may be switched off.");
-    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_well)).await;
+    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_healthy)).await;
     print_status(&settled.ok().and_then(Result::ok).unwrap_or(status), admin.output);
     Ok(())
 }

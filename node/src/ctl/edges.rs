@@ -87,7 +87,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             state,
             age(edge.complete_to_ms),
             waiting,
-            if edge.is_behind { "lagging" } else { "caught up" }.into(),
+            if edge.is_lagging { "lagging" } else { "caught up" }.into(),
             id,
         ]
     };

@@ -11,7 +11,7 @@ use tributary_proto::admin::{
     CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
 };
 
-use super::client::{AdminArgs, Output, print_json, warn_of_nodes_behind, write_secret};
+use super::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
 use super::table::{after, age, expiry, table};
 use crate::admin::new_key;
 use crate::config::Duration;
@@ -81,7 +81,7 @@ pub(super) async fn run(command: KeyCommand) -> Result<()> {
                 Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
                 Output::Table => println!("revoked {name}"),
             }
-            warn_of_nodes_behind(&changed, "may still accept the API key");
+            warn_of_lagging_nodes(&changed, "may still accept the API key");
             Ok(())
         }
         KeyCommand::Recover(admin) => recover(admin).await,
@@ -111,7 +111,7 @@ async fn create(args: CreateArgs) -> Result<()> {
         (Output::Table, Some(key)) => println!("{key}"),
         (Output::Table, None) => println!("created {name}"),
     }
-    warn_of_nodes_behind(&changed, "refuse the API key");
+    warn_of_lagging_nodes(&changed, "refuse the API key");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use tributary_proto::admin::{CoreStatus, StatusAnswer};
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::{Backlog, wait_until};
 use super::table::{age, size, table};
-use crate::admin::cluster_json::{given, is_well, name, status_to_json};
+use crate::admin::cluster_json::{given, is_healthy, name, status_to_json};
 
 #[derive(Args)]
 pub struct StatusArgs {
@@ -21,7 +21,7 @@ pub struct StatusArgs {
 }
 
 pub(super) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<()> {
-    let status = if wait { wait_until(&admin, is_well).await? } else { admin.status().await? };
+    let status = if wait { wait_until(&admin, is_healthy).await? } else { admin.status().await? };
     print_status(&status, admin.output);
     Ok(())
 }
@@ -52,7 +52,7 @@ pub(super) fn print_status(status: &StatusAnswer, output: Output) {
     }
     print_shortages(status);
     status.warnings.iter().for_each(|warning| println!("Warning: {warning}."));
-    if is_well(status) {
+    if is_healthy(status) {
         let replicas = match status.cores.len() {
             1 => "has a single replica, on this core",
             2 => "has two caught-up replicas",

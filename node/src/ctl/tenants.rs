@@ -11,7 +11,7 @@ use tributary_proto::admin::{
 };
 use tributary_raft::Settings;
 
-use super::client::{AdminArgs, Output, print_json, warn_of_nodes_behind};
+use super::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes};
 use super::table::table;
 use crate::config::{Config, TenantFile};
 
@@ -81,7 +81,7 @@ pub(super) async fn run(command: TenantCommand) -> Result<()> {
                 Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
                 Output::Table => println!("deleted {name}"),
             }
-            warn_of_nodes_behind(&changed, "may still accept its API keys");
+            warn_of_lagging_nodes(&changed, "may still accept its API keys");
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ const PAYMENT = '.finding a[href*="payment"]';
 const search = (parameters) => `?${new URLSearchParams(parameters)}`;
 const parameter = (url, name) => new URL(url).searchParams.get(name);
 
-const server = await startServer({ page: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" } }, "--demo");
+const server = await startServer({ web_ui: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" } }, "--demo");
 after(() => server.stop());
 await until("the past hour has arrived", async () => {
   const query = `count(sum by (region) (increase(${CALLS}{service_name="payment"}[1m] offset 1m)) > 0) == 2`;

@@ -42,7 +42,7 @@ test("hostile names stay text, in all views and with the Collector's names", asy
   await assertShownAsText(page.locator("table").getByText(OPERATION));
 
   await page.locator(".exemplars a", { hasText: OPERATION }).first().click();
-  await page.getByText("page.trace_url").waitFor();
+  await page.getByText("web_ui.trace_url").waitFor();
 
   await page
     .getByRole("link", { name: /^Query of/ })

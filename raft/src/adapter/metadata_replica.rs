@@ -1,4 +1,4 @@
-//! A core's replica of the cluster metadata. It is in memory, and its last checkpoint in the file `META`.
+//! A core's replica of the cluster metadata. It is in memory, and its last checkpoint in the file `METADATA`.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::state::cluster_metadata::ClusterMetadata;
 use crate::state::raft_group_id::RaftGroupId;
 
 pub(crate) const METADATA_FILE: &str = "META";
-const STREAM: StreamId = StreamId(RaftGroupId::META.0);
+const STREAM: StreamId = StreamId(RaftGroupId::METADATA.0);
 /// The most entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
 
@@ -69,7 +69,7 @@ impl MetadataReplica {
         };
         match stored.map(|stored| checked_json::decode(&stored)) {
             Some(Some(checkpoint)) => replica.begin_at(checkpoint).await,
-            Some(None) => replica.fail("the file META is damaged"),
+            Some(None) => replica.fail("the file METADATA is damaged"),
             None => {}
         }
         Ok(replica)

@@ -81,11 +81,11 @@ impl RaftNetwork<TypeConfig> for MemberClient {
             committed: request.leader_commit.map(id_to_wire),
             lengths,
         };
-        let is_behind = !reaches_commit(&append);
+        let is_lagging = !reaches_commit(&append);
         Ok(match self.ask(Traffic::Entries, append, bulk.freeze()).await? {
             AppendOutcome::Appended(_) => {
                 // A copy is not over until the member also has the entries that came meanwhile.
-                if is_behind && self.activity.copy.is_recent() {
+                if is_lagging && self.activity.copy.is_recent() {
                     self.activity.copy.record();
                 }
                 AppendEntriesResponse::Success

@@ -85,7 +85,7 @@ impl LinkedCore {
             file.update(|record| *record = new).await?;
         }
         let NodeRecord { id, mut former_peers, .. } = file.record();
-        options.founds &= former_peers.is_empty();
+        options.bootstraps &= former_peers.is_empty();
         former_peers.retain(|address| !options.peers.contains(address));
         options.peers.extend(former_peers);
         Ok(Arc::new(LinkedCore {
@@ -131,7 +131,7 @@ impl LinkedCore {
         let (id, options) = (self.id, &self.options);
         // A folder that has shards but no membership was restored from an export. It begins alone, and others can join it.
         let restored_shards = Store::shard_count(&*self.file.disk).await?;
-        let record = match self.links.as_ref().filter(|_| !options.founds) {
+        let record = match self.links.as_ref().filter(|_| !options.bootstraps) {
             Some(_) if restored_shards.is_some() => return Err(MembershipError::Restored),
             Some(links) => NodeRecord {
                 id,

@@ -95,7 +95,7 @@ impl Cluster {
         let meta = self.node.state();
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
-            let placements = meta.placements.range(..RaftGroupId::META);
+            let placements = meta.placements.range(..RaftGroupId::METADATA);
             let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
             CoreStatus {
                 address: member.address.clone(),

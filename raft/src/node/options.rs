@@ -15,7 +15,7 @@ pub struct CoreOptions {
     /// The hash of the core's public key, in hexadecimal digits.
     pub key: String,
     /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of its `peers`.
-    pub founds: bool,
+    pub bootstraps: bool,
     /// Addresses at which the core looks for its cluster, beside those in its saved membership.
     pub peers: Vec<String>,
     /// The number of shards and the settings of a new cluster. An existing cluster keeps its own.
@@ -34,7 +34,7 @@ impl Default for CoreOptions {
             address: String::new(),
             admin_address: String::new(),
             key: String::new(),
-            founds: false,
+            bootstraps: false,
             peers: Vec::new(),
             shards: tributary_store::Options::default().shards,
             settings: Settings::default(),

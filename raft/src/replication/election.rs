@@ -130,7 +130,7 @@ impl RaftGroup {
         Leadership { instance, vote, .. }: &Leadership,
         successor: u64,
     ) -> Result<(), String> {
-        let handed_over = async {
+        let transferred = async {
             let _permit = self.proposing.acquire().await;
             let mut metrics = instance.raft.metrics();
             let has_all = metrics.wait_for(|metrics| {
@@ -145,7 +145,7 @@ impl RaftGroup {
             let _ = self.leaders_vote.subscribe().wait_for(|newest| *newest > Some(*vote)).await;
             Ok(())
         };
-        timeout(2 * self.node.election_timeout(), handed_over)
+        timeout(2 * self.node.election_timeout(), transferred)
             .await
             .map_err(|_| "the successor is too slow")?
     }

@@ -63,7 +63,7 @@ impl RaftGroups {
     async fn send_heartbeat(&self, peer: &Peer) -> Result<(), LinkError> {
         let membership = self.node.membership();
         let led: Vec<_> =
-            self.all().filter_map(|group| Some((group, group.lead_for(peer.id)?))).collect();
+            self.all().filter_map(|group| Some((group, group.leadership_for(peer.id)?))).collect();
         let heartbeat = Heartbeat {
             cluster: membership.cluster.clone(),
             node: self.node.id,
@@ -92,7 +92,7 @@ impl RaftGroups {
         }
         node.suggest_address(heartbeat.node, &heartbeat.address);
         let follow = |lead: &LedGroup| {
-            Ok(self.by_number(lead.raft_group)?.answer_lead(heartbeat.node, lead).into())
+            Ok(self.by_number(lead.raft_group)?.answer_leadership(heartbeat.node, lead).into())
         };
         let is_newer = membership.version > heartbeat.membership_version;
         Ok(HeartbeatAnswer {

@@ -61,7 +61,7 @@ impl RaftGroup {
     }
 
     /// The part of a heartbeat to `core`, if this core leads.
-    pub(super) fn lead_for(&self, core: u64) -> Option<LedGroup> {
+    pub(super) fn leadership_for(&self, core: u64) -> Option<LedGroup> {
         let leadership = self.leadership()?;
         let role = if leadership.members.membership().get_node(&core).is_some() {
             Role::Member
@@ -118,7 +118,7 @@ impl RaftGroup {
 
 /// The side of every other core.
 impl RaftGroup {
-    pub(super) fn answer_lead(&self, leader: u64, lead: &LedGroup) -> FollowerState {
+    pub(super) fn answer_leadership(&self, leader: u64, lead: &LedGroup) -> FollowerState {
         let vote = Vote::new_committed(lead.term, leader);
         self.note_leader(vote);
         if *self.leaders_vote.borrow() == Some(vote) && lead.applied.is_some() {

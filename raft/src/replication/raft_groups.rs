@@ -60,14 +60,14 @@ impl RaftGroups {
     pub(crate) fn new(options: &Options, node: Arc<RaftNode>) -> Arc<Self> {
         let by_shard = (0..options.shards)
             .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
-        let meta_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
+        let metadata_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
         // All shards together keep up to a quarter of the log for members that are down or unreachable.
         let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
         let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
             by_shard: by_shard.collect(),
-            meta: RaftGroup::new(RaftGroupId::META, node.clone(), meta_stage),
+            meta: RaftGroup::new(RaftGroupId::METADATA, node.clone(), metadata_stage),
             elected: watch::Sender::default(),
             copying: Semaphore::new(1),
             log_retention: LogRetention { entries, bytes },
@@ -110,7 +110,7 @@ impl RaftGroups {
     /// The Raft group that a request of another core names.
     pub(crate) fn by_number(&self, number: u32) -> Result<&RaftGroup, String> {
         match RaftGroupId(number) {
-            RaftGroupId::META => Ok(&self.meta),
+            RaftGroupId::METADATA => Ok(&self.meta),
             id => self.by_shard.get(number as usize).ok_or_else(|| format!("there is no {id}")),
         }
     }

@@ -301,7 +301,7 @@ impl ClusterMetadata {
         let is_needed = |core: &u64| {
             self.placements.iter().any(|(id, placement)| {
                 placement.voters.contains(core)
-                    || (*id != RaftGroupId::META && placement.learners.contains(core))
+                    || (*id != RaftGroupId::METADATA && placement.learners.contains(core))
             })
         };
         let has_left = |id: &u64, _: &mut CoreMember| match self.membership.departures.get(id) {

@@ -5,13 +5,13 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tributary_proto::ShardId;
 
-/// The number of a Raft group: that of its shard, or [`META`](Self::META).
+/// The number of a Raft group: that of its shard, or [`METADATA`](Self::META).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RaftGroupId(pub(crate) u32);
 
 impl RaftGroupId {
     /// The Raft group of the cluster metadata. No shard has this number.
-    pub(crate) const META: Self = RaftGroupId(0xffff);
+    pub(crate) const METADATA: Self = RaftGroupId(0xffff);
 }
 
 impl From<ShardId> for RaftGroupId {
@@ -23,7 +23,7 @@ impl From<ShardId> for RaftGroupId {
 impl fmt::Display for RaftGroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::META => f.write_str("the cluster metadata"),
+            Self::METADATA => f.write_str("the cluster metadata"),
             RaftGroupId(shard) => write!(f, "shard {shard}"),
         }
     }

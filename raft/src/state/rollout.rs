@@ -59,7 +59,7 @@ pub enum LockRefusal {
     #[error("{0} holds the upgrade lock")]
     HeldBy(String),
     #[error("{0} does not run this archive yet")]
-    CoreIsBehind(String),
+    CoreNotUpgraded(String),
 }
 
 impl Installation {
@@ -99,7 +99,7 @@ impl Rollout {
                 && !is_core(node)
                 && archive_of(&installation.release) != archive_of(release)
             {
-                return Err(LockRefusal::CoreIsBehind(other.clone()));
+                return Err(LockRefusal::CoreNotUpgraded(other.clone()));
             }
         }
         Ok(())
@@ -192,12 +192,12 @@ mod tests {
     #[test]
     fn cores_upgrade_and_edges_follow_one_at_a_time() {
         let mut rollout = running("old");
-        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/1".into())));
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded("core/1".into())));
         rollout.take("core/1", "new", 0).unwrap();
         rollout.take("core/1", "new", 0).expect("a node may repeat its request");
         assert_eq!(rollout.take("core/2", "new", 0), Err(HeldBy("core/1".into())));
         rollout.install("core/1", "new");
-        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreIsBehind("core/2".into())));
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded("core/2".into())));
         rollout.take("core/2", "new", 0).unwrap();
         rollout.install("core/2", "new");
         rollout.take("edge/a", "new+edge", 0).unwrap();

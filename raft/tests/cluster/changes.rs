@@ -28,7 +28,7 @@ async fn one_core_grows_to_four_and_is_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_core_with_a_new_disk_takes_its_own_place() {
+async fn a_core_with_a_new_disk_replaces_itself() {
     let cluster = TestCluster::new(1000);
     let [first, second, third] = cluster.start_all().await;
     send(&[&first], 1..=3).await;

@@ -179,7 +179,7 @@ async fn an_edge_stays_with_its_core_while_one_shard_has_no_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_disk_fails_gives_up_the_lead() {
+async fn a_leader_whose_disk_fails_gives_up_leadership() {
     let cluster = TestCluster::new(1000);
     let [first, second, third] = settled(&cluster).await;
     second.disk.fail(Fault::always(Operation::Append).under("log"));
@@ -189,7 +189,7 @@ async fn a_leader_whose_disk_fails_gives_up_the_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_tables_cannot_be_written_gives_up_the_lead() {
+async fn a_leader_whose_tables_cannot_be_written_gives_up_leadership() {
     let mut cluster = TestCluster::new(1000);
     cluster.head_bytes = 0;
     let [first, second, third] = settled(&cluster).await;

@@ -37,7 +37,7 @@ pub(crate) struct TestCluster {
     ca: CertificateAuthority,
     /// The private key of each core, by its number. Number 0 is that of an edge.
     keys: [NodeKey; 8],
-    is_founded: AtomicBool,
+    is_bootstrapped: AtomicBool,
     /// The address of each core, by its number.
     pub(crate) addresses: [SocketAddr; 8],
     pub(crate) options: CoreOptions,
@@ -117,7 +117,7 @@ impl TestCluster {
         TestCluster {
             ca: CertificateAuthority::create(now_ms()).expect("makes keys"),
             keys: [(); 8].map(|()| NodeKey::generate()),
-            is_founded: AtomicBool::new(false),
+            is_bootstrapped: AtomicBool::new(false),
             addresses,
             options: CoreOptions {
                 shards: SHARDS,
@@ -181,7 +181,7 @@ impl TestCluster {
             name: number.to_string(),
             address: address.to_string(),
             key: links.identity.key().to_string(),
-            founds: number == 1 && !self.is_founded.swap(true, Ordering::Relaxed),
+            bootstraps: number == 1 && !self.is_bootstrapped.swap(true, Ordering::Relaxed),
             ..self.options.clone()
         };
         let core = LinkedCore::open(Arc::new(disk.clone()), options, Some(links)).await?;

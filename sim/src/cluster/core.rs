@@ -44,7 +44,7 @@ pub(crate) struct CoreNode {
 pub(crate) struct CoreState {
     identity: Identity,
     /// Whether the core is started with `--init`.
-    founds: bool,
+    bootstraps: bool,
     /// `None` while the core is down.
     life: Option<CoreLife>,
     /// Whether the machine runs a core. Otherwise it is a spare.
@@ -78,7 +78,7 @@ impl CoreNode {
         let name = format!("core-{number}");
         let state = Arc::new(Mutex::new(CoreState {
             identity: ca.issue(&format!("core/{name}")),
-            founds: number == 1,
+            bootstraps: number == 1,
             life: None,
             is_in_use: number <= cores,
             peers,
@@ -112,7 +112,7 @@ impl CoreNode {
     pub(crate) async fn install_anew(&self) {
         self.machine.disk.erase().await;
         let mut state = self.state();
-        (state.identity, state.founds) = (self.ca.issue(&format!("core/{}", self.name)), false);
+        (state.identity, state.bootstraps) = (self.ca.issue(&format!("core/{}", self.name)), false);
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, CoreState> {
@@ -264,7 +264,7 @@ impl Setting {
             zone: format!("zone {}", self.number),
             address: core_address(self.number, state.has_moved).to_string(),
             key: state.identity.key().to_string(),
-            founds: state.founds,
+            bootstraps: state.bootstraps,
             peers: state.peers.clone(),
             shards: self.scenario.shards(),
             settings: Settings(settings.into()),

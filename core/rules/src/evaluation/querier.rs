@@ -33,8 +33,8 @@ pub(crate) struct Permits {
 }
 
 impl Permits {
-    pub(crate) fn new(places: usize) -> Self {
-        let (all, of_slow) = (Semaphore::new(places), Semaphore::new(places.div_ceil(2)));
+    pub(crate) fn new(slots: usize) -> Self {
+        let (all, of_slow) = (Semaphore::new(slots), Semaphore::new(slots.div_ceil(2)));
         Permits { all, of_slow, slow: Mutex::default() }
     }
 
@@ -43,7 +43,7 @@ impl Permits {
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
-        let (_place, began) = (self.all.acquire().await, Instant::now());
+        let (_slot, began) = (self.all.acquire().await, Instant::now());
         let outcome = running.await;
         if began.elapsed() > SLOW_QUERY {
             slow().insert(hash);

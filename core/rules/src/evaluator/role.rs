@@ -30,9 +30,9 @@ struct Shared {
     has_ended: watch::Sender<bool>,
     /// When the latest change was proposed that the cluster has accepted.
     confirmed: Mutex<Option<Instant>>,
-    /// States that wait for the next entry, which is proposed by the task that has `turn`.
+    /// States that wait for the next entry, which is proposed by the task that has `proposing`.
     unsaved: Mutex<DocumentChanges>,
-    turn: tokio::sync::Mutex<()>,
+    proposing: tokio::sync::Mutex<()>,
 }
 
 /// The role has ended, so its tasks end too.
@@ -50,14 +50,14 @@ impl Role {
             .change_state(&MetadataCommand::ChangeRules(RuleChange::Claim(evaluator)))
             .await
             .ok()?;
-        let (has_ended, confirmed, unsaved, turn) = Default::default();
+        let (has_ended, confirmed, unsaved, proposing) = Default::default();
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),
             evaluator,
             has_ended,
             confirmed,
             unsaved,
-            turn,
+            proposing,
         })))
     }
 
@@ -90,7 +90,7 @@ impl Role {
     pub(super) async fn save(&self, states: DocumentChanges) -> Result<(), Deposed> {
         let keys = Vec::from_iter(states.keys().cloned());
         lock(&self.0.unsaved).extend(states);
-        let _turn = self.0.turn.lock().await;
+        let _turn = self.0.proposing.lock().await;
         while keys.iter().any(|key| lock(&self.0.unsaved).contains_key(key)) {
             let (mut entry, mut bytes) = (DocumentChanges::new(), 0);
             while bytes < ENTRY_BYTES

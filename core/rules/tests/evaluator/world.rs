@@ -69,7 +69,7 @@ impl World {
     pub(crate) async fn with(groups: &str) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
         let (disk, options) =
-            (MemoryDisk::new(), CoreOptions { shards: 1, founds: true, ..Default::default() });
+            (MemoryDisk::new(), CoreOptions { shards: 1, bootstraps: true, ..Default::default() });
         let core = LinkedCore::open(Arc::new(disk.clone()), options, None).await.expect("opens");
         let node = core.join(clock.clone()).await.expect("bootstraps a cluster");
         let (store, handle) =

@@ -9,7 +9,7 @@ use super::text_limit::TextLimit;
 use crate::config::Config;
 use crate::group::{Group, SpanKind, StatusCode};
 use crate::labels::Labels;
-use crate::rules::CompiledRules;
+use crate::rules::CompiledProcessing;
 use crate::text::text;
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Grouping {
     dimensions: usize,
     pub(super) span_keys: AttributeKeys,
     pub(super) resource_keys: AttributeKeys,
-    rules: CompiledRules,
+    rules: CompiledProcessing,
     external: Labels,
 }
 
@@ -42,7 +42,7 @@ impl Grouping {
             span_keys: AttributeKeys::new(attributes.iter().map(String::as_str)),
             resource_keys: Resource::keys(&attributes),
             attributes,
-            rules: CompiledRules::new(&config.rules),
+            rules: CompiledProcessing::new(&config.rules),
             external: config.external.clone(),
         }
     }

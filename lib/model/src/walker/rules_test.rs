@@ -8,7 +8,7 @@ use super::oracle_test::{NOW, TestWalker};
 use super::walker_test::{attribute, request, span};
 use super::{Config, Encoding, Tenant};
 use crate::delta::SPAN_WEIGHT;
-use crate::rules::{Rename, SpanFilter, SpanRules};
+use crate::rules::{Rename, SpanFilter, SpanProcessing};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
     let text = |(key, value): &(&str, &str)| attribute(key, Value::StringValue((*value).into()));
@@ -16,7 +16,7 @@ fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
 }
 
 /// Checks the name and the number of spans of each group: in both encodings, and with an empty and a filled cache.
-fn assert_groups(rules: SpanRules, spans: Vec<Span>, expected: &[(&str, u64)]) {
+fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
     let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
     let (sent, request) = (spans.len() as u64, request(spans));
     let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
@@ -61,7 +61,7 @@ fn calls_are_named_by_the_conventions() {
         ["Cart/Add", "GET /user/{id}", "HTTP", "POST", "SELECT users", "middleware", "plain"];
     let expected = names.map(|name| (name, 1 + u64::from(name.starts_with("GET"))));
     assert_groups(
-        SpanRules { name_by_conventions: true, ..SpanRules::default() },
+        SpanProcessing { name_by_conventions: true, ..SpanProcessing::default() },
         spans,
         &expected,
     );
@@ -74,8 +74,8 @@ fn the_first_expression_that_matches_the_whole_name_renames_a_span() {
     let names = ["GET /order/1", "GET /order/22", "GET /order/1/items", "a GET /x"];
     let spans = names.map(|name| with(name, &[])).into();
     let expected = [("GET /order/{id}", 2), ("GET other", 1), ("a GET /x", 1)];
-    assert_groups(SpanRules { rename, ..SpanRules::default() }, spans, &expected);
-    assert!(SpanRules::compile("a)|(b").is_err());
+    assert_groups(SpanProcessing { rename, ..SpanProcessing::default() }, spans, &expected);
+    assert!(SpanProcessing::compile("a)|(b").is_err());
 }
 
 #[test]
@@ -100,5 +100,9 @@ fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
         with("GET /", &[("user_agent.original", "curl")]),
         with("GET /", &[]),
     ];
-    assert_groups(SpanRules { leave_out, ..SpanRules::default() }, spans, &[("GET /", 2)]);
+    assert_groups(
+        SpanProcessing { leave_out, ..SpanProcessing::default() },
+        spans,
+        &[("GET /", 2)],
+    );
 }

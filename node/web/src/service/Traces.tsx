@@ -50,7 +50,7 @@ function TraceId({ trace }: { trace: string }) {
     <div ref={element}>
       <Copyable text={trace} label="the id of the trace" />
       <p class="note">
-        This is the id of the trace. To open traces with one click, set <code>page.trace_url</code> in the
+        This is the id of the trace. To open traces with one click, set <code>web_ui.trace_url</code> in the
         configuration.
       </p>
     </div>

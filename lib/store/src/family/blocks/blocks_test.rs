@@ -109,7 +109,7 @@ proptest! {
         for (number, (delta, projection)) in (1..).zip(rows) {
             let one = windows(&layout, [(number * WIDTH_MS, delta)]);
             let value = encode(&one, &layout, WIDTH_MS);
-            prop_assert!(is_behind(&value, &all) && !is_behind(&value, &one));
+            prop_assert!(is_lagging(&value, &all) && !is_lagging(&value, &one));
             let projection =
                 [Projection::Counts, Projection::Buckets, Projection::Sums][projection];
             read_behind(&value, &layout, WIDTH_MS, projection, &mut all).expect("its own");

@@ -88,7 +88,7 @@ fn decode(value: &[u8], layout: &Layout, width_ms: i64) -> Result<DeltaColumns, 
 
 /// Whether a block can be appended with [`read_behind`]: it has no deleted windows, and begins after the end of
 /// `windows`.
-pub(crate) fn is_behind(value: &[u8], windows: &DeltaColumns) -> bool {
+pub(crate) fn is_lagging(value: &[u8], windows: &DeltaColumns) -> bool {
     let first_end = || {
         let mut r = Reader::new(value.strip_prefix(&[BLOCK_V2])?);
         rows(&mut r, MAX_WINDOWS).ok()?;

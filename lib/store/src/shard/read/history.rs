@@ -390,7 +390,7 @@ impl LayoutHistory {
     ) -> Result<(), Damaged> {
         let width_ms = tier.width_ms(&self.layout);
         let is_unchanged = tier == Tier::Raw && range.cutoffs.raw_ms <= range.from_ms;
-        if is_unchanged && tombstones.is_empty() && blocks::is_behind(value, &self.windows) {
+        if is_unchanged && tombstones.is_empty() && blocks::is_lagging(value, &self.windows) {
             blocks::read_behind(
                 value,
                 &self.layout,

@@ -5,14 +5,14 @@ use super::yaml::section;
 
 section! {
     /// The web UI.
-    pub struct Page {
+    pub struct WebUi {
         /// The URL that a click on an exemplar opens, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Other placeholders:
         /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the addresses of other viewers.
         pub trace_url: String = String::new(),
     }
 }
 
-impl Page {
+impl WebUi {
     pub(super) fn check(&self, checks: &mut Checks) {
         let url = &self.trace_url;
         let is_valid =
