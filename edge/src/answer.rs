@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 use tributary_access::OverLimit;
-use tributary_model::{WalkError, Walked};
+use tributary_otlp::{WalkError, Walked};
 
 /// What became of the spans of an accepted request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_journal::disk::Files;
 use tributary_journal::log::streams::StreamsService;
 use tributary_journal::log::{self, Index, SegmentLog};
-use tributary_model::GroupTable;
+use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};

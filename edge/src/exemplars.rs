@@ -6,9 +6,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use tributary_model::{
-    Exemplar, ExemplarsByGroup, GroupId, GroupTable, RequestDeltas, encode_exemplars,
-};
+use tributary_model::{Exemplar, ExemplarsByGroup, GroupId, encode_exemplars};
+use tributary_otlp::{GroupTable, RequestDeltas};
 use tributary_proto::ShardId;
 
 #[derive(Debug, Default)]
@@ -86,9 +85,8 @@ impl OpenExemplars {
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::{
-        GroupIndex, GroupNumber, Layout, SpanIds, Tenant, WindowEnd, decode_exemplars,
-    };
+    use tributary_model::{Layout, SpanIds, Tenant, WindowEnd, decode_exemplars};
+    use tributary_otlp::{GroupIndex, GroupNumber};
 
     use super::*;
 

@@ -1,8 +1,9 @@
 //! Entry points for the fuzz targets (a feature): functions that decode untrusted or damaged bytes.
 
 use bytes::Bytes;
+use tributary_model::Layout;
 use tributary_model::codec::{DecodeError, Reader};
-use tributary_model::{GroupIndex, Layout, RequestDeltas};
+use tributary_otlp::{GroupIndex, RequestDeltas};
 
 pub use crate::receivers::fuzzing::{Refused, Unpacked, unpack};
 use crate::record::Record;

@@ -8,10 +8,8 @@ use tokio::time::Instant;
 use tributary_access::{OverLimit, Volume};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
-use tributary_model::{
-    Config, Encoding, Exemplar, Labels, RequestDeltas, RequestSamples, RequestSamplesBuilder,
-    Tenant, Walked,
-};
+use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
+use tributary_otlp::{Config, RequestDeltas, Walked};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;

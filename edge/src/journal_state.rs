@@ -17,10 +17,8 @@ use bytes::Bytes;
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{
-    DeltaSet, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId, RequestDeltas, RequestSamples,
-    Totals, WindowDeltas, WindowEnd,
-};
+use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, WindowEnd};
+use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use tributary_model::{BATCH_TARGET_BYTES, ConfigVersion, Group, Tenant};
+use tributary_model::{BATCH_TARGET_BYTES, Group, Tenant};
+use tributary_otlp::ConfigVersion;
 use tributary_proto::{BootId, EdgeId};
 
 use super::*;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::Access;
-use tributary_model::Config;
+use tributary_otlp::Config;
 
 use crate::memory_limits::MemoryLimits;
 

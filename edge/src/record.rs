@@ -16,9 +16,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tributary_journal::log::Index;
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{
-    ConfigVersion, Group, GroupNumber, Layout, RequestDeltas, RequestSamples, Tenant,
-};
+use tributary_model::{Group, Layout, RequestSamples, Tenant};
+use tributary_otlp::{ConfigVersion, GroupNumber, RequestDeltas};
 use tributary_proto::{ProducerId, Seq, ShardId};
 
 use crate::answer::TraceAnswer;
@@ -381,9 +380,11 @@ fn decode_last_seqs(r: &mut Reader<'_>) -> Result<LastSeqs, DecodeError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use tributary_model::{GroupIndex, Labels, LayoutId, SpanKind, StatusCode, WindowEnd};
+    use tributary_model::{Labels, LayoutId, SpanKind, StatusCode, WindowEnd};
+    use tributary_otlp::GroupIndex;
     use tributary_proto::{BootId, EdgeId};
+
+    use super::*;
 
     fn records() -> [Record; 10] {
         let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_model::codec::Reader;
-use tributary_model::{Definition, Group, GroupIndex, GroupTable, Layout, LayoutId, RequestDeltas};
+use tributary_model::{Group, Layout, LayoutId};
+use tributary_otlp::{Definition, GroupIndex, GroupTable, RequestDeltas};
 use tributary_proto::ProducerId;
 
 use crate::record::{DefinitionsRecord, GroupDefinition, Record};

@@ -3,13 +3,15 @@
 //! The first request after a change of the tenant registry applies that change, so no task has to watch the registry.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use tributary_access::{
     Access, Account, Histogram, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
-use tributary_model::{Config, GroupTable, Layout, Tenant, TenantLimits};
+use tributary_model::{Layout, Tenant};
+use tributary_otlp::{Config, GroupTable, TenantLimits};
 
 use crate::dedup::{Dedup, RunningTime};
 use crate::metrics::EdgeMetrics;

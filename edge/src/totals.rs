@@ -19,10 +19,8 @@ use std::collections::BTreeMap;
 
 use tokio::sync::{mpsc, oneshot};
 use tributary_model::codec::Reader;
-use tributary_model::{
-    Definition, Delta, Group, GroupId, GroupIndex, GroupNumber, GroupTable, Layout, LayoutId,
-    Tenant,
-};
+use tributary_model::{Delta, Group, GroupId, Layout, LayoutId, Tenant};
+use tributary_otlp::{Definition, GroupIndex, GroupNumber, GroupTable};
 use tributary_proto::ProducerId;
 
 use crate::journal_state::JournalState;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tributary_journal::log::Index;
 use tributary_model::codec::Writer;
-use tributary_model::{Interned, RequestDeltas, SPAN_WEIGHT, WindowEnd};
+use tributary_model::{SPAN_WEIGHT, WindowEnd};
+use tributary_otlp::{Interned, RequestDeltas};
 use tributary_proto::{BootId, EdgeId};
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tributary_model::{Config, GroupTable, Walker};
+use tributary_otlp::{Config, GroupTable, Walker};
 
 pub(crate) struct WalkerPool {
     pub(crate) config: Arc<Config>,

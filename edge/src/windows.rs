@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use tributary_journal::log::Index;
-use tributary_model::{GroupTable, Layout, RequestDeltas, RequestSamples, WindowDeltas, WindowEnd};
+use tributary_model::{Layout, RequestSamples, WindowEnd};
+use tributary_otlp::{GroupTable, RequestDeltas, WindowDeltas};
 
 use crate::record::FlushScope;
 
@@ -110,8 +111,10 @@ fn takes(scope: FlushScope, watermark_ms: i64, end: WindowEnd) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::Tenant;
+    use tributary_otlp::{GroupIndex, GroupNumber};
+
     use super::*;
-    use tributary_model::{GroupIndex, GroupNumber, Tenant};
 
     fn request(ends: &[i64]) -> RequestDeltas {
         let mut request = RequestDeltas::new(Layout::default().id());

@@ -10,7 +10,8 @@ use prost::encoding::{
     DecodeContext, WireType, check_wire_type, decode_key, decode_varint, skip_field,
 };
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use tributary_model::{Encoding, FieldName, JsonError, json_text};
+use tributary_model::Encoding;
+use tributary_otlp::{FieldName, JsonError, json_text};
 
 use super::reject_reason::RejectReason;
 

@@ -2,10 +2,10 @@
 
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use tributary_model::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 use tributary_model::{
     Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue, day_of,
 };
+use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 use tributary_proto::off_runtime_if_large;
 
 use super::checks::{Rejected, SeriesChecks};
@@ -235,7 +235,6 @@ mod tests {
     use prost::encoding::{bytes, double, int64, uint32};
     use tributary_access::{Access, Limits};
     use tributary_model::Tenant;
-
     use tributary_proto::DAY_MS;
 
     use super::*;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep};
 #[cfg(feature = "injected-bugs")]
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::{Index, LogError, SegmentLog};
-use tributary_model::GroupTable;
+use tributary_otlp::GroupTable;
 use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
 
 mod flushing;

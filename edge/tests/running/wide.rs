@@ -1,7 +1,7 @@
 //! Groups with many labels: their definitions are split, so that records and syncs stay within their limits.
 
 use tributary_edge::{Options, TraceRequest};
-use tributary_model::Config;
+use tributary_otlp::Config;
 use tributary_proto::Clock;
 
 use crate::world::{World, request};

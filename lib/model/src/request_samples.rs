@@ -30,11 +30,11 @@ struct SeriesEntry {
 
 /// A series of a request, as a flush sorts it.
 #[derive(Clone, Copy)]
-pub(crate) struct SampleRow<'a> {
-    pub(crate) tenant: &'a Tenant,
-    pub(crate) id: SeriesId,
-    pub(crate) labels: &'a [u8],
-    pub(crate) points: &'a [Point],
+pub struct SampleRow<'a> {
+    pub tenant: &'a Tenant,
+    pub id: SeriesId,
+    pub labels: &'a [u8],
+    pub points: &'a [Point],
 }
 
 pub struct RequestSamplesBuilder {
@@ -143,7 +143,7 @@ impl RequestSamples {
         Ok(builder.finish())
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = SampleRow<'_>> {
+    pub fn rows(&self) -> impl Iterator<Item = SampleRow<'_>> {
         self.series.iter().map(|SeriesEntry { id, labels, points }| SampleRow {
             tenant: &self.tenant,
             id: *id,
@@ -175,40 +175,4 @@ pub(crate) fn read_series<'a>(
         points.push((r.signed()?, SampleValue(u64::from_le_bytes(r.fixed()?))));
     }
     Ok(labels)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::{DeltaSet, GroupTable, WindowDeltas};
-
-    proptest! {
-        #[test]
-        fn requests_give_the_batches_that_a_set_gives_after_the_journal_too(
-            requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
-        ) {
-            let (mut expected, mut all) = (DeltaSet::default(), Vec::new());
-            for (tenant, series) in &requests {
-                let tenant = Tenant::new(tenant).expect("valid");
-                let mut builder = RequestSamplesBuilder::new(&tenant);
-                for (labels, points) in series {
-                    for (time_ms, value) in points {
-                        expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time_ms, f64::from(*value));
-                    }
-                    let points = Vec::from_iter(points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())));
-                    builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
-                }
-                let (samples, mut w) = (builder.finish(), Writer::new());
-                samples.encode(&mut w);
-                let decoded = RequestSamples::decode(&mut Reader::new(&w.into_bytes()));
-                prop_assert_eq!(decoded.as_ref(), Ok(&samples));
-                all.push(samples);
-            }
-            let expected = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, vec![part.encode()])).collect();
-            prop_assert_eq!(WindowDeltas::default().batches(|_| true, &all, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
-        }
-    }
 }

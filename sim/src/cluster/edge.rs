@@ -11,7 +11,8 @@ use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
 use tributary_journal::DataDir;
 use tributary_link::{Identity, Link};
-use tributary_model::{Config, Labels};
+use tributary_model::Labels;
+use tributary_otlp::Config;
 use tributary_proto::link::Levels;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 

@@ -6,16 +6,16 @@
 
 use std::alloc::{GlobalAlloc, Layout as Memory};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::spans::{Batch, Encoder, Shape, requests};
 use tributary_model::codec::Writer;
-use tributary_model::{
-    Config, Delta, DeltaSet, Encoding, GroupTable, Tenant, Walker, WindowDeltas, WindowEnd,
-};
+use tributary_model::{Delta, DeltaSet, Encoding, Tenant, WindowEnd};
+use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -3,8 +3,9 @@
 //! Services and dimensions are left out, because the oracle does not turn attribute values into text.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use tributary_model::{Config, DeltaSet};
+use tributary_model::DeltaSet;
 use tributary_oracle::{Delta, Tally, WindowEnd, kind_name, status_name};
+use tributary_otlp::Config;
 
 use crate::seeds::NOW_NS;
 

@@ -8,9 +8,8 @@ use std::sync::{Arc, LazyLock};
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
-use tributary_model::{
-    Config, DeltaSet, Encoding, GroupTable, Labels, Tenant, WalkError, Walked, Walker, WindowDeltas,
-};
+use tributary_model::{DeltaSet, Encoding, Labels, Tenant};
+use tributary_otlp::{Config, GroupTable, WalkError, Walked, Walker, WindowDeltas};
 
 use crate::counts::{self, Counts};
 use crate::seeds::{self, NOW_NS};

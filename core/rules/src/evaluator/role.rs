@@ -6,9 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tributary_model::{
-    GroupTable, Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant, WindowDeltas,
-};
+use tributary_model::{Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant};
 use tributary_proto::{Ack, ShardId};
 use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetadataCommand, RuleChange};
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
@@ -130,9 +128,7 @@ impl Role {
             let fits = |_, _: &[(&str, &str)], bytes| Limit::SERIES_BYTES.check(bytes);
             refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
         }
-        let (samples, groups) = ([samples.finish()], GroupTable::new(1));
-        let batches =
-            WindowDeltas::default().batches(|_| true, &samples, shards, |_| usize::MAX, &groups);
+        let batches = samples.finish().batches(shards);
         let writes = batches.into_iter().flat_map(|(shard, payloads)| {
             payloads.into_iter().map(move |payload| (shard, RuleWrite::Samples(payload.into())))
         });

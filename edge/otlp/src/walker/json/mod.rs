@@ -14,19 +14,18 @@ mod reader;
 mod scalar;
 mod value;
 
+use object::{AttributeValue, Piece};
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use reader::{JsonSpan, JsonTraceReader};
 use serde::Deserialize;
+use tributary_model::SpanIds;
 
 use super::Broken;
 use super::resources::Resource;
-use super::slow_path::MAX_ATTRIBUTE_BYTES;
-use super::slow_path::SpanView;
+use super::slow_path::{MAX_ATTRIBUTE_BYTES, SpanView};
 use super::walk::Walk;
-use crate::exemplar::SpanIds;
 use crate::json::{JsonError, json_text};
-use object::{AttributeValue, Piece};
-use reader::{JsonSpan, JsonTraceReader};
 
 impl Walk<'_> {
     pub(super) fn json(&mut self, bytes: &[u8]) -> Result<(), Broken> {

@@ -13,17 +13,15 @@
 //! such a request names the group, the group becomes active again.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
 };
 
 use hashbrown::HashTable;
-
-use crate::codec::{Reader, Writer};
-use crate::group::{Group, GroupId};
-use crate::labels::Labels;
-use crate::tenant::Tenant;
+use tributary_model::codec::{Reader, Writer};
+use tributary_model::{Group, GroupId, Labels, Tenant};
 
 /// A group's index in this process's tables. It may be reused once the group is retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,9 +3,7 @@
 
 use std::time::Duration;
 
-use crate::labels::Labels;
-use crate::layout::Layout;
-use crate::rules::SpanProcessing;
+use tributary_model::{Labels, Layout, SpanProcessing};
 
 /// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

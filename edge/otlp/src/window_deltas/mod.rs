@@ -1,27 +1,23 @@
 //! The deltas of the open windows, collected from requests until a flush takes them.
 //!
-//! They hold the same deltas as a [`DeltaSet`](crate::DeltaSet), in flat tables: adding a request takes one hash lookup and
+//! They hold the same deltas as a [`DeltaSet`](tributary_model::DeltaSet), in flat tables: adding a request takes one hash lookup and
 //! one addition for each cell. A flush encodes them as batches for each shard, in `DeltaSet`'s canonical
 //! encoding.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-mod batch_writer;
+#[cfg(test)]
+mod batches_test;
 mod cells;
 
-use crate::delta::Delta;
-use crate::group::GroupId;
-use crate::group_table::{Definition, GroupIndex, GroupTable};
-use crate::layout::{Layout, LayoutId};
-use crate::request_deltas::RequestDeltas;
-use crate::request_samples::{RequestSamples, SampleRow};
-use crate::sample::keep_first_values;
-use crate::tenant::Tenant;
-use crate::window::WindowEnd;
-pub use batch_writer::BATCH_TARGET_BYTES;
-use batch_writer::BatchWriter;
 use cells::Cells;
+use tributary_model::{
+    BatchWriter, Delta, GroupId, Layout, LayoutId, RequestSamples, SampleRow, Tenant, WindowEnd,
+};
+
+use crate::group_table::{Definition, GroupIndex, GroupTable};
+use crate::request_deltas::RequestDeltas;
 
 #[derive(Clone, Debug, Default)]
 pub struct WindowDeltas {
@@ -114,7 +110,7 @@ impl WindowDeltas {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes `samples` and the windows for which `passes` returns true as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards
+    /// Encodes `samples` and the windows for which `passes` returns true as batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard. Shards
     /// without data are absent. `max_batches` limits the batches of a shard, of which the last one may then be larger. The requests
     /// must be in the order of their arrival.
     ///
@@ -195,21 +191,13 @@ impl WindowDeltas {
             .map(|rows| (rows[0].tenant, rows))
             .collect();
         let tenants: BTreeSet<&Tenant> = by_tenant.keys().chain(samples.keys()).copied().collect();
-        let mut points = Vec::new();
         for tenant in tenants {
             writer.begin_tenant(tenant);
             let rows = by_tenant.get(tenant).copied().unwrap_or_default();
             for rows in rows.chunk_by(|a, b| a.layout == b.layout) {
                 self.write_layout(rows, groups, writer);
             }
-            writer.begin_layout(None);
-            let samples = samples.get(tenant).copied().unwrap_or_default();
-            for rows in samples.chunk_by(|a, b| a.id == b.id) {
-                writer.begin_definition(rows[0].labels);
-                points.extend(rows.iter().flat_map(|row| row.points));
-                keep_first_values(&mut points);
-                points.drain(..).for_each(|point| writer.add_sample(point));
-            }
+            writer.add_series(samples.get(tenant).copied().unwrap_or_default());
         }
     }
 
@@ -343,14 +331,11 @@ mod tests {
     use std::sync::Arc;
 
     use proptest::prelude::*;
+    use tributary_model::codec::Writer;
+    use tributary_model::{DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
 
     use super::*;
-    use crate::codec::Writer;
-    use crate::delta_set::DeltaSet;
-    use crate::delta_set::GroupContent;
-    use crate::group::{Group, SpanKind, StatusCode};
     use crate::group_table::Interned;
-    use crate::labels::Labels;
 
     fn group(number: u8) -> Group {
         Group {
@@ -393,7 +378,7 @@ mod tests {
             }
             window_deltas.absorb(other);
             let tenant = Tenant::default();
-            let mut samples = crate::RequestSamplesBuilder::new(&tenant);
+            let mut samples = tributary_model::RequestSamplesBuilder::new(&tenant);
             samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);

@@ -3,12 +3,11 @@
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
+use tributary_model::{Rename, SPAN_WEIGHT, SpanFilter, SpanProcessing};
 
-use super::oracle_test::{NOW, TestWalker};
-use super::walker_test::{attribute, request, span};
-use super::{Config, Encoding, Tenant};
-use crate::delta::SPAN_WEIGHT;
-use crate::rules::{Rename, SpanFilter, SpanProcessing};
+use super::counting::{attribute, request, span};
+use super::oracle::{NOW, TestWalker};
+use crate::walker::{Config, Encoding, Tenant};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
     let text = |(key, value): &(&str, &str)| attribute(key, Value::StringValue((*value).into()));

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashTable;
+use tributary_model::{Delta, SPAN_WEIGHT};
 
-use crate::delta::{Delta, SPAN_WEIGHT};
 use crate::group_table::GroupIndex;
 
 #[derive(Clone, Debug)]
@@ -163,8 +163,9 @@ fn hash(slot: GroupIndex) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::Layout;
+
     use super::*;
-    use crate::layout::Layout;
 
     fn of(cells: &Cells, slot: u32) -> (u64, u128, Vec<u64>) {
         let mut delta = Delta { buckets: vec![0; cells.buckets], ..Delta::default() };

@@ -1,42 +1,7 @@
-//! Span processing: the steps that rename spans or drop them. A walker applies them when it first meets a group, and caches the result.
-//!
-//! The order is: names by convention, the first renaming that matches, and then the filters, which see the new name.
+//! Applies a tenant's span processing to a group: names by convention, renamings and filters.
 
-use std::collections::BTreeMap;
-
-use regex::{Regex, RegexBuilder};
-use serde::{Deserialize, Serialize};
-
-use crate::group::{Group, SpanKind};
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpanProcessing {
-    /// Whether the spans of HTTP, RPC and database calls get the names that OpenTelemetry's conventions give them.
-    pub name_by_conventions: bool,
-    pub rename: Vec<Rename>,
-    pub leave_out: Vec<SpanFilter>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Rename {
-    /// A regular expression for the whole name.
-    pub from: String,
-    /// The new name, in which `${1}` or `${name}` stands for a group of the expression.
-    pub to: String,
-}
-
-/// Regular expressions, all of which have to match a span. An attribute that is absent counts as empty text.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct SpanFilter {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub service: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub span_name: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub attributes: BTreeMap<String, String>,
-}
+use regex::Regex;
+use tributary_model::{Group, SpanFilter, SpanKind, SpanProcessing};
 
 /// The attributes from which conventional names are made.
 const CONVENTIONS: [&str; 8] = [
@@ -49,24 +14,6 @@ const CONVENTIONS: [&str; 8] = [
     "db.operation.name",
     "db.collection.name",
 ];
-/// The most memory that one compiled expression may take, in bytes.
-const MAX_REGEX_BYTES: usize = 1 << 20;
-
-impl SpanProcessing {
-    /// Compiles a regular expression so that it has to match a whole text, as in PromQL.
-    pub fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-        let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build();
-        // Inside the brackets, `a)|(b` would be valid.
-        build(pattern).and_then(|_| build(&format!("^(?s:{pattern})$")))
-    }
-
-    /// The attributes that span processing reads. They may repeat.
-    pub(crate) fn attributes(&self) -> impl Iterator<Item = &str> {
-        let of_filters = self.leave_out.iter().flat_map(|filter| filter.attributes.keys());
-        let of_conventions = CONVENTIONS.into_iter().filter(|_| self.name_by_conventions);
-        of_conventions.chain(of_filters.map(String::as_str))
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct CompiledProcessing {
@@ -155,4 +102,11 @@ fn conventional_name(group: &Group) -> Option<String> {
     };
     // Calls of RPCs and databases may run over HTTP.
     rpc().or_else(database).or_else(http)
+}
+
+/// The attributes that span processing reads. They may repeat.
+pub(crate) fn attributes(rules: &SpanProcessing) -> impl Iterator<Item = &str> {
+    let of_filters = rules.leave_out.iter().flat_map(|filter| filter.attributes.keys());
+    let of_conventions = CONVENTIONS.into_iter().filter(|_| rules.name_by_conventions);
+    of_conventions.chain(of_filters.map(String::as_str))
 }

@@ -16,10 +16,10 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message;
+use tributary_model::Labels;
 
-use super::oracle_test::{NOW, SECOND, TestWalker, expected};
-use super::*;
-use crate::labels::Labels;
+use super::oracle::{NOW, SECOND, TestWalker, expected};
+use crate::walker::*;
 use crate::wire::{Cursor, FIXED64, Key, LENGTH, VARINT};
 
 /// The fields of a message that are taken apart.
@@ -43,10 +43,10 @@ const RESOURCE_SPANS: Schema =
     Schema { messages: &[(1, &RESOURCE, false), (2, &SCOPE_SPANS, true)], scalars: &[(3, LENGTH)] };
 const REQUEST: Schema = Schema { messages: &[(1, &RESOURCE_SPANS, true)], scalars: &[] };
 
-pub(super) struct Dice(pub(super) u64);
+pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    pub(super) fn roll(&mut self, sides: u64) -> u64 {
+    pub(crate) fn roll(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -54,7 +54,7 @@ impl Dice {
         (z ^ z >> 31) % sides
     }
 
-    pub(super) fn one_in(&mut self, sides: u64) -> bool {
+    pub(crate) fn one_in(&mut self, sides: u64) -> bool {
         self.roll(sides) == 0
     }
 }
@@ -260,7 +260,7 @@ fn spans() -> impl Strategy<Value = Span> {
     )
 }
 
-pub(super) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
+pub(crate) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
     let scope = vec(spans(), 0..5).prop_map(|spans| ScopeSpans {
         spans,
         schema_url: "s".into(),
@@ -276,7 +276,7 @@ pub(super) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
     vec(of_resource, 0..4).prop_map(|resource_spans| ExportTraceServiceRequest { resource_spans })
 }
 
-pub(super) fn config() -> Config {
+pub(crate) fn config() -> Config {
     let dimensions = ["http.method", "http.route", "http.status", "zone", "service.name"];
     Config {
         dimensions: dimensions.map(str::to_owned).to_vec(),
@@ -287,7 +287,7 @@ pub(super) fn config() -> Config {
 
 thread_local! {
     /// A walker whose caches are kept across all test cases.
-    pub(super) static WARM: RefCell<TestWalker> = RefCell::new(TestWalker::new(&config()));
+    pub(crate) static WARM: RefCell<TestWalker> = RefCell::new(TestWalker::new(&config()));
 }
 
 /// Encodes the same message with the fields in descending order, as the OpenTelemetry Collector does.

@@ -29,6 +29,7 @@ mod json;
 mod known;
 mod padded;
 mod pending;
+mod processing;
 mod resources;
 mod signature;
 mod slow_path;
@@ -37,27 +38,19 @@ mod span;
 mod text_limit;
 mod walk;
 
-use crate::config::Config;
-use crate::exemplar::Exemplar;
-use crate::group_table::{Generation, GroupTable, PastGeneration};
-use crate::json::JsonError;
-use crate::layout::LayoutId;
-use crate::request_deltas::RequestDeltas;
-use crate::tenant::Tenant;
-use crate::wire::BrokenWire;
+pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
 use grouping::Grouping;
 use known::KnownGroups;
 use pending::PendingSpans;
 use resources::Resources;
+use tributary_model::{Encoding, Exemplar, LayoutId, Tenant};
 use walk::Walk;
 
-pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    Protobuf,
-    Json,
-}
+use crate::config::Config;
+use crate::group_table::{Generation, GroupTable, PastGeneration};
+use crate::json::JsonError;
+use crate::request_deltas::RequestDeltas;
+use crate::wire::BrokenWire;
 
 /// Why a request was rejected. None of its spans are counted, and sending it again does not help.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -222,12 +215,4 @@ impl WalkerCache {
 }
 
 #[cfg(test)]
-mod legal_encodings_test;
-#[cfg(test)]
-mod legal_json_test;
-#[cfg(test)]
-mod oracle_test;
-#[cfg(test)]
-mod rules_test;
-#[cfg(test)]
-mod walker_test;
+mod tests;

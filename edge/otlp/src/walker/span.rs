@@ -9,9 +9,10 @@
 //! slice that continues after it: short fields are read through a window of fixed size, and only at the end
 //! it is checked that no field went beyond the span.
 
+use tributary_model::SpanIds;
+
 use super::attribute_keys::AttributeKeys;
 use super::padded::{PaddedBytes, WINDOW_BYTES};
-use crate::exemplar::SpanIds;
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
 
 /// The fields of a span that are needed, still encoded.

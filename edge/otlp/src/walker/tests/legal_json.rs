@@ -14,9 +14,9 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use proptest::prelude::*;
 use prost::Message;
 
-use super::legal_encodings_test::{Dice, WARM, config, requests};
-use super::oracle_test::{TestWalker, expected};
-use super::*;
+use super::legal_encodings::{Dice, WARM, config, requests};
+use super::oracle::{TestWalker, expected};
+use crate::walker::*;
 
 /// The name of a known field, and its value as JSON.
 type Field = (&'static str, String);

@@ -7,11 +7,10 @@
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use prost::Message;
+use tributary_model::SpanIds;
 
-use super::Broken;
 use super::attribute_keys::AttributeKeys;
-use super::span;
-use crate::exemplar::SpanIds;
+use super::{Broken, span};
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 
 /// The maximum size of an attribute that is read and is not a plain text, in bytes. Decoded, it takes many

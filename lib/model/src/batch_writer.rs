@@ -3,19 +3,19 @@
 //! A batch can end between any two windows of a group, and between any two samples of a series. The next one then repeats the
 //! tenant, the layout and the labels. The cuts depend only on the content, so a replay of the journal finds the same ones.
 
+use std::collections::BTreeMap;
+
 use crate::codec::Writer;
-use crate::delta::Delta;
-use crate::layout::Layout;
-use crate::sample::Point;
 use crate::section::DELTA_SET_V2;
-use crate::tenant::Tenant;
-use crate::window::{WindowEnd, day_of};
+use crate::{
+    Delta, Layout, Point, RequestSamples, SampleRow, Tenant, WindowEnd, day_of, keep_first_values,
+};
 
 /// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes labels once for each day on which they
 /// have data, so they count once for each day here too.
 pub const BATCH_TARGET_BYTES: usize = 512 << 10;
 
-pub(super) struct BatchWriter<'a> {
+pub struct BatchWriter<'a> {
     batches: Vec<Vec<u8>>,
     /// The last of this many batches takes all that is left.
     max_batches: usize,
@@ -42,7 +42,7 @@ struct List {
 }
 
 impl<'a> BatchWriter<'a> {
-    pub(super) fn new(max_batches: usize) -> Self {
+    pub fn new(max_batches: usize) -> Self {
         let [tenants, layouts, groups, series, items] = Default::default();
         BatchWriter {
             batches: Vec::new(),
@@ -60,35 +60,47 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    pub(super) fn begin_tenant(&mut self, tenant: &'a Tenant) {
+    pub fn begin_tenant(&mut self, tenant: &'a Tenant) {
         self.end_tenant();
         self.tenant = Some(tenant);
     }
 
     /// Groups of this layout follow, or series if there is none.
-    pub(super) fn begin_layout(&mut self, layout: Option<&'a Layout>) {
+    pub fn begin_layout(&mut self, layout: Option<&'a Layout>) {
         self.end_layout();
         self.layout = layout;
     }
 
     /// The windows of this encoded group follow, or the samples of these encoded labels.
-    pub(super) fn begin_definition(&mut self, definition: &[u8]) {
+    pub fn begin_definition(&mut self, definition: &[u8]) {
         self.end_definition();
         self.definition.clear();
         self.definition.extend_from_slice(definition);
     }
 
-    pub(super) fn add_window(&mut self, end: WindowEnd, delta: &Delta) {
+    pub fn add_window(&mut self, end: WindowEnd, delta: &Delta) {
         self.add_item(end.0, |w| delta.encode(w));
         // A shard counts 8 bytes for each bucket of a group's windows, also for empty ones. This keeps that below half of its limit.
         self.bytes += delta.buckets.len().div_ceil(8);
     }
 
-    pub(super) fn add_sample(&mut self, (time_ms, value): Point) {
+    /// Writes the samples of the current tenant. The rows must be sorted by series, and within a series by arrival.
+    pub fn add_series(&mut self, samples: &[SampleRow<'_>]) {
+        self.begin_layout(None);
+        let mut points = Vec::new();
+        for rows in samples.chunk_by(|a, b| a.id == b.id) {
+            self.begin_definition(rows[0].labels);
+            points.extend(rows.iter().flat_map(|row| row.points));
+            keep_first_values(&mut points);
+            points.drain(..).for_each(|point| self.add_sample(point));
+        }
+    }
+
+    fn add_sample(&mut self, (time_ms, value): Point) {
         self.add_item(time_ms, |w| w.fixed(value.0.to_le_bytes()));
     }
 
-    pub(super) fn finish(mut self) -> Vec<Vec<u8>> {
+    pub fn finish(mut self) -> Vec<Vec<u8>> {
         self.end_batch();
         self.batches
     }
@@ -163,51 +175,17 @@ impl List {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{DeltaSet, GroupTable, Labels, RequestSamplesBuilder, WindowDeltas};
-
-    const DAY_MS: i64 = 86_400_000;
-
-    /// The batches of one series with a label of this length. They are checked to add up to the series.
-    fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>> {
-        let (tenant, value) = (Tenant::default(), "x".repeat(label_bytes));
-        let (mut request, mut expected) =
-            (RequestSamplesBuilder::new(&tenant), DeltaSet::default());
-        let points = Vec::from_iter(times.iter().map(|time| (*time, 1.0.into())));
-        request.add(&mut vec![("a", &value)], &points);
-        for time in times {
-            expected.tenant(&tenant).sample(
-                &tenant,
-                Labels::from_pairs([("a", &value)]),
-                *time,
-                1.0,
-            );
-        }
-        let (samples, groups) = ([request.finish()], GroupTable::new(1));
-        let mut by_shard =
-            WindowDeltas::default().batches(|_| true, &samples, 1, |_| max_batches, &groups);
-        let (batches, mut sum) = (by_shard.remove(&0).unwrap(), DeltaSet::default());
-        batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(batch).unwrap()));
-        assert!(sum == expected);
-        batches
-    }
-
-    #[test]
-    fn a_batch_ends_with_the_sample_that_reaches_the_target() {
-        // The labels take 6 bytes beside their value, and each of these samples takes 9.
-        let cut_after_one = BATCH_TARGET_BYTES - 6 - 9;
-        assert_eq!(batches(cut_after_one - 1, &[1, 2], usize::MAX).len(), 1);
-        assert_eq!(batches(cut_after_one, &[1, 2], usize::MAX).len(), 2);
-        assert_eq!(batches(cut_after_one, &[1], usize::MAX).len(), 1);
-        assert_eq!(batches(cut_after_one, &[1, 2, 3], 2).len(), 2);
-    }
-
-    #[test]
-    fn labels_count_once_for_each_day() {
-        let times = |step| Vec::from_iter((1..=360).map(|number| number * step));
-        assert_eq!(batches(64 << 10, &times(1), usize::MAX).len(), 1);
-        assert_eq!(batches(64 << 10, &times(DAY_MS), usize::MAX).len(), 360 / 8);
+impl RequestSamples {
+    /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without samples are absent.
+    pub fn batches(&self, shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
+        let mut rows = Vec::from_iter(self.rows());
+        rows.sort_by_key(|row| (row.id.shard(shards), row.id));
+        let write = |rows: &[SampleRow<'_>]| {
+            let mut writer = BatchWriter::new(usize::MAX);
+            writer.begin_tenant(self.tenant());
+            writer.add_series(rows);
+            (rows[0].id.shard(shards), writer.finish())
+        };
+        rows.chunk_by(|a, b| a.id.shard(shards) == b.id.shard(shards)).map(write).collect()
     }
 }

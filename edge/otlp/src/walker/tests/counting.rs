@@ -5,18 +5,17 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::Link;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
+use tributary_model::{SpanKind, StatusCode, WindowEnd};
 
-use super::oracle_test::{Folded, NOW, SECOND, TestWalker};
-use super::{Config, Encoding, MAX_CELLS, Tenant, WalkError};
-use crate::group::{SpanKind, StatusCode};
+use super::oracle::{Folded, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
-use crate::window::WindowEnd;
+use crate::walker::{Config, Encoding, MAX_CELLS, Tenant, WalkError};
 
-pub(super) fn attribute(key: &str, value: Value) -> KeyValue {
+pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
 }
 
-pub(super) fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
+pub(crate) fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
     Span {
         name: name.into(),
         kind: 2,
@@ -27,7 +26,7 @@ pub(super) fn span(name: &str, start_ns: u64, end_ns: u64) -> Span {
     }
 }
 
-pub(super) fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
+pub(crate) fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
     let resource = Resource {
         attributes: vec![attribute("service.name", Value::StringValue("shop".into()))],
         ..Default::default()
@@ -181,7 +180,7 @@ fn totals_stay_exact_beyond_the_limit_of_groups() {
     assert_eq!(total, (10, 50_000));
     let content = &read.content.tenants[&Tenant::default()];
     let groups = content.layouts.values().flat_map(|layout| layout.groups.values());
-    let overflow = |group: &&crate::GroupContent| {
+    let overflow = |group: &&tributary_model::GroupContent| {
         group.group.dimensions.get("otel.metric.overflow") == Some("true")
     };
     assert_eq!(groups.filter(overflow).count(), 1);

@@ -1,16 +1,15 @@
 //! Makes the group of a span from its decoded fields, by the dimensions and the span processing of the configuration.
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
+use tributary_model::{Group, Labels, SpanKind, StatusCode};
 
 use super::Broken;
 use super::attribute_keys::AttributeKeys;
 use super::resources::Resource;
 use super::text_limit::TextLimit;
 use crate::config::Config;
-use crate::group::{Group, SpanKind, StatusCode};
-use crate::labels::Labels;
-use crate::rules::CompiledProcessing;
 use crate::text::text;
+use crate::walker::processing::CompiledProcessing;
 
 #[derive(Debug)]
 pub(super) struct Grouping {
@@ -32,7 +31,7 @@ pub(super) struct DecodedGroup {
 impl Grouping {
     pub(super) fn new(config: &Config) -> Self {
         let mut attributes = config.dimensions.clone();
-        for name in config.rules.attributes() {
+        for name in super::processing::attributes(&config.rules) {
             if !attributes.iter().any(|known| known == name) {
                 attributes.push(name.to_owned());
             }

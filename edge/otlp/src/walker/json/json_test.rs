@@ -3,10 +3,10 @@
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message;
+use tributary_model::{Encoding, Group, SpanKind, StatusCode, Tenant};
 
-use super::super::oracle_test::{Folded, NOW, TestWalker};
-use crate::group::{Group, SpanKind, StatusCode};
-use crate::{Config, Encoding, Tenant, WalkError};
+use super::super::tests::oracle::{Folded, NOW, TestWalker};
+use crate::{Config, WalkError};
 
 fn config() -> Config {
     Config { dimensions: vec!["k".into(), "r".into()], ..Config::default() }

@@ -1,6 +1,6 @@
 //! The slowest span of each cell, with its ids.
 
-use crate::exemplar::{Exemplar, SpanIds};
+use tributary_model::{Exemplar, SpanIds};
 
 /// The slowest span by cell index. Empty if exemplars are switched off.
 #[derive(Debug)]

@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use prost::Message;
+use tributary_model::codec::Writer;
+use tributary_model::{GroupId, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd};
 
 use super::admission::{AcceptedTimes, Admission};
 use super::grouping::{DecodedGroup, Grouping};
@@ -17,14 +19,9 @@ use super::slow_path::SpanView;
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
 use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, WalkerCache, slow_path};
-use crate::codec::Writer;
 use crate::config::Config;
-use crate::exemplar::SpanIds;
-use crate::group::{GroupId, SpanKind, StatusCode};
 use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable};
 use crate::request_deltas::RequestDeltas;
-use crate::tenant::Tenant;
-use crate::window::WindowEnd;
 use crate::wire::{each_message, each_message_range};
 
 /// Marks the number of a signature that is made from an encoded group instead of a span's fields.

@@ -11,10 +11,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::codec::{DecodeError, Reader, Writer};
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{LayoutId, WindowEnd};
+
 use crate::group_table::{Generation, GroupIndex, GroupNumber};
-use crate::layout::LayoutId;
-use crate::window::WindowEnd;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestDeltas {
@@ -237,8 +237,9 @@ impl RequestDeltas {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn deltas(spans: &[(u32, i64, u16, u64)]) -> RequestDeltas {
         let mut deltas = RequestDeltas::new(LayoutId(7));

@@ -5,49 +5,46 @@ use std::sync::Arc;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
 
-use super::*;
-use crate::delta::Delta;
-use crate::delta_set::{DeltaSet, GroupContent};
-use crate::group::{Group, SpanKind, StatusCode};
-use crate::labels::Labels;
 use crate::text::text;
+use crate::walker::*;
 use crate::window_deltas::WindowDeltas;
 
-pub(super) const SECOND: u64 = 1_000_000_000;
-pub(super) const NOW: u64 = 1_700_000_003 * SECOND;
+pub(crate) const SECOND: u64 = 1_000_000_000;
+pub(crate) const NOW: u64 = 1_700_000_003 * SECOND;
 
 /// The result of a walker, with its deltas as a [`DeltaSet`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Folded {
-    pub(super) content: DeltaSet,
-    pub(super) accepted: u64,
-    pub(super) late: u64,
-    pub(super) future: u64,
-    pub(super) shortened: u64,
-    pub(super) clamped: u64,
-    pub(super) overflowed: u64,
+pub(crate) struct Folded {
+    pub(crate) content: DeltaSet,
+    pub(crate) accepted: u64,
+    pub(crate) late: u64,
+    pub(crate) future: u64,
+    pub(crate) shortened: u64,
+    pub(crate) clamped: u64,
+    pub(crate) overflowed: u64,
 }
 
 /// A walker with its group table.
-pub(super) struct TestWalker {
-    pub(super) walker: Walker,
+pub(crate) struct TestWalker {
+    pub(crate) walker: Walker,
     config: Arc<Config>,
-    pub(super) groups: Arc<GroupTable>,
+    pub(crate) groups: Arc<GroupTable>,
 }
 
 impl TestWalker {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self::with_limit(config, 1 << 20)
     }
 
-    pub(super) fn with_limit(config: &Config, groups: usize) -> Self {
+    pub(crate) fn with_limit(config: &Config, groups: usize) -> Self {
         let config = Arc::new(config.clone());
         let groups = Arc::new(GroupTable::new(groups));
         TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 
-    pub(super) fn fold(
+    pub(crate) fn fold(
         &mut self,
         bytes: &[u8],
         encoding: Encoding,
@@ -64,7 +61,7 @@ impl TestWalker {
     }
 }
 
-pub(super) fn expected(
+pub(crate) fn expected(
     request: &ExportTraceServiceRequest,
     tenant: &Tenant,
     config: &Config,

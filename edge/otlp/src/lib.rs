@@ -1,0 +1,31 @@
+//! Turns OTLP trace requests into span metrics that can be added up. No IO, no clock.
+//!
+//! ```text
+//! OTLP bytes ─Walker─▶ RequestDeltas ─merge─▶ WindowDeltas ─flush─▶ one encoded DeltaSet for each shard
+//!                │                                │
+//!                └────────── GroupTable ──────────┘
+//! ```
+//!
+//! - [`Walker`] reads a request and assigns each span to a group and a window, by the span's own attributes
+//!   and end time.
+//! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the [`GroupIndex`] of an edge's
+//!   [`GroupTable`].
+
+mod config;
+mod group_table;
+mod json;
+mod request_deltas;
+mod text;
+mod walker;
+mod window_deltas;
+pub mod wire;
+
+pub use config::{Config, ConfigVersion};
+pub use group_table::{
+    Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
+    TenantLimits,
+};
+pub use json::{FieldName, JsonError, json_text};
+pub use request_deltas::{Cell, RequestDeltas};
+pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
+pub use window_deltas::{Totals, WindowDeltas};

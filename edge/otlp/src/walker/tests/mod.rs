@@ -1,0 +1,7 @@
+//! Tests of the walker as a whole, against an oracle that decodes with `prost`.
+
+mod counting;
+mod legal_encodings;
+mod legal_json;
+pub(super) mod oracle;
+mod processing;

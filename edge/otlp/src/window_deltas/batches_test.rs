@@ -1,0 +1,77 @@
+//! Tests of the batches that a flush writes.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use tributary_model::codec::{Reader, Writer};
+use tributary_model::{
+    BATCH_TARGET_BYTES, DeltaSet, Labels, RequestSamples, RequestSamplesBuilder, Tenant,
+};
+
+use crate::{GroupTable, WindowDeltas};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The batches of one series with a label of this length. They are checked to add up to the series.
+fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>> {
+    let (tenant, value) = (Tenant::default(), "x".repeat(label_bytes));
+    let (mut request, mut expected) = (RequestSamplesBuilder::new(&tenant), DeltaSet::default());
+    let points = Vec::from_iter(times.iter().map(|time| (*time, 1.0.into())));
+    request.add(&mut vec![("a", &value)], &points);
+    for time in times {
+        expected.tenant(&tenant).sample(&tenant, Labels::from_pairs([("a", &value)]), *time, 1.0);
+    }
+    let (samples, groups) = ([request.finish()], GroupTable::new(1));
+    let mut by_shard =
+        WindowDeltas::default().batches(|_| true, &samples, 1, |_| max_batches, &groups);
+    let (batches, mut sum) = (by_shard.remove(&0).unwrap(), DeltaSet::default());
+    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(batch).unwrap()));
+    assert!(sum == expected);
+    batches
+}
+
+#[test]
+fn a_batch_ends_with_the_sample_that_reaches_the_target() {
+    // The labels take 6 bytes beside their value, and each of these samples takes 9.
+    let cut_after_one = BATCH_TARGET_BYTES - 6 - 9;
+    assert_eq!(batches(cut_after_one - 1, &[1, 2], usize::MAX).len(), 1);
+    assert_eq!(batches(cut_after_one, &[1, 2], usize::MAX).len(), 2);
+    assert_eq!(batches(cut_after_one, &[1], usize::MAX).len(), 1);
+    assert_eq!(batches(cut_after_one, &[1, 2, 3], 2).len(), 2);
+}
+
+#[test]
+fn labels_count_once_for_each_day() {
+    let times = |step| Vec::from_iter((1..=360).map(|number| number * step));
+    assert_eq!(batches(64 << 10, &times(1), usize::MAX).len(), 1);
+    assert_eq!(batches(64 << 10, &times(DAY_MS), usize::MAX).len(), 360 / 8);
+}
+
+proptest! {
+    #[test]
+    fn requests_give_the_batches_that_a_set_gives_after_the_journal_too(
+        requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
+    ) {
+        let (mut expected, mut all) = (DeltaSet::default(), Vec::new());
+        for (tenant, series) in &requests {
+            let tenant = Tenant::new(tenant).expect("valid");
+            let mut builder = RequestSamplesBuilder::new(&tenant);
+            for (labels, points) in series {
+                for (time_ms, value) in points {
+                    expected.tenant(&tenant).sample(&tenant, Labels::from_pairs(labels.clone()), *time_ms, f64::from(*value));
+                }
+                let points = Vec::from_iter(points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())));
+                builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
+            }
+            let (samples, mut w) = (builder.finish(), Writer::new());
+            samples.encode(&mut w);
+            let decoded = RequestSamples::decode(&mut Reader::new(&w.into_bytes()));
+            prop_assert_eq!(decoded.as_ref(), Ok(&samples));
+            all.push(samples);
+        }
+        let expected: std::collections::BTreeMap<_, _> = expected.by_shard(3).into_iter().map(|(shard, part)| (shard, vec![part.encode()])).collect();
+        if let [only] = &all[..] {
+            prop_assert_eq!(&only.batches(3), &expected);
+        }
+        prop_assert_eq!(WindowDeltas::default().batches(|_| true, &all, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
+    }
+}
