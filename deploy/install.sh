@@ -373,8 +373,8 @@ go_back() { activate "$(readlink $opt/good)" $etc/last-good; }
 acquire_lock() {
     if runs_steadily; then
         # The timer comes again, and may find another release then.
-        patience=${is_automatic:+2min}
-        ask --wait "${patience:-30min}" acquire-lock "$release" || die "this node did not get the upgrade lock, and runs as before. --now restarts it without the lock"
+        patience=${is_automatic:+2m}
+        ask --wait "${patience:-30m}" acquire-lock "$release" || die "this node did not get the upgrade lock, and runs as before. --now restarts it without the lock"
     elif ! refusal=$(ask acquire-lock "$release" 2>&1); then
         case $refusal in *"is not tried again"*) die "${refusal#tributary: }" ;; esac
         return 0
@@ -403,7 +403,7 @@ confirm() {
 }
 
 give_up() {
-    [ -z "$has_lock" ] || report --wait 1min report "$release" --failure "$problem" || true
+    [ -z "$has_lock" ] || report --wait 1m report "$release" --failure "$problem" || true
     die "release $release has failed, and $1. The reason: $problem"
 }
 

@@ -15,13 +15,11 @@
 
 mod admin;
 pub mod api;
-mod clock;
 pub mod config;
 pub mod core;
 pub mod ctl;
 pub mod demo;
 pub mod edge;
-mod escape;
 pub mod health;
 pub mod http;
 pub mod identity;
@@ -39,8 +37,6 @@ pub mod self_metrics;
 mod shard_reader;
 pub mod web;
 pub mod workers;
-
-pub use clock::SystemClock;
 
 use tributary_proto::link::Levels;
 

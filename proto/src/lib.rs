@@ -11,7 +11,7 @@
 //!
 //! Batch numbers (`seq`) are contiguous for each producer and shard. A batch that is answered with `Applied`
 //! or `Duplicate` is durable together with its watermark, so the edge may drop it. The payload is opaque
-//! here: `spanmetrics` defines its encoding.
+//! here: `tributary_model` defines its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
 //! [`Shards`] and [`OtherNodes`].
@@ -32,7 +32,7 @@ mod shutdown;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use clock::{Clock, DAY_MS};
+pub use clock::{Clock, DAY_MS, SystemClock};
 pub use histogram::{Distribution, Histogram};
 pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};
 pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};

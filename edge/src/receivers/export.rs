@@ -1,10 +1,8 @@
 //! Handles OTLP export requests after their bodies have been received, for gRPC and HTTP alike.
 
-use std::time::Duration;
-
 use http::HeaderMap;
 use tributary_access::{KeyPolicy, Permission, Scope};
-use tributary_model::{Encoding, Tenant};
+use tributary_model::{Duration, Encoding, Tenant};
 use tributary_proto::off_runtime_if_large;
 
 use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
@@ -149,9 +147,9 @@ impl ExportHandler {
         let TraceAnswer { late, future, .. } = *answer;
         let config = &self.handle.config;
         let late_text =
-            || format!("{late} ended more than {} ago", duration_text(config.max_span_age));
+            || format!("{late} ended more than {} ago", Duration::from(config.max_span_age));
         let future_text =
-            || format!("{future} end more than {} from now", duration_text(config.max_span_ahead));
+            || format!("{future} end more than {} from now", Duration::from(config.max_span_ahead));
         let reason = match (late, future) {
             (0, 0) => return None,
             (_, 0) => late_text(),
@@ -174,14 +172,4 @@ fn unpacker(
         return Err(RejectReason::TooLarge { limit_bytes });
     }
     Unpacker::new(coding, limit_bytes, declared_len, budget)
-}
-
-/// A duration in its largest whole unit: `30 d`, `10 min`.
-fn duration_text(limit: Duration) -> String {
-    let seconds = limit.as_secs();
-    let units = [(86_400, "d"), (3_600, "h"), (60, "min")];
-    let whole =
-        units.into_iter().find(|(unit, _)| seconds >= *unit && seconds.is_multiple_of(*unit));
-    let (unit, name) = whole.unwrap_or((1, "s"));
-    format!("{} {name}", seconds / unit)
 }

@@ -27,6 +27,7 @@ mod sample;
 mod section;
 mod span_processing;
 mod tenant;
+mod text;
 mod window;
 
 pub use batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
@@ -48,4 +49,7 @@ pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
 pub use section::{Deltas, Section, sections};
 pub use span_processing::{Rename, SpanFilter, SpanProcessing};
 pub use tenant::{InvalidTenant, Tenant};
+pub use text::duration::{Duration, InvalidDuration};
+pub use text::escape::{escape_help, escape_value};
+pub use text::rfc3339;
 pub use window::{WindowEnd, day_of};

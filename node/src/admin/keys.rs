@@ -3,12 +3,11 @@
 use tonic::Status;
 use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope, new_secret};
 use tributary_model::Tenant;
-use tributary_proto::Clock;
 use tributary_proto::admin::{CreateKeyRequest, KeyInfo, RegistryChanged};
+use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{Cluster, MetadataCommand};
 
 use super::changes::{change, change_registry};
-use crate::clock::SystemClock;
 
 /// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
 const OPERATOR: &str = "operator";

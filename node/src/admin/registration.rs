@@ -10,20 +10,19 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 use tributary_access::Fingerprint;
 use tributary_link::pki::{PeerName, PublicKey};
-use tributary_proto::Clock;
 use tributary_proto::admin::registration_server::Registration;
 use tributary_proto::admin::{
     AcquireLockRequest, FindArchiveRequest, JoinRequest, KeyProof, NodeCredentials,
     RecoverKeyRequest, RegistryChanged, RenewRequest, ReportReleaseRequest, RolloutAnswer,
     ServedArchive,
 };
+use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{Applicant, ChangeError, Cluster, MetadataCommand};
 
 use super::archive::{Archive, NO_ARCHIVE};
 use super::changes::{change, refusal};
 use super::keys::put_operator_key;
 use super::rollout;
-use crate::clock::SystemClock;
 use crate::identity::{NodeIdentity, issue_credentials};
 
 /// A name leaves room for the suffix that makes it unique.

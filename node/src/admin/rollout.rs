@@ -2,17 +2,16 @@
 
 use tonic::Status;
 use tracing::{info, warn};
-use tributary_proto::Clock;
 use tributary_proto::admin::{
     NodeRelease, ReportReleaseRequest, RolloutAnswer, RolloutStatus, StatusAnswer,
 };
+use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{
     ChangeError, Cluster, LockRefusal, MetadataCommand, RolloutChange, archive_of,
 };
 
 use super::changes::{change, refusal};
 use super::cluster_json::is_healthy;
-use crate::clock::SystemClock;
 
 const MAX_RELEASE_BYTES: usize = 64;
 /// A longer reason for a failure is truncated to this many characters.

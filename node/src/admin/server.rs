@@ -7,10 +7,10 @@ use axum::Router;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
-use tributary_proto::Clock;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::registration_server::RegistrationServer;
 use tributary_proto::admin::*;
+use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{Cluster, EdgeReports, MetadataCommand, RolloutChange};
 use tributary_rules::{FileChange, Rules};
 
@@ -21,7 +21,6 @@ use super::registration::RegistrationService;
 use super::tenants::TenantAdmin;
 use super::{keys, rollout, rules, tokens};
 use crate::api::Api;
-use crate::clock::SystemClock;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
 

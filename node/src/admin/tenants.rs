@@ -7,13 +7,12 @@ use tonic::Status;
 use tributary_access::{Key, RegistryChange, Role};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::admin::{ApplyTenantRequest, RegistryChanged, TenantStatus, TenantUse};
-use tributary_proto::{Clock, DAY_MS};
+use tributary_proto::{Clock, DAY_MS, SystemClock};
 use tributary_raft::{Cluster, MetadataCommand};
 use tributary_rules::Rules;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use super::changes::{change, change_registry};
-use crate::clock::SystemClock;
 use crate::config::{Config, TenantFile};
 
 pub(crate) struct TenantAdmin(pub(crate) Cluster);

@@ -12,6 +12,7 @@ use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Serialize;
+use tributary_model::rfc3339;
 use tributary_proto::ShardId;
 use tributary_store::export::{ExportError, Manifest, Part};
 use tributary_store::{Progress, View};
@@ -22,7 +23,6 @@ use super::error::{ApiError, ApiErrorKind};
 use super::origin::reject_cross_origin;
 use super::params::Parameters;
 use super::state::Api;
-use crate::http::rfc3339;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

@@ -16,14 +16,13 @@ use tributary_model::{DeltaSet, Labels, Naming, Tenant};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown,
+    Shutdown, SystemClock,
 };
 use tributary_query::Engine;
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_store::Scrubber;
 
 use super::{Api, Options, Storage, router};
-use crate::SystemClock;
 use crate::probe::Target;
 use crate::probe::testing::{Rig, closed_port, get, send_request};
 use crate::self_metrics::Registry;
@@ -138,7 +137,7 @@ async fn instant_and_range_queries_answer_in_prometheus_json() {
         {"metric": {}, "value": [seconds, "7"]}
     ]});
     assert_eq!(instant, vector);
-    let stamp = crate::http::rfc3339::format(ms);
+    let stamp = tributary_model::rfc3339::format(ms);
     let range = format!(
         "/api/v1/query_range?query=sold%7Bshop=%22a%22%7D&start={stamp}&end={}&step=10s",
         seconds + 10
@@ -224,7 +223,7 @@ async fn status_tells_the_settings() {
     let flags = world.data("/api/v1/status/flags").await;
     assert_eq!(flags["query.lookback-delta"], "300s");
     let started = world.data("/api/v1/status/runtimeinfo").await["startTime"].take();
-    let started = crate::http::rfc3339::parse(started.as_str().unwrap()).unwrap();
+    let started = tributary_model::rfc3339::parse(started.as_str().unwrap()).unwrap();
     assert!((world.now_ms..world.now_ms + 60_000).contains(&started));
     assert_eq!(world.data("/api/v1/status/config").await, json!({ "yaml": "" }));
 }

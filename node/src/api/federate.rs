@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use tributary_model::Labels;
+use tributary_model::{Labels, escape_value};
 use tributary_query::Sample;
 use tributary_query::json::Float;
 
@@ -13,7 +13,6 @@ use super::discover::selectors;
 use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
-use crate::escape::escape_value;
 
 pub(super) async fn federate(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let selectors = selectors(&parameters)?;

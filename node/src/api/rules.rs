@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde_json::{Value, json};
-use tributary_model::Labels;
+use tributary_model::{Labels, rfc3339};
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
 use tributary_store::Matcher;
 use xxhash_rust::xxh3::xxh3_128;
@@ -14,7 +14,6 @@ use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
-use crate::http::rfc3339;
 
 /// What Go writes for a time that was never set.
 const NEVER: &str = "0001-01-01T00:00:00Z";

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use serde_json::json;
+use tributary_model::{Duration, rfc3339};
 use tributary_rules::format_duration;
 use tributary_rules::slo::{self, Budget, Latency, PERIOD_MS};
 
@@ -11,8 +12,6 @@ use super::envelope::success;
 use super::error::{ApiError, ApiErrorKind};
 use super::params::Parameters;
 use super::tenant_api::TenantApi;
-use crate::config::Duration;
-use crate::http::rfc3339;
 
 pub(super) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let to_ms = parameters.time("time")?.unwrap_or_else(|| api.now_ms()).clamp(0, api.now_ms());

@@ -5,13 +5,12 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
-use tributary_model::Naming;
+use tributary_model::{Naming, rfc3339};
 
 use super::envelope::success;
 use super::error::ApiError;
 use super::options::WebUiSettings;
 use super::state::Api;
-use crate::http::rfc3339;
 
 /// Clients use the version to find out which features of Prometheus the server has. The other fields are part of its
 /// format, and empty.

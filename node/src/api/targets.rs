@@ -7,14 +7,13 @@ use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::json;
-use tributary_model::Labels;
+use tributary_model::{Labels, rfc3339};
 use tributary_query::json::Metric;
 
 use super::envelope::success;
 use super::error::ApiError;
 use super::params::Parameters;
 use super::state::Api;
-use crate::http::rfc3339;
 use crate::probe::{Options, TargetState};
 
 #[derive(Serialize)]

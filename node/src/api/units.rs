@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use tributary_model::rfc3339;
 use tributary_query::source::TimeMs;
 use tributary_rules::parse_duration;
 
 use super::error::{ApiError, excerpt};
-use crate::http::rfc3339;
 
 /// Maximum distance of a time from 1970. It leaves room for sums in an `i64`.
 const MAX_MS: f64 = (i64::MAX / 1_000) as f64;

@@ -1,6 +1,7 @@
 //! The section `cluster`: the timers that all cores share.
 
-use super::Duration;
+use tributary_model::Duration;
+
 use super::checks::Checks;
 use super::yaml::section;
 

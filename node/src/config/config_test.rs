@@ -90,7 +90,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
 
 #[test]
 fn error_for_a_wrong_type_has_the_line_and_the_field() {
-    let duration = "a duration: a whole number and one of ns, us, ms, s, min, h, d, as in 10s";
+    let duration = "a duration, such as 500ms, 30s, 5m, 1h30m or 7d";
     for (text, error) in [
         (
             "edge:\n  histogram:\n    bounds: [1ms, 2ms,\n      3ms, 4]\n",
@@ -144,7 +144,7 @@ fn error_for_malformed_yaml_has_the_line() {
 fn error_for_an_invalid_value_says_what_is_accepted() {
     for (text, path, accepted) in [
         ("edge: { window: 7s }", "edge.window: 7s", "divides a day"),
-        ("edge: { window: 2min }", "edge.window: 2min", "from 1s to 1min"),
+        ("edge: { window: 2m }", "edge.window: 2m", "from 1s to 1m"),
         ("edge: { window: 0s }", "edge.window: 0s", "from 1s"),
         ("edge: { window: 1171875us }", "edge.window: 1171875us", "divides a day"),
         ("edge: { window: 30s, grace: 31s }", "edge.grace: 31s", "from 0s to 30s"),
@@ -170,12 +170,12 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
         ("edge: { external_labels: { le: c } }", "edge.external_labels.le: \"le\"", "not le"),
         ("edge: { external_labels: { __a: c } }", "edge.external_labels.__a: \"__a\"", "two _"),
         ("edge: { external_labels: { a: \"\" } }", "edge.external_labels.a: \"\"", "1 to 255"),
-        ("edge: { max_span_age: 1s }", "edge.max_span_age: 1s", "from 1min to 3660d"),
+        ("edge: { max_span_age: 1s }", "edge.max_span_age: 1s", "from 1m to 3660d"),
         ("edge: { max_span_ahead: 2d }", "edge.max_span_ahead: 2d", "to 1d"),
         ("edge: { dedup: { window: 2d } }", "edge.dedup.window: 2d", "to 1d"),
         ("edge: { dedup: { memory: 1 } }", "edge.dedup.memory: 1 ", "from 1MiB"),
         ("edge: { groups: { limit: 0 } }", "edge.groups.limit: 0", "from 1 to 1000000000"),
-        ("edge: { groups: { idle: 1s } }", "edge.groups.idle: 1s", "from 1min"),
+        ("edge: { groups: { idle: 1s } }", "edge.groups.idle: 1s", "from 1m"),
         ("edge: { journal: { limit: 1MiB } }", "edge.journal.limit: 1MiB", "from 16MiB"),
         ("edge: { memory: { soft: 1MiB } }", "edge.memory.soft: 1MiB", "from 64MiB"),
         (
@@ -242,7 +242,7 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
 fn all_invalid_values_are_reported_together() {
     assert_eq!(
         parse_error("edge:\n  window: 7s\n  histogram:\n    bounds: [4ms,\n      2ms]\n"),
-        "\n  line 2: edge.window: 7s is not accepted; give a duration from 1s to 1min that divides a \
+        "\n  line 2: edge.window: 7s is not accepted; give a duration from 1s to 1m that divides a \
          day, such as 5s, 10s or 30s\
          \n  line 5: edge.histogram.bounds[1]: 2ms is not accepted; give more than 4ms: bounds ascend"
     );

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_model::Layout;
+use tributary_model::{Duration, Layout};
 use tributary_query::source::MAX_HOLD_MS;
 
+use super::Size;
 use super::checks::Checks;
 use super::yaml::section;
-use super::{Duration, Size};
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
@@ -22,7 +22,7 @@ section! {
         /// Width of the windows in which spans are counted, by the time at which they ended. It divides a day.
         pub window: Duration = Duration::seconds(10),
         /// How long after its end a window is sent to the core. Spans that come later still count in it. `window` and
-        /// `grace` together are at most 1min, since queries wait no longer for complete data.
+        /// `grace` together are at most 1m, since queries wait no longer for complete data.
         pub grace: Duration = Duration::seconds(2),
         /// The shape of the latency histogram.
         pub histogram: Histogram = Histogram::default(),
@@ -56,7 +56,7 @@ section! {
         pub bounds: Vec<Duration> = [
             2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1_000, 1_400, 2_000, 5_000, 10_000, 15_000,
         ].map(Duration::ms).to_vec(),
-        /// Number of buckets for each power of two from 1us to 36min, instead of `bounds`. With 8, quantiles are accurate
+        /// Number of buckets for each power of two from 1us to 36m, instead of `bounds`. With 8, quantiles are accurate
         /// to 9 % at every latency. 0: use `bounds`.
         pub buckets_per_doubling: u64 = 0,
     }

@@ -15,7 +15,6 @@
 
 mod checks;
 mod cluster;
-mod duration;
 mod edge;
 mod error;
 mod lines;
@@ -41,7 +40,6 @@ use std::path::Path;
 use checks::Checks;
 pub use checks::InvalidValue;
 pub use cluster::Cluster;
-pub use duration::Duration;
 pub use edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use error::Error;
 pub use link::{CongestionControl, Link};
@@ -57,6 +55,7 @@ pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
 pub(crate) use tenant::TenantFile;
+use tributary_model::Duration;
 pub use web_ui::WebUi;
 use yaml::{YamlWriter, choice, section};
 

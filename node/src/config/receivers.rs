@@ -1,10 +1,11 @@
 //! The section `receivers`: limits and timeouts of the OTLP ports.
 
 use tributary_edge::receivers::MIN_FLOW_CONTROL_BYTES;
+use tributary_model::Duration;
 
+use super::Size;
 use super::checks::Checks;
 use super::yaml::section;
-use super::{Duration, Size};
 
 section! {
     /// Limits and timeouts of the OTLP ports.

@@ -1,8 +1,8 @@
 //! The section `store.retention`, and the same in the file of a tenant: how long data is retained, by resolution.
 
 use serde::{Deserialize, Serialize};
+use tributary_model::Duration;
 
-use super::Duration;
 use super::checks::Checks;
 use super::yaml::section;
 

@@ -4,9 +4,10 @@
 //! the file of one core cannot expire the data of all.
 
 use tributary_access::TenantRegistry;
+use tributary_model::Duration;
 use tributary_raft::Settings;
 
-use super::{Config, Duration, InvalidValue, Retention};
+use super::{Config, InvalidValue, Retention};
 
 const RETENTION: &str = "store.retention";
 const TIERS: [&str; 4] = ["raw", "minutes", "hours", "exemplars"];

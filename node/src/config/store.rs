@@ -1,6 +1,7 @@
 //! The section `store`: memory, log size and retention of the shards.
 
-use super::Duration;
+use tributary_model::Duration;
+
 use super::checks::Checks;
 use super::retention::Retention;
 use super::size::Size;

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
-use tributary_model::{Rename, SpanFilter, SpanProcessing, Tenant};
+use tributary_model::{Duration, Rename, SpanFilter, SpanProcessing, Tenant};
 
 use super::checks::{Checks, InvalidValue};
 use super::edge::check_dimensions;
 use super::yaml::quoted;
-use super::{Duration, Error, Histogram, Retention, TenantRetention, parse_checked};
+use super::{Error, Histogram, Retention, TenantRetention, parse_checked};
 
 /// The most renamings of a tenant, and the most filters.
 const MAX_RULES: usize = 100;

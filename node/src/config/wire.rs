@@ -321,7 +321,7 @@ receivers:
         let (shop, mut tenant_registry) =
             (Tenant::new("shop").expect("valid"), TenantRegistry::first());
         let own = TenantRetention {
-            minutes: Some(crate::config::Duration::days(40)),
+            minutes: Some(tributary_model::Duration::days(40)),
             ..TenantRetention::default()
         };
         tenant_registry.tenants.entry(shop.clone()).or_default().retention = own.into();

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use super::{Duration, Size};
+use tributary_model::Duration;
+
+use super::Size;
 
 /// Writes YAML, with the indentation of the current section.
 #[derive(Default)]
@@ -170,4 +172,5 @@ impl ToYaml for &str {
     }
 }
 
-pub(crate) use {choice, section};
+pub(crate) use choice;
+pub(crate) use section;

@@ -6,14 +6,13 @@ use anyhow::{Context, Result, bail};
 use tracing::{error, info, warn};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkServer, ProtocolErrors};
-use tributary_proto::EdgeId;
+use tributary_proto::{EdgeId, SystemClock};
 use tributary_raft::{
     CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MetadataCommand, RaftNode,
 };
 
 use super::running::Core;
 use crate::LEVELS;
-use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::identity::NodeIdentity;
 use crate::process::ports::{Ports, with_port};

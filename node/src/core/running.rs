@@ -9,6 +9,7 @@ use tracing::{error, info, warn};
 use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
+use tributary_proto::SystemClock;
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
     Cluster, CoreOptions, LinkedCore, MetadataCommand, RaftNode, ReplicatedStore, ShardReads,
@@ -16,7 +17,6 @@ use tributary_raft::{
 use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::admin::{new_key, put_operator_key};
-use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use crate::process::ports::Ports;

@@ -4,11 +4,11 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 use tonic::Request;
+use tributary_model::rfc3339;
 use tributary_proto::admin::ExplainRequest;
 
 use super::client::{Output, print_json};
 use super::rules::{TenantArgs, time_ms};
-use crate::http::rfc3339;
 
 #[derive(Args)]
 pub struct ExplainArgs {

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::Fingerprint;
+use tributary_model::Duration;
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{
     CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
@@ -14,7 +15,6 @@ use tributary_proto::admin::{
 use super::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
 use super::table::{after, age, expiry, table};
 use crate::admin::new_key;
-use crate::config::Duration;
 use crate::identity::{IdentityRecord, OPERATOR_KEY_FILE, read_secret};
 
 /// Every edge has the hashes of the keys, from which a short key could be guessed.

@@ -7,18 +7,17 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tributary_proto::Clock;
+use tributary_model::rfc3339;
 use tributary_proto::admin::{
     ApplyRulesRequest, BackfillRequest, BackfillStatus, DeleteRulesRequest, GetRuleFileRequest,
     ListRulesAnswer, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
 };
+use tributary_proto::{Clock, SystemClock};
 use tributary_rules::{format_duration, parse_duration};
 
 use super::client::{AdminArgs, Denied, Output, print_json};
 use super::rule_checks::{check, test};
 use super::table::{age, table};
-use crate::clock::SystemClock;
-use crate::http::rfc3339;
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 

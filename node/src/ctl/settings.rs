@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use clap::Subcommand;
+use tributary_model::Duration;
 use tributary_proto::admin::ChangeSettingRequest;
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::table;
-use crate::config::Duration;
 
 #[derive(Subcommand)]
 pub enum SettingsCommand {

@@ -1,9 +1,7 @@
 //! Text for people: tables, ages and sizes.
 
-use tributary_proto::Clock;
-
-use crate::clock::SystemClock;
-use crate::config::Duration;
+use tributary_model::Duration;
+use tributary_proto::{Clock, SystemClock};
 
 pub(super) fn age(at_ms: Option<i64>) -> String {
     at_ms.map_or("never".into(), |at_ms| {

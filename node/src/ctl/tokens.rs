@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
+use tributary_model::Duration;
 use tributary_proto::admin::{
     CreateTokenRequest, GetCaRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
     TokenInfo,
@@ -15,7 +16,6 @@ use tributary_proto::admin::{
 use super::client::{AdminArgs, Output, print_json, write_secret};
 use super::table::{after, expiry, table};
 use crate::admin::archive::SCRIPT_PATH;
-use crate::config::Duration;
 use crate::identity::{JoinToken, Role};
 
 #[derive(Args)]

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use tributary_model::rfc3339;
 
 use super::registry::Health;
-use crate::http::rfc3339;
 
 #[derive(Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tributary_model::rfc3339;
 
 use super::available;
 use super::registry::{ComponentHealth, ComponentStatus, Health};
-use crate::http::rfc3339;
 
 #[derive(Serialize)]
 pub(super) struct Report {

@@ -5,7 +5,6 @@ mod activity;
 mod escape_request;
 mod guard;
 mod read_body;
-pub mod rfc3339;
 mod serve;
 mod timed_body;
 mod write_timeout;

@@ -12,14 +12,13 @@ use tracing::{info, warn};
 use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
-use tributary_proto::Clock;
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{JoinRequest, NodeCredentials};
+use tributary_proto::{Clock, SystemClock};
 
 use super::record::IdentityRecord;
 use super::token::JoinToken;
 use crate::admin::connect;
-use crate::clock::SystemClock;
 
 const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
 /// How long a core may take. It gives up earlier on a change that finds no majority.

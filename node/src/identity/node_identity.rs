@@ -12,11 +12,10 @@ use tributary_link::pki::{
 use tributary_link::tcp::ServerCertificates;
 use tributary_link::{CongestionControl, Identity};
 use tributary_proto::admin::NodeCredentials;
-use tributary_proto::{Clock, Metric, MetricValue};
+use tributary_proto::{Clock, Metric, MetricValue, SystemClock};
 
 use super::join::{Joining, Role};
 use super::record::{CA_FILE, IdentityRecord};
-use crate::clock::SystemClock;
 use crate::config::{self, Config};
 use crate::health::ComponentHealth;
 

@@ -12,7 +12,7 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Layout, Tenant};
 use tributary_otlp::Config;
-use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
+use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_raft::{Cluster, ReplicatedStore};
@@ -20,8 +20,8 @@ use tributary_rules::Rules;
 use tributary_store::StoreHandle;
 
 use super::{Handle, Options, Prober, Target};
+use crate::http;
 use crate::self_metrics::Registry;
-use crate::{SystemClock, http};
 
 pub(crate) struct Rig {
     pub(crate) edge: EdgeHandle,

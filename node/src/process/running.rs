@@ -11,8 +11,8 @@ use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
 use tributary_link::tcp::TlsPolicy;
 use tributary_model::Tenant;
-use tributary_proto::Clock;
 use tributary_proto::admin::EdgeStatus;
+use tributary_proto::{Clock, SystemClock};
 
 use super::data_folder::DataFolder;
 use super::disk_space::DiskSpace;
@@ -20,7 +20,6 @@ use super::options::Options;
 use super::ports::{Ports, is_on_loopback, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};
 use super::stage::Stage;
-use crate::clock::SystemClock;
 use crate::config::ListenAddress;
 use crate::health::{self, Health};
 use crate::http::{Demands, Guard};

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use tributary_edge::GroupTotals;
-use tributary_model::{Labels, Layout, LayoutId, Naming, SPAN_WEIGHT};
+use tributary_model::{Labels, Layout, LayoutId, Naming, SPAN_WEIGHT, escape_value};
 use tributary_query::json::Float;
 
 use super::buckets::CumulativeBuckets;
 use super::format::Format;
-use crate::escape::escape_value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {

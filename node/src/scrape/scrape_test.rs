@@ -19,11 +19,11 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Encoding, Labels, Tenant};
 use tributary_otlp::Config;
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{BootId, Clock, EdgeId, Shutdown};
+use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
 use tributary_raft::ReplicatedStore;
 
 use super::{Edges, Options, Scrape, router};
-use crate::{SystemClock, http};
+use crate::http;
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";

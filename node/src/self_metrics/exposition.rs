@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use tributary_model::{escape_help, escape_value};
 use tributary_proto::Metric;
 use tributary_query::json::Float;
-
-use crate::escape::{escape_help, escape_value};
 
 /// Metrics are sorted by name, because the format requires all samples of a metric to be together.
 pub(super) fn text(metrics: &[Metric]) -> String {

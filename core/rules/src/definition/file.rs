@@ -211,7 +211,7 @@ groups:
         let expected = [
             r#"line 3, group "shop": there is no field intervall"#,
             r#"line 6, group "shop", rule 1 (a): expr: parse error"#,
-            r#"line 9, group "shop", rule 2 (Down): for: "5" is no duration"#,
+            r#"line 9, group "shop", rule 2 (Down): for: "5" is not a duration"#,
             r#"line 11, group "shop", rule 2 (Down): annotation summary"#,
             r#"line 12, group "shop": another group"#,
             r#"line 14, group "shop", rule 1 (b): only alerts"#,

@@ -3,12 +3,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::collector::logs::v1::{
-    ExportLogsServiceRequest, logs_service_client::LogsServiceClient,
-};
-use opentelemetry_proto::tonic::collector::metrics::v1::{
-    ExportMetricsServiceRequest, metrics_service_client::MetricsServiceClient,
-};
+use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use opentelemetry_proto::tonic::collector::logs::v1::logs_service_client::LogsServiceClient;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
+use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs};
 use opentelemetry_proto::tonic::metrics::v1::{
@@ -96,8 +94,8 @@ async fn partial_success_explains_which_spans_were_rejected() {
     assert_eq!(partial.rejected_spans, 3);
     assert_eq!(
         partial.error_message,
-        "spans rejected because of their end time: 2 ended more than 30 d ago, \
-         1 end more than 10 min from now"
+        "spans rejected because of their end time: 2 ended more than 30d ago, \
+         1 end more than 10m from now"
     );
     assert_eq!(rig.metrics().spans_accepted.get(), 1);
     rig.stop().await;

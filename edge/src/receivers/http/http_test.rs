@@ -108,8 +108,8 @@ async fn partial_success_has_the_content_type_of_the_request() {
     let reply = send(rig.http, "POST /v1/traces", &[JSON], &json).await;
     let partial = &serde_json::from_slice::<Value>(&reply.body).unwrap()["partialSuccess"];
     assert_eq!(partial["rejectedSpans"], "2");
-    let message = "spans rejected because of their end time: 1 ended more than 30 d ago, \
-                   1 end more than 10 min from now";
+    let message = "spans rejected because of their end time: 1 ended more than 30d ago, \
+                   1 end more than 10m from now";
     assert_eq!(partial["errorMessage"], message);
     rig.stop().await;
 }

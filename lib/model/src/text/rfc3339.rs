@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::rfc3339::*;
 
     #[test]
     fn known_times_are_read_and_written() {

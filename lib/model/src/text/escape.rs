@@ -1,7 +1,7 @@
 //! Escaping for Prometheus's text formats.
 
 /// Appends a label's value, without its quotes.
-pub(crate) fn escape_value(text: &mut String, value: &str) {
+pub fn escape_value(text: &mut String, value: &str) {
     let mut rest = value;
     while let Some(at) = rest.find(['\\', '"', '\n']) {
         text.push_str(&rest[..at]);
@@ -16,7 +16,7 @@ pub(crate) fn escape_value(text: &mut String, value: &str) {
 }
 
 /// Appends the text of a `# HELP` line.
-pub(crate) fn escape_help(text: &mut String, help: &str) {
+pub fn escape_help(text: &mut String, help: &str) {
     text.push_str(&help.replace('\\', r"\\").replace('\n', r"\n"));
 }
 
