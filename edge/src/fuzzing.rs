@@ -5,7 +5,6 @@ use tributary_model::Layout;
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_otlp::{GroupIndex, RequestDeltas};
 
-pub use crate::receivers::fuzzing::{Refused, Unpacked, unpack};
 use crate::record::Record;
 
 /// Decodes a journal record as a replay does, as if all groups and layouts were defined. Returns its encoding.

@@ -9,16 +9,16 @@ use tributary_access::{OverLimit, Volume};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
-use tributary_otlp::{Config, RequestDeltas, Walked};
+use tributary_otlp::{Config, RequestDeltas, WalkError, Walked};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
+use tributary_receivers::{IngestError, MemoryLimits};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::answer::{IngestError, TraceAnswer};
+use crate::answer::TraceAnswer;
 use crate::dedup::{
     Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
 };
-use crate::memory_limits::MemoryLimits;
 use crate::metrics::{EdgeMetrics, RequestCounts};
 use crate::record::{Record, RequestHeader};
 use crate::tenants::{EdgeTenant, Tenants};
@@ -168,7 +168,7 @@ impl EdgeHandle {
             }
         };
         if let Err(error) = &answer {
-            self.metrics.count_error(error);
+            self.metrics.receivers.count_error(error);
         }
         answer
     }
@@ -276,11 +276,11 @@ impl EdgeHandle {
 
     /// Whether a new request is accepted at all. Receivers check it before they read a body; the edge's own limits are
     /// checked again once the body is there.
-    #[cfg(feature = "receivers")]
-    pub(crate) fn admit(&self, sender: &EdgeTenant) -> Result<(), IngestError> {
+    pub(crate) fn admit_spans(&self, tenant: &Tenant) -> Result<(), IngestError> {
+        let sender = &self.tenants.get(tenant);
         let admitted =
             self.check_limits().and_then(|()| Ok(self.tenants.admit(sender, Volume::Spans)?));
-        admitted.inspect_err(|error| self.metrics.count_error(error))
+        admitted.inspect_err(|error| self.metrics.receivers.count_error(error))
     }
 
     fn check_limits(&self) -> Result<(), IngestError> {
@@ -328,7 +328,12 @@ fn walk(
     arrival_ns: u64,
 ) -> Result<Walked, IngestError> {
     let TraceRequest { tenant, encoding, body } = request;
-    Ok(sender.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns))?)
+    let walked =
+        sender.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns));
+    walked.map_err(|error| match error {
+        WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
+        WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),
+    })
 }
 
 /// Receives the outcome once a record is synced to disk, or could not be.

@@ -48,5 +48,5 @@ async fn two_empty_requests_at_once_both_succeed() {
     let second = clock.second.lock().unwrap().take().unwrap();
     assert!(matches!(second, IngestStage::Duplicate(_)), "it waits for the first");
     assert_eq!(handle.answer(second).await, Ok(TraceAnswer::default()));
-    assert_eq!(handle.metrics().refused_journal.get(), 0);
+    assert_eq!(handle.metrics().receivers.refused_journal.get(), 0);
 }

@@ -14,13 +14,13 @@
 //!
 //! Exemplars are sent along with the batches, but are not kept in the journal (`exemplars`).
 //!
-//! - [`Edge`] opens the journal and runs. Receivers hold an [`EdgeHandle`].
+//! - [`Edge`] opens the journal and runs. Its [`EdgeHandle`] is the [`Consumer`](tributary_receivers::Consumer) that counts spans.
 //! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
 //! - [`TotalsHandle`] returns the totals since the start, for a Prometheus server that scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
-//! - `receivers` (a feature) serves OTLP over gRPC and HTTP.
 
 mod answer;
+mod counting;
 mod dedup;
 mod edge;
 mod edge_id;
@@ -32,16 +32,12 @@ mod ingest;
 mod joined_cluster;
 mod journal_state;
 mod journal_trimmer;
-mod memory_limits;
 mod metrics;
 mod options;
 mod outbox;
-#[cfg(feature = "receivers")]
-pub mod receivers;
 mod record;
 mod registry_file;
 mod remote_shards;
-#[cfg(feature = "receivers")]
 pub mod remote_write;
 mod replay;
 mod segment_definitions;
@@ -53,12 +49,11 @@ mod walker_pool;
 mod watermark_bundles;
 mod windows;
 
-pub use answer::{IngestError, TraceAnswer};
+pub use answer::TraceAnswer;
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
 pub use ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
 pub use joined_cluster::{ClusterId, JoinedCluster};
-pub use memory_limits::MemoryLimits;
 pub use metrics::EdgeMetrics;
 pub use options::Options;
 pub use remote_shards::{RemoteShards, Removed};

@@ -1,12 +1,13 @@
 //! The metrics of an edge. Each edge has its own, even if two run in one process.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use tributary_journal::log::Damage;
 use tributary_proto::{Counter, Gauge, Histogram, Metric, ShardId};
+use tributary_receivers::ReceiverMetrics;
 
-use crate::answer::{IngestError, TraceAnswer};
+use crate::answer::TraceAnswer;
 
 #[derive(Debug, Default)]
 pub struct EdgeMetrics {
@@ -41,24 +42,6 @@ pub struct EdgeMetrics {
     pub journal_records_damaged: Gauge,
     pub journal_bytes_damaged: Gauge,
     pub journal_deltas_dropped: Gauge,
-    /// Rejected requests, by reason.
-    pub refused_bad_data: Counter,
-    pub refused_too_large: Counter,
-    pub refused_content_type: Counter,
-    pub refused_encoding: Counter,
-    pub refused_method: Counter,
-    pub refused_unknown_path: Counter,
-    pub refused_slow: Counter,
-    pub refused_panic: Counter,
-    /// The client reset the call or hung up before the request was complete.
-    pub refused_cancelled: Counter,
-    pub refused_overload: Counter,
-    pub refused_journal: Counter,
-    pub refused_unfinished: Counter,
-    pub refused_memory: Counter,
-    /// The request had no valid API key for what it asked.
-    pub refused_key: Counter,
-    pub refused_tenant_limit: Counter,
     /// Items of unsupported signals: metric points and log records.
     pub rejected_data_points: Counter,
     pub rejected_log_records: Counter,
@@ -78,19 +61,7 @@ pub struct EdgeMetrics {
     /// Batches and other messages that shards have not acknowledged yet.
     pub outbox_messages: Gauge,
     pub outbox_bytes: Gauge,
-    /// Open connections to the receivers, on both ports.
-    pub connections: Gauge,
-    /// Idle connections that were closed to make room for new ones.
-    pub connections_displaced: Counter,
-    /// Connections that were closed because of an error of the client, by reason. They do not count as rejected
-    /// requests.
-    pub connections_ended_header_timeout: Counter,
-    pub connections_ended_malformed: Counter,
-    pub connections_ended_not_http: Counter,
-    pub connections_ended_flood: Counter,
-    pub connections_ended_tls: Counter,
-    pub flow_control_bytes: Gauge,
-    pub buffered_bytes: Gauge,
+    pub receivers: Arc<ReceiverMetrics>,
     pub(crate) unacked_since: UnackedSince,
     pub unacked_age_seconds: Gauge,
     pub(crate) ack_seconds: AckSeconds,
@@ -179,26 +150,13 @@ impl EdgeMetrics {
         }
     }
 
-    pub(crate) fn count_error(&self, error: &IngestError) {
-        let counter = match error {
-            IngestError::TooLarge(_) => &self.refused_too_large,
-            IngestError::BadData(_) => &self.refused_bad_data,
-            IngestError::Overload { .. } | IngestError::Stopping => &self.refused_overload,
-            IngestError::Memory { .. } => &self.refused_memory,
-            IngestError::Journal(_) => &self.refused_journal,
-            IngestError::Unfinished => &self.refused_unfinished,
-            IngestError::OverLimit(_) => &self.refused_tenant_limit,
-        };
-        counter.add(1);
-    }
-
     pub fn collect(&self) -> Vec<Metric> {
         let parts = [
             self.request_metrics(),
             self.rejection_metrics(),
             self.span_metrics(),
             self.group_metrics(),
-            self.receiver_metrics(),
+            self.receivers.collect(),
             self.journal_metrics(),
             self.flush_metrics(),
         ];
@@ -233,29 +191,9 @@ impl EdgeMetrics {
     }
 
     fn rejection_metrics(&self) -> Vec<Metric> {
-        const REFUSED: &str = "tributary_edge_requests_refused_total";
-        const REFUSED_HELP: &str = "Rejected requests, by reason.";
         const REJECTED: &str = "tributary_edge_items_rejected_total";
         const REJECTED_HELP: &str = "Rejected items of unsupported signals, by signal.";
-        let refused = |counter: &Counter, reason| {
-            counter.labelled(REFUSED, REFUSED_HELP, &[("reason", reason)])
-        };
         vec![
-            refused(&self.refused_bad_data, "bad_data"),
-            refused(&self.refused_too_large, "too_large"),
-            refused(&self.refused_content_type, "content_type"),
-            refused(&self.refused_encoding, "encoding"),
-            refused(&self.refused_method, "method"),
-            refused(&self.refused_unknown_path, "unknown_path"),
-            refused(&self.refused_slow, "slow"),
-            refused(&self.refused_panic, "panic"),
-            refused(&self.refused_cancelled, "cancelled"),
-            refused(&self.refused_overload, "overload"),
-            refused(&self.refused_journal, "journal"),
-            refused(&self.refused_unfinished, "unfinished"),
-            refused(&self.refused_memory, "memory"),
-            refused(&self.refused_key, "key"),
-            refused(&self.refused_tenant_limit, "tenant_limit"),
             self.rejected_data_points.labelled(REJECTED, REJECTED_HELP, &[("signal", "metrics")]),
             self.rejected_log_records.labelled(REJECTED, REJECTED_HELP, &[("signal", "logs")]),
         ]
@@ -319,36 +257,6 @@ impl EdgeMetrics {
             self.totals_bytes.metric(
                 "tributary_edge_totals_bytes",
                 "Memory of the totals since the start, which can be scraped.",
-            ),
-        ]
-    }
-
-    fn receiver_metrics(&self) -> Vec<Metric> {
-        const ENDED: &str = "tributary_edge_connections_ended_total";
-        const HELP: &str = "Connections closed because of an error of the client, by reason.";
-        let ended =
-            |counter: &Counter, reason| counter.labelled(ENDED, HELP, &[("reason", reason)]);
-        vec![
-            self.connections.metric(
-                "tributary_edge_connections",
-                "Open connections to the receivers.",
-            ),
-            self.connections_displaced.metric(
-                "tributary_edge_connections_displaced_total",
-                "Idle connections closed to make room for new ones.",
-            ),
-            ended(&self.connections_ended_header_timeout, "header_timeout"),
-            ended(&self.connections_ended_malformed, "malformed"),
-            ended(&self.connections_ended_not_http, "not_http"),
-            ended(&self.connections_ended_flood, "flood"),
-            ended(&self.connections_ended_tls, "tls"),
-            self.flow_control_bytes.metric(
-                "tributary_edge_flow_control_bytes",
-                "Bytes that clients may send at any time: HTTP/2 flow control windows and read buffers.",
-            ),
-            self.buffered_bytes.metric(
-                "tributary_edge_buffered_bytes",
-                "Memory of request bodies and their decompressors.",
             ),
         ]
     }

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tributary_access::Access;
 use tributary_otlp::Config;
-
-use crate::memory_limits::MemoryLimits;
+use tributary_receivers::MemoryLimits;
 
 #[derive(Clone, Debug)]
 pub struct Options {

@@ -16,9 +16,10 @@ use axum::{Extension, Router};
 use tokio::time::timeout;
 use tributary_access::{Access, Caller, FairSlots, Share, Volume};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
-use tributary_edge::{EdgeHandle, IngestError, SampleDelivery};
+use tributary_edge::{EdgeHandle, SampleDelivery};
 use tributary_model::{Limit, Tenant};
 use tributary_proto::{Clock, Counter, Metric};
+use tributary_receivers::IngestError;
 
 use crate::http::read_body;
 

@@ -13,6 +13,7 @@
 
 mod config;
 mod group_table;
+pub mod items;
 mod json;
 mod request_deltas;
 mod text;

@@ -13,10 +13,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 use tributary_journal::injected_bugs::{self, InjectedBug};
+use tributary_receivers::IngestError;
 
 use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::answer::{IngestError, TraceAnswer};
+use crate::answer::TraceAnswer;
 
 /// Maximum number of requests that wait for another one with the same content. Further ones must try again.
 const MAX_WAITERS: usize = 16 << 10;

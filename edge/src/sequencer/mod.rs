@@ -21,9 +21,10 @@ mod flushing;
 mod journal;
 mod sync_delay;
 
+use tributary_receivers::IngestError;
+
 use self::flushing::{ByShard, by_shard};
 use self::sync_delay::{DELAY, SyncDelay};
-use crate::answer::IngestError;
 use crate::dedup::Dedup;
 use crate::exemplars::OpenExemplars;
 use crate::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_edge::{IngestError, Options};
+use tributary_edge::Options;
+use tributary_receivers::IngestError;
 
 use crate::world::{FLUSHED, World};
 
@@ -48,6 +49,6 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
     world.send("one more").await.expect("there is room again");
     sleep(2 * FLUSHED).await;
     assert_eq!(world.counted().await, acked + 1, "what was acked, and that once");
-    assert_eq!(world.metrics().refused_journal.get(), 21);
+    assert_eq!(world.metrics().receivers.refused_journal.get(), 21);
     world.end().await;
 }

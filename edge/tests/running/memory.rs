@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use tributary_edge::{IngestError, MemoryLimits, Options};
+use tributary_edge::Options;
+use tributary_receivers::{IngestError, MemoryLimits};
 
 use crate::world::World;
 

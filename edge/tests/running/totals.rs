@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tributary_edge::{IngestError, Options, TraceRequest};
+use tributary_edge::{Options, TraceRequest};
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{SPAN_WEIGHT, Tenant};
+use tributary_receivers::IngestError;
 
 use crate::world::{BASE_NS, World, numbered_request};
 

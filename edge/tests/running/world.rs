@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_edge::{
-    BootIdentity, Edge, EdgeHandle, EdgeMetrics, IngestError, Options, TraceAnswer, TraceRequest,
+    BootIdentity, Edge, EdgeHandle, EdgeMetrics, Options, TraceAnswer, TraceRequest,
 };
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
@@ -26,6 +26,7 @@ use tributary_proto::{
     Ack, BootId, Clock, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
+use tributary_receivers::IngestError;
 use tributary_store::StoreHandle;
 
 pub(crate) const IDENTITY: BootIdentity =

@@ -1,7 +1,7 @@
 //! The section `receivers`: limits and timeouts of the OTLP ports.
 
-use tributary_edge::receivers::MIN_FLOW_CONTROL_BYTES;
 use tributary_model::Duration;
+use tributary_receivers::serving::MIN_FLOW_CONTROL_BYTES;
 
 use super::Size;
 use super::checks::Checks;

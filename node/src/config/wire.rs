@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::TenantRegistry;
-use tributary_edge::MemoryLimits;
-use tributary_edge::receivers::{self, Limits, Timeouts};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
 use tributary_model::codec::Writer;
@@ -13,6 +11,8 @@ use tributary_model::{Labels, Layout, Naming, SpanProcessing};
 use tributary_otlp::{Config as Rules, ConfigVersion};
 use tributary_query::{MemoryCheck, POINT_BYTES};
 use tributary_raft::CoreOptions;
+use tributary_receivers::serving::{Limits, Timeouts};
+use tributary_receivers::{MemoryLimits, serving as receivers};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Config, Edge, Names, Query, Receivers, Retention, Store};
@@ -258,8 +258,8 @@ edge:
   max_span_ahead: 0s
   exemplars: false
   journal: { limit: 16MiB }
-  groups: { limit: 5, idle: 1min }
-  dedup: { window: 2min, memory: 8MiB }
+  groups: { limit: 5, idle: 1m }
+  dedup: { window: 2m, memory: 8MiB }
   memory: { soft: 100MiB, hard: 200MiB }
 receivers:
   max_request: 1MiB

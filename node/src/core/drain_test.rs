@@ -1,7 +1,7 @@
 //! Tests of edges that an earlier run had and this one does not.
 
-use tributary_edge::receivers::Listeners;
 use tributary_model::Labels;
+use tributary_receivers::serving::Listeners;
 
 use super::running::Core;
 

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use tracing::{info, warn};
-use tributary_edge::receivers::Listeners;
 use tributary_edge::{Edge, EdgeHandle};
 use tributary_journal::disk::Files;
 use tributary_model::Labels;
 use tributary_proto::{Shards, Shutdown};
 use tributary_raft::MetadataCommand;
+use tributary_receivers::serving::Listeners;
 
 use super::running::Core;
 use crate::demo;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use rand::Rng;
-use tributary_edge::receivers::{self, Listeners, Receivers};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_model::Labels;
 use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{BootId, EdgeId, Shards};
+use tributary_receivers::serving as receivers;
+use tributary_receivers::serving::{Listeners, Receivers};
 
 use super::ports::listen_anywhere;
 use super::protection::Protection;
@@ -72,7 +73,8 @@ impl Process {
         Protection { keys, tls }: Protection,
     ) {
         let options = receivers::Options { keys, tls, ..self.options.config.receivers.options() };
-        let receivers = Receivers::new(options, listeners, edge);
+        let receivers =
+            Receivers::new(options, listeners, Arc::new(edge.clone()), edge.receiver_context());
         self.input_stage.spawn("the receivers", |shutdown| receivers.run(shutdown));
     }
 

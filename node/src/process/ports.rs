@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail};
 use tokio::net::TcpListener;
-use tributary_edge::receivers::Listeners;
+use tributary_receivers::serving::Listeners;
 
 use crate::config::{Listen, ListenAddress};
 

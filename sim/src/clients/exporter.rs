@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Instant, sleep, timeout};
-use tributary_edge::{IngestError, TraceAnswer};
+use tributary_edge::TraceAnswer;
+use tributary_receivers::IngestError;
 
 use super::{Clients, Habit, MARGIN};
 use crate::cluster::{GRACE, Life};

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use madsim::rand::{Rng, thread_rng};
-use tributary_edge::{IngestError, TraceAnswer, TraceRequest};
+use tributary_edge::{TraceAnswer, TraceRequest};
 use tributary_model::Encoding;
+use tributary_receivers::IngestError;
 
 use crate::bug::InjectedBug;
 use crate::cluster::Life;

@@ -4,7 +4,8 @@
 //! An edge that has just started gets only requests that it acknowledged before. Its counters must show that it
 //! recognised each of them.
 
-use tributary_edge::{EdgeMetrics, IngestError, TraceAnswer};
+use tributary_edge::{EdgeMetrics, TraceAnswer};
+use tributary_receivers::IngestError;
 
 use super::{Violation, violated};
 

@@ -3,7 +3,7 @@
 //! An edge that refuses a request since its disk failed may find it in its journal if the process dies
 //! before it has cut the failed write away; so this is about edges that wrote on since.
 
-use tributary_edge::IngestError;
+use tributary_receivers::IngestError;
 
 use super::{Violation, violated};
 use crate::oracle::{Fate, Oracle, Tally};

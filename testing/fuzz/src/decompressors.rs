@@ -8,7 +8,7 @@ use std::io::{BufReader, Read};
 
 use bytes::Bytes;
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
-use tributary_edge::fuzzing::{Refused, Unpacked, unpack};
+use tributary_receivers::serving::fuzzing::{Refused, Unpacked, unpack};
 
 use crate::block_on::block_on;
 

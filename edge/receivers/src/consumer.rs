@@ -1,0 +1,62 @@
+//! The interface between the receivers and whatever uses their requests.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tributary_access::Access;
+use tributary_model::{Encoding, Tenant};
+use tributary_proto::Clock;
+
+use crate::ingest_error::IngestError;
+use crate::memory_limits::MemoryLimits;
+use crate::metrics::ReceiverMetrics;
+
+/// Takes the OTLP requests that the receivers have authorized, read and decompressed.
+///
+/// A consumer counts the errors that it returns, with [`ReceiverMetrics::count_error`].
+pub trait Consumer: Send + Sync + 'static {
+    /// Checks whether there is room for another request of this tenant. It is called before the body is read.
+    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
+
+    /// Does the work that needs the body, and returns a future that ends when the result is durable.
+    ///
+    /// The call itself may compute for long: for a large body it runs outside the async runtime.
+    fn consume(&self, request: ExportRequest) -> Consumed<'_>;
+}
+
+/// The answer of a consumer. It has no partial success if all items of the request were accepted.
+pub type Consumed<'a> = BoxFuture<'a, Result<Option<PartialSuccess>, IngestError>>;
+
+/// An OTLP export request.
+#[derive(Clone, Debug)]
+pub struct ExportRequest {
+    pub signal: Signal,
+    pub tenant: Tenant,
+    pub encoding: Encoding,
+    /// The decompressed message. It counts against the receivers' memory for bodies until its last clone is dropped.
+    pub body: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    Traces,
+    Metrics,
+    Logs,
+}
+
+/// The number of spans, data points or log records that were rejected in an accepted request, and why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartialSuccess {
+    pub rejected: u64,
+    pub message: String,
+}
+
+/// What the receivers share with their consumer.
+#[derive(Clone)]
+pub struct Context {
+    pub access: Arc<Access>,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Arc<ReceiverMetrics>,
+    pub memory_limits: MemoryLimits,
+}

@@ -1,0 +1,43 @@
+//! The reasons for which a consumer rejects a request.
+
+use thiserror::Error;
+use tributary_access::OverLimit;
+
+/// Why an edge rejected a request. Nothing in the request is counted.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum IngestError {
+    #[error("{0}")]
+    BadData(String),
+    #[error("{0}")]
+    TooLarge(String),
+    #[error("the edge is busy: {waiting_bytes} bytes wait for its journal; try again")]
+    Overload { waiting_bytes: usize },
+    #[error(
+        "the edge is short of memory: {used_bytes} bytes are in use, the limit is {limit_bytes}; try again"
+    )]
+    Memory { used_bytes: usize, limit_bytes: usize },
+    #[error("the journal cannot take the request now: {0}; try again")]
+    Journal(String),
+    /// The request repeats one that was in progress, and that one failed.
+    #[error("the same request was already in progress, and failed; try again")]
+    Unfinished,
+    #[error("the edge is stopping; try again")]
+    Stopping,
+    #[error(transparent)]
+    OverLimit(#[from] OverLimit),
+}
+
+impl IngestError {
+    /// Returns an error if the journal is above its limit.
+    pub fn if_full(journal_bytes: u64, limit_bytes: u64) -> Result<(), IngestError> {
+        if journal_bytes <= limit_bytes {
+            return Ok(());
+        }
+        let full = format!("it holds {journal_bytes} bytes of at most {limit_bytes}");
+        Err(IngestError::Journal(full))
+    }
+
+    pub fn is_retryable(&self) -> bool {
+        !matches!(self, IngestError::BadData(_) | IngestError::TooLarge(_))
+    }
+}

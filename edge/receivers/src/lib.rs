@@ -1,0 +1,22 @@
+//! OTLP over gRPC and HTTP, from the socket to a [`Consumer`] and back.
+//!
+//! ```text
+//! socket ─▶ server ──▶ grpc ┬─▶ body ─▶ export ─▶ Consumer: admit, consume
+//!   limits,  http2,    http ┘  decompressed,
+//!   windows  http1             size-limited
+//! ```
+//!
+//! The receivers know nothing of what a request contains. The edge, which counts spans, is a consumer. The servers are in
+//! `serving`, behind the feature `server`, so that a consumer can run in the simulator without them.
+
+mod consumer;
+mod ingest_error;
+mod memory_limits;
+mod metrics;
+#[cfg(feature = "server")]
+pub mod serving;
+
+pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess, Signal};
+pub use ingest_error::IngestError;
+pub use memory_limits::{LARGE_BYTES, MemoryLimits};
+pub use metrics::ReceiverMetrics;

@@ -1,0 +1,98 @@
+//! The memory limits of an edge, and what it rejects as memory use grows.
+//!
+//! The limits apply to the whole process. The edge gets its memory use from a function. As use grows, the edge
+//! rejects more and more, in an order that protects clients with small requests longest:
+//!
+//! ```text
+//!  0                            3/4 soft             soft             half way           hard
+//!  ├─────────────────────────────────┼──────────────────┼──────────────────┼──────────────────┤
+//!                                    │ large bodies are │ all new requests │ bodies that are  │ reserved
+//!                                    │ rejected         │ are rejected     │ being read, too  │ for flushes
+//! ```
+//!
+//! Large bodies are rejected well before small ones, since the buffers that a growing body frees stay resident for some
+//! milliseconds. A flush cannot be rejected, and needs memory to be encoded and stored. Groups have a limit of their
+//! own, since what is counted must not depend on what else uses memory.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// Size in bytes above which a request's body counts as large. Exporters stay well below it by default.
+pub const LARGE_BYTES: usize = 2 << 20;
+
+/// The soft and the hard limit of the process's memory, and a function that returns how much is in use. Memory of
+/// queries does not count.
+#[derive(Clone)]
+pub struct MemoryLimits {
+    pub soft_bytes: usize,
+    pub hard_bytes: usize,
+    pub used_bytes: Arc<dyn Fn() -> usize + Send + Sync>,
+}
+
+impl MemoryLimits {
+    /// The memory in use, if it is above the soft limit.
+    pub fn used_above_soft_limit(&self) -> Option<usize> {
+        let used = (self.used_bytes)();
+        (used > self.soft_bytes).then_some(used)
+    }
+
+    /// Whether a body that holds `held` bytes may take `more`. With 0 bytes held, the body is a new one.
+    pub fn allows(&self, held: usize, more: usize) -> bool {
+        let limit = match held {
+            _ if held.saturating_add(more) > LARGE_BYTES => self.soft_bytes / 4 * 3,
+            0 => self.soft_bytes,
+            _ => self.soft_bytes + (self.hard_bytes - self.soft_bytes) / 2,
+        };
+        (self.used_bytes)().saturating_add(more) <= limit
+    }
+}
+
+/// No limits.
+impl Default for MemoryLimits {
+    fn default() -> Self {
+        MemoryLimits { soft_bytes: usize::MAX, hard_bytes: usize::MAX, used_bytes: Arc::new(|| 0) }
+    }
+}
+
+impl fmt::Debug for MemoryLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemoryLimits")
+            .field("soft_bytes", &self.soft_bytes)
+            .field("hard_bytes", &self.hard_bytes)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::Ordering::Relaxed;
+
+    use super::*;
+
+    #[test]
+    fn large_bodies_stop_first_then_requests_then_bodies_that_have_begun() {
+        const MIB: usize = 1 << 20;
+        let used = Arc::new(AtomicUsize::new(0));
+        let read = used.clone();
+        let used_bytes = Arc::new(move || read.load(Relaxed));
+        let memory_limits =
+            MemoryLimits { soft_bytes: 192 * MIB, hard_bytes: 256 * MIB, used_bytes };
+        let stopped = |mib: usize| {
+            used.store(mib * MIB, Relaxed);
+            [
+                !memory_limits.allows(0, 4 * MIB),
+                !memory_limits.allows(4 * MIB, 1),
+                memory_limits.used_above_soft_limit().is_some(),
+                !memory_limits.allows(0, 1),
+                !memory_limits.allows(1, MIB),
+            ]
+        };
+        assert_eq!(stopped(140), [false; 5]);
+        assert_eq!(stopped(141), [true, false, false, false, false]);
+        assert_eq!(stopped(144), [true, true, false, false, false]);
+        assert_eq!(stopped(192), [true, true, false, true, false]);
+        assert_eq!(stopped(193), [true, true, true, true, false]);
+        assert_eq!(stopped(224), [true; 5]);
+    }
+}

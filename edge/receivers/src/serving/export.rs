@@ -1,0 +1,121 @@
+//! Handles OTLP export requests after their bodies have been received, for gRPC and HTTP alike.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use tributary_access::{KeyPolicy, Permission, Scope};
+use tributary_model::{Encoding, Tenant};
+use tributary_proto::off_runtime_if_large;
+
+use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
+use super::options::Limits;
+use super::reject_reason::RejectReason;
+use super::response::ExportResponse;
+use crate::consumer::{Consumer, Context, ExportRequest, Signal};
+use crate::memory_limits::LARGE_BYTES;
+use crate::metrics::ReceiverMetrics;
+
+pub(crate) struct ExportHandler {
+    consumer: Arc<dyn Consumer>,
+    pub(crate) context: Context,
+    keys: KeyPolicy,
+    request_bytes: usize,
+    pub(crate) budget: BodyBudget,
+}
+
+/// The tenant of a request that may be read, and the memory for its body.
+pub(crate) struct Admission {
+    pub(crate) tenant: Tenant,
+    budget: BodyBudget,
+}
+
+impl ExportHandler {
+    pub(crate) fn new(
+        consumer: Arc<dyn Consumer>,
+        context: Context,
+        limits: Limits,
+        keys: KeyPolicy,
+    ) -> Self {
+        let budget = BodyBudget::new(
+            limits.max_buffered_bytes,
+            limits.request_bytes,
+            context.metrics.clone(),
+            context.memory_limits.clone(),
+        );
+        ExportHandler { consumer, context, keys, request_bytes: limits.request_bytes, budget }
+    }
+
+    pub(crate) fn metrics(&self) -> &ReceiverMetrics {
+        &self.context.metrics
+    }
+
+    /// Checks the API key of a request, and whether the consumer has room for it.
+    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<Admission, RejectReason> {
+        let Context { access, clock, .. } = &self.context;
+        let wanted = Permission::Data(Scope::Write);
+        let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
+        self.consumer.admit(&tenant)?;
+        let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
+        Ok(Admission { tenant, budget: self.budget.with_share(share) })
+    }
+
+    /// Creates the decoder of an export request's body. `declared_len` is the length of the body as sent, if the client
+    /// declared it.
+    pub(crate) fn unpacker(
+        &self,
+        admission: &Admission,
+        coding: Coding,
+        declared_len: Option<u64>,
+    ) -> Result<Unpacker, RejectReason> {
+        unpacker(&admission.budget, self.request_bytes, coding, declared_len)
+    }
+
+    /// Creates a body decoder with its own size limit, for requests that are not exports.
+    pub(crate) fn unpacker_up_to(
+        &self,
+        limit_bytes: usize,
+        coding: Coding,
+        declared_len: Option<u64>,
+    ) -> Result<Unpacker, RejectReason> {
+        unpacker(&self.budget, limit_bytes, coding, declared_len)
+    }
+
+    pub(crate) fn request_bytes(&self) -> usize {
+        self.request_bytes
+    }
+
+    pub(crate) async fn export(
+        &self,
+        signal: Signal,
+        tenant: Tenant,
+        encoding: Encoding,
+        body: DecodedBody,
+    ) -> Result<ExportResponse, RejectReason> {
+        let body = Bytes::from_owner(body);
+        // The permit is held only while the bytes are read. Many requests wait for the journal's
+        // sync together.
+        let processing_permit = match body.len() {
+            LARGE_BYTES.. => Some(self.budget.processing_permit().await),
+            _ => None,
+        };
+        let consumed = off_runtime_if_large(body.len(), || {
+            self.consumer.consume(ExportRequest { signal, tenant, encoding, body })
+        });
+        drop(processing_permit);
+        Ok(ExportResponse { signal, partial: consumed.await? })
+    }
+}
+
+fn unpacker(
+    budget: &BodyBudget,
+    limit_bytes: usize,
+    coding: Coding,
+    declared_len: Option<u64>,
+) -> Result<Unpacker, RejectReason> {
+    let declared_len = declared_len.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    if declared_len.is_some_and(|bytes| bytes > limit_bytes) {
+        return Err(RejectReason::TooLarge { limit_bytes });
+    }
+    Unpacker::new(coding, limit_bytes, declared_len, budget)
+}

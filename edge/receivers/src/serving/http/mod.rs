@@ -1,0 +1,205 @@
+//! OTLP over HTTP: `POST` of protobuf or JSON to `/v1/traces`, `/v1/metrics` and `/v1/logs`.
+//!
+//! A response has the content type of its request. The body of an error response is a `google.rpc.Status`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::server::SendResponse;
+use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, EXPECT, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+pub(crate) use tasks::Tasks;
+use tokio::time::timeout;
+use tributary_journal::injected_bugs::{self, InjectedBug};
+use tributary_model::{Encoding, Tenant};
+
+use crate::consumer::Signal;
+use crate::serving::body::{Body, Coding, DecodedBody};
+use crate::serving::read_timeout::BodyReadTimeout;
+use crate::serving::reject_reason::RejectReason;
+use crate::serving::response::ExportResponse;
+use crate::serving::service::{CallOutcome, Service, catch_panic};
+use crate::serving::status::RpcStatus;
+
+mod tasks;
+
+const SUPPORTED_CONTENT_TYPES: &str = "application/x-protobuf or application/json";
+/// How long to read and discard the rest of a rejected request, so that the client can read the
+/// response.
+pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(crate) async fn answer_http1(
+    service: &Arc<Service>,
+    request: Request<Body>,
+    tasks: &Tasks,
+) -> Response<Bytes> {
+    let (head, mut body) = request.into_parts();
+    let preflight = service.cors.as_ref().and_then(|rules| rules.preflight(&head));
+    if let Some(response) = preflight {
+        return response;
+    }
+    let encoding = encoding_of(&head.headers);
+    let answered = catch_panic(async {
+        let received = receive(service, &head, encoding, &mut body).await?;
+        if injected_bugs::is(InjectedBug::CancelledRequestDropped) {
+            return received.export(service).await;
+        }
+        let service = service.clone();
+        tasks.run(async move { received.export(&service).await }).await
+    });
+    let answered = answered.await;
+    if answered.is_err() && !head.headers.contains_key(EXPECT) {
+        discard(body, service.export_handler.request_bytes()).await;
+    }
+    build_response(service, &head, encoding, answered)
+}
+
+pub(crate) async fn answer_http2(
+    service: &Service,
+    request: Request<Body>,
+    mut respond: SendResponse<Bytes>,
+) -> CallOutcome {
+    let (head, mut body) = request.into_parts();
+    let preflight = service.cors.as_ref().and_then(|rules| rules.preflight(&head));
+    let response = match preflight {
+        Some(response) => response,
+        None => {
+            let encoding = encoding_of(&head.headers);
+            let answered = catch_panic(async {
+                receive(service, &head, encoding, &mut body).await?.export(service).await
+            });
+            let answered = answered.await;
+            if let Err(RejectReason::Cancelled) = answered {
+                RejectReason::Cancelled.count(service.metrics());
+                return CallOutcome::Cancelled;
+            }
+            build_response(service, &head, encoding, answered)
+        }
+    };
+    let (head, body) = response.into_parts();
+    let sent = respond
+        .send_response(Response::from_parts(head, ()), body.is_empty())
+        .and_then(|mut send| if body.is_empty() { Ok(()) } else { send.send_data(body, true) });
+    if sent.is_ok() { CallOutcome::Answered } else { CallOutcome::Cancelled }
+}
+
+/// An export request that has been received completely.
+struct ReceivedRequest {
+    signal: Signal,
+    encoding: Encoding,
+    tenant: Tenant,
+    body: DecodedBody,
+}
+
+impl ReceivedRequest {
+    async fn export(self, service: &Service) -> Result<ExportResponse, RejectReason> {
+        let ReceivedRequest { signal, encoding, tenant, body } = self;
+        service.export_handler.export(signal, tenant, encoding, body).await
+    }
+}
+
+async fn receive(
+    service: &Service,
+    head: &Parts,
+    encoding: Option<Encoding>,
+    body: &mut Body,
+) -> Result<ReceivedRequest, RejectReason> {
+    let signal = Signal::of_http_path(head.uri.path())
+        .ok_or(RejectReason::UnknownPath("use /v1/traces, /v1/metrics or /v1/logs"))?;
+    if head.method != Method::POST {
+        return Err(RejectReason::Method);
+    }
+    let admission = service.export_handler.admit(&head.headers)?;
+    let encoding = encoding.ok_or(RejectReason::ContentType(SUPPORTED_CONTENT_TYPES))?;
+    let coding = Coding::of_http(&head.headers)?;
+    let limit_bytes = service.export_handler.request_bytes();
+    let mut read_timeout = BodyReadTimeout::new(service.timeouts.read);
+    let mut unpacker = service.export_handler.unpacker(&admission, coding, body.declared_len())?;
+    let mut sent = 0;
+    while let Some(part) = read_timeout.wait(body.next()).await? {
+        let bytes = part.len();
+        sent += bytes;
+        if sent > limit_bytes {
+            return Err(RejectReason::TooLarge { limit_bytes });
+        }
+        unpacker.take(part).await?;
+        body.release(bytes);
+    }
+    let body = unpacker.finish()?;
+    Ok(ReceivedRequest { signal, encoding, tenant: admission.tenant, body })
+}
+
+fn build_response(
+    service: &Service,
+    head: &Parts,
+    encoding: Option<Encoding>,
+    answered: Result<ExportResponse, RejectReason>,
+) -> Response<Bytes> {
+    let encoding = encoding.unwrap_or(Encoding::Json);
+    let mut response = match answered {
+        Ok(answer) => response(StatusCode::OK, encoding, answer.encode(encoding)),
+        Err(reason) => {
+            reason.count(service.metrics());
+            error_response(&reason, encoding)
+        }
+    };
+    if let Some(rules) = &service.cors {
+        rules.add_headers(&head.headers, response.headers_mut());
+    }
+    response
+}
+
+pub(crate) fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
+    let name = headers.get(CONTENT_TYPE)?.as_bytes().split(|&byte| byte == b';').next()?;
+    let is = |other: &[u8]| name.trim_ascii().eq_ignore_ascii_case(other);
+    match () {
+        () if is(b"application/x-protobuf") => Some(Encoding::Protobuf),
+        () if is(b"application/json") => Some(Encoding::Json),
+        () => None,
+    }
+}
+
+/// Reads and discards the rest of a rejected body, up to a limit. Closing a connection with unread
+/// bytes resets it, and the client may lose the response. Clients that sent `Expect: 100-continue`
+/// have not sent a body yet.
+async fn discard(mut body: Body, limit_bytes: usize) {
+    let mut discarded = 0;
+    let _ = timeout(DISCARD_TIMEOUT, async {
+        while let Ok(Some(part)) = body.next().await {
+            discarded += part.len();
+            if discarded > limit_bytes {
+                break;
+            }
+        }
+    })
+    .await;
+}
+
+/// An error response with a `google.rpc.Status` as its body.
+pub(crate) fn error_response(reason: &RejectReason, encoding: Encoding) -> Response<Bytes> {
+    let body = RpcStatus::of(reason).encode_as(encoding);
+    let mut response = response(reason.http_status(), encoding, body);
+    let headers = response.headers_mut();
+    match reason {
+        RejectReason::Method => headers.insert(ALLOW, HeaderValue::from_static("POST")),
+        RejectReason::Encoding(_) => headers.insert(ACCEPT_ENCODING, Coding::SUPPORTED_BY_HTTP),
+        _ if reason.http_status() == StatusCode::UNAUTHORIZED => {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+        }
+        _ => reason.retry_after_s().and_then(|seconds| headers.insert(RETRY_AFTER, seconds.into())),
+    };
+    response
+}
+
+fn response(status: StatusCode, encoding: Encoding, body: Bytes) -> Response<Bytes> {
+    let content_type = match encoding {
+        Encoding::Protobuf => "application/x-protobuf",
+        Encoding::Json => "application/json",
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}

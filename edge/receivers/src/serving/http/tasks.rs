@@ -1,0 +1,40 @@
+//! The background tasks of one HTTP/1 connection.
+
+use std::mem;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::serving::reject_reason::RejectReason;
+use crate::serving::service::catch_panic;
+
+/// A set of spawned tasks. [`Tasks::join`] waits for them, and dropping the last handle aborts
+/// them.
+#[derive(Clone, Default)]
+pub(crate) struct Tasks(Arc<Mutex<JoinSet<()>>>);
+
+impl Tasks {
+    /// Runs a task to its end, even if the returned future is dropped.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = Result<T, RejectReason>> + Send + 'static,
+    ) -> Result<T, RejectReason> {
+        let (done, result) = oneshot::channel();
+        let task = async move {
+            let _ = done.send(catch_panic(task).await);
+        };
+        {
+            let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            // A long-lived connection runs many tasks: remove those that have ended.
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(task);
+        }
+        result.await.unwrap_or(Err(RejectReason::Panic))
+    }
+
+    pub(crate) async fn join(self) {
+        let mut tasks = mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        while tasks.join_next().await.is_some() {}
+    }
+}

@@ -1,0 +1,22 @@
+//! The two ports of the receivers.
+
+use crate::consumer::Signal;
+
+/// The protocol of a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Port {
+    Grpc,
+    Http,
+}
+
+impl Port {
+    /// Whether a request to this path is an export, which is passed to the ingest once it has
+    /// arrived completely.
+    pub(super) fn exports(self, path: &str) -> bool {
+        let signal = match self {
+            Port::Grpc => Signal::of_grpc_path(path),
+            Port::Http => Signal::of_http_path(path),
+        };
+        signal.is_some()
+    }
+}

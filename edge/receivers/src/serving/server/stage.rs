@@ -1,0 +1,62 @@
+//! The stage of an HTTP/1 connection: idle, reading a request's head, or handling a request.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::time::Instant;
+
+use crate::serving::options::Timeouts;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Stage(Arc<Mutex<Since>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Since {
+    Idle(Instant),
+    Head(Instant),
+    /// A request is in progress. It has timeouts of its own.
+    Request,
+}
+
+/// The wait that took too long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ExpiredWait {
+    Idle,
+    Head,
+}
+
+impl Stage {
+    /// A new connection, whose first bytes have arrived.
+    pub(crate) fn new(now: Instant) -> Self {
+        Stage(Arc::new(Mutex::new(Since::Head(now))))
+    }
+
+    /// Records that bytes were read.
+    pub(crate) fn bytes_read(&self) {
+        let mut since = self.lock();
+        if let Since::Idle(_) = *since {
+            *since = Since::Head(Instant::now());
+        }
+    }
+
+    pub(crate) fn request_started(&self) {
+        *self.lock() = Since::Request;
+    }
+
+    pub(crate) fn response_sent(&self) {
+        *self.lock() = Since::Idle(Instant::now());
+    }
+
+    /// When the current wait times out. `None` during a request.
+    pub(crate) fn deadline(&self, timeouts: &Timeouts) -> Option<(Instant, ExpiredWait)> {
+        let (since, timeout, expired) = match *self.lock() {
+            Since::Idle(since) => (since, timeouts.idle, ExpiredWait::Idle),
+            Since::Head(since) => (since, timeouts.header, ExpiredWait::Head),
+            Since::Request => return None,
+        };
+        Some((since.checked_add(timeout)?, expired))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Since> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,56 @@
+//! The state that the calls of both ports share.
+
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt;
+use tributary_link::tcp::TlsPolicy;
+use tributary_proto::Shutdown;
+
+use super::cors::CorsRules;
+use super::export::ExportHandler;
+use super::options::{Options, Timeouts};
+use super::reject_reason::RejectReason;
+use crate::metrics::ReceiverMetrics;
+
+pub(crate) struct Service {
+    pub(crate) export_handler: ExportHandler,
+    pub(crate) tls: TlsPolicy,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) cors: Option<CorsRules>,
+    pub(crate) shutdown: Shutdown,
+}
+
+/// How a call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallOutcome {
+    Answered,
+    /// The client reset the call or disconnected.
+    Cancelled,
+}
+
+impl Service {
+    pub(crate) fn new(
+        options: &Options,
+        export_handler: ExportHandler,
+        shutdown: Shutdown,
+    ) -> Self {
+        Service {
+            export_handler,
+            tls: options.tls.clone(),
+            timeouts: options.timeouts,
+            cors: options.cors.as_ref().map(CorsRules::new),
+            shutdown,
+        }
+    }
+
+    pub(crate) fn metrics(&self) -> &ReceiverMetrics {
+        self.export_handler.metrics()
+    }
+}
+
+/// Runs a call, and turns a panic into a retryable error. The connection stays open.
+pub(crate) async fn catch_panic<T>(
+    call: impl Future<Output = Result<T, RejectReason>>,
+) -> Result<T, RejectReason> {
+    AssertUnwindSafe(call).catch_unwind().await.unwrap_or(Err(RejectReason::Panic))
+}
