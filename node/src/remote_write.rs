@@ -17,11 +17,10 @@ use tokio::time::timeout;
 use tributary_access::{Access, Caller, FairSlots, Share, Volume};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
 use tributary_edge::{EdgeHandle, SampleDelivery};
+use tributary_http::read_body;
 use tributary_model::{Limit, Tenant};
 use tributary_proto::{Clock, Counter, Metric};
 use tributary_receivers::IngestError;
-
-use crate::http::read_body;
 
 /// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
 const MAX_WAITING: usize = 128;

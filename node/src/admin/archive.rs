@@ -18,10 +18,9 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 use tributary_access::Fingerprint;
+use tributary_http::{CHUNK_BYTES, timed_body};
 use tributary_proto::admin::ServedArchive;
 use tributary_raft::Cluster;
-
-use crate::http::{CHUNK_BYTES, timed_body};
 
 pub(crate) const SCRIPT_PATH: &str = "/install.sh";
 pub(crate) const ARCHIVE_PATH: &str = "/tributary.tar.gz";

@@ -20,6 +20,8 @@ use axum::response::Response;
 use futures::stream;
 use tokio::time::{Instant, timeout};
 use tributary_access::{Access, Account, Caller, FairSlots, Permission, Scope, Share, Slot};
+use tributary_http::{CHUNK_BYTES, timed_body};
+use tributary_memory::CountedQuery;
 use tributary_model::Tenant;
 use tributary_query::Error as QueryError;
 
@@ -28,8 +30,6 @@ use super::options::Options;
 use super::params::{asked_timeout, read_form};
 use super::router::demands;
 use super::state::Api;
-use crate::http::{CHUNK_BYTES, timed_body};
-use crate::memory::CountedQuery;
 
 pub(super) struct Admission {
     /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while

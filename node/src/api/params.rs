@@ -7,13 +7,13 @@ use axum::extract::{FromRequest, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use tokio::time::timeout;
+use tributary_http::{BodyError, read_body};
 use tributary_model::Limit;
 use tributary_query::source::TimeMs;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::state::Api;
 use super::units;
-use crate::http::{BodyError, read_body};
 
 type Pairs = Vec<(String, String)>;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tributary_access::TenantRegistry;
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
+use tributary_memory as memory;
 use tributary_model::codec::Writer;
 use tributary_model::{Labels, Layout, Naming, SpanProcessing};
 use tributary_otlp::{Config as Rules, ConfigVersion};
@@ -16,7 +17,6 @@ use tributary_receivers::{MemoryLimits, serving as receivers};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Config, Edge, Names, Query, Receivers, Retention, Store};
-use crate::memory;
 use crate::retention::{self, Policy};
 
 /// Minimum number of segments of a journal. Small journals have smaller segments.

@@ -6,11 +6,11 @@ use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, ensure};
 use tokio::signal::unix::{SignalKind, signal};
+use tributary_memory::CountedQuery;
 use tributary_model::Labels;
 use tributary_rules::{EvaluatorService, External, Options, RuleMetrics, Rules};
 
 use super::running::Core;
-use crate::memory::CountedQuery;
 use crate::rules::{Alertmanagers, ConfiguredFiles};
 use crate::workers::Workers;
 

@@ -9,6 +9,7 @@ use tracing::{error, info, warn};
 use tributary_access::Fingerprint;
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
+use tributary_memory as memory;
 use tributary_proto::SystemClock;
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
@@ -23,7 +24,7 @@ use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
 use crate::workers::Workers;
-use crate::{api, health, memory};
+use crate::{api, health};
 
 /// The number of shards in a new folder of `tributary dev`.
 const DEV_SHARDS: u16 = 16;

@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
+use tributary_http as http;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Layout, Tenant};
 use tributary_otlp::Config;
@@ -20,7 +21,6 @@ use tributary_rules::Rules;
 use tributary_store::StoreHandle;
 
 use super::{Handle, Options, Prober, Target};
-use crate::http;
 use crate::self_metrics::Registry;
 
 pub(crate) struct Rig {

@@ -9,7 +9,9 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tributary_access::{Access, Permission, Scope};
 use tributary_edge::EdgeHandle;
+use tributary_http::{Demands, Guard};
 use tributary_link::tcp::TlsPolicy;
+use tributary_memory as memory;
 use tributary_model::Tenant;
 use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{Clock, SystemClock};
@@ -22,11 +24,10 @@ use super::protection::{Protection, follow_files, remind_of_open_ports};
 use super::stage::Stage;
 use crate::config::ListenAddress;
 use crate::health::{self, Health};
-use crate::http::{Demands, Guard};
 use crate::identity::NodeIdentity;
 use crate::probe::{self, Prober, Target};
+use crate::scrape;
 use crate::self_metrics::{self, Registry};
-use crate::{memory, scrape};
 
 /// A running process with its metrics, its health and its tasks. The stages stop in the order of the fields.
 pub(crate) struct Process {

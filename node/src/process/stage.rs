@@ -5,10 +5,9 @@ use axum::Router;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tributary_http as http;
 use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Shutdown;
-
-use crate::http;
 
 /// Tasks that are stopped together. Stopping waits until all of them have ended.
 pub(crate) struct Stage {

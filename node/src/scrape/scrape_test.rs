@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions, TraceRequest};
+use tributary_http as http;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Encoding, Labels, Tenant};
 use tributary_otlp::Config;
@@ -23,7 +24,6 @@ use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
 use tributary_raft::ReplicatedStore;
 
 use super::{Edges, Options, Scrape, router};
-use crate::http;
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";

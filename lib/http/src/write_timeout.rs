@@ -15,7 +15,7 @@ use tokio::time::{Sleep, sleep};
 /// reading a few bytes now and then.
 const MIN_READ_BYTES: usize = 64 << 10;
 
-pub(super) struct WriteTimeout<S> {
+pub(crate) struct WriteTimeout<S> {
     stream: S,
     timeout: Duration,
     /// The running timeout. `None` while no data waits to be sent.
@@ -25,7 +25,7 @@ pub(super) struct WriteTimeout<S> {
 }
 
 impl<S> WriteTimeout<S> {
-    pub(super) fn new(stream: S, timeout: Duration) -> Self {
+    pub(crate) fn new(stream: S, timeout: Duration) -> Self {
         WriteTimeout { stream, timeout, timer: None, read_bytes: 0 }
     }
 

@@ -13,12 +13,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 /// The size that the chunks of such a body should have.
-pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+pub const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may take to read one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends `chunks`, and drops them after the last one, when the client stalls, or after `limit`. The client sees an incomplete body fail.
-pub(crate) fn timed_body(
+pub fn timed_body(
     chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     limit: Duration,
 ) -> Body {

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub(super) struct EscapeRequest<S> {
+pub(crate) struct EscapeRequest<S> {
     stream: S,
     position: Position,
     /// Escaped bytes. The parser has read those before `consumed`.
@@ -40,7 +40,7 @@ const BODY_HEADERS: [&[u8]; 2] = [b"content-length:", b"transfer-encoding:"];
 const LONGEST_HEADER: usize = BODY_HEADERS[1].len();
 
 impl<S> EscapeRequest<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(crate) fn new(stream: S) -> Self {
         EscapeRequest {
             stream,
             position: Position::RequestLine(0),

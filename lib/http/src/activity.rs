@@ -21,10 +21,10 @@ struct Activity {
 
 /// The activity of one connection. Each of its requests has it among its extensions.
 #[derive(Clone)]
-pub(super) struct SharedActivity(Arc<Mutex<Activity>>);
+pub(crate) struct SharedActivity(Arc<Mutex<Activity>>);
 
 impl SharedActivity {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         SharedActivity(Arc::new(Mutex::new(Activity {
             tenant: None,
             is_busy: false,
@@ -36,23 +36,23 @@ impl SharedActivity {
         self.0.lock().expect("nothing panics while it is held")
     }
 
-    pub(super) fn set_busy(&self, is_busy: bool) {
+    pub(crate) fn set_busy(&self, is_busy: bool) {
         let mut activity = self.lock();
         (activity.is_busy, activity.since) = (is_busy, Instant::now());
     }
 
     /// The time since the last request began or was answered.
-    pub(super) fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.lock().since.elapsed()
     }
 
-    pub(super) fn set_tenant(&self, tenant: &Tenant) {
+    pub(crate) fn set_tenant(&self, tenant: &Tenant) {
         self.lock().tenant = Some(tenant.clone());
     }
 }
 
 /// Picks the tenant with the most connections, or the strangers, and of these the one that has been idle longest.
-pub(super) fn one_to_close(open: &[(AbortHandle, SharedActivity)]) -> Option<usize> {
+pub(crate) fn one_to_close(open: &[(AbortHandle, SharedActivity)]) -> Option<usize> {
     let all = Vec::from_iter(open.iter().map(|(_, activity)| activity.lock()));
     let mut weights = BTreeMap::<_, usize>::new();
     for activity in &all {

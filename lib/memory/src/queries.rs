@@ -17,7 +17,7 @@ use tributary_access::{FairSlots, Share, Slot};
 use tributary_journal::disk::real::BlockingRead;
 use tributary_model::Tenant;
 
-use super::{OF_QUERIES, THREAD_COUNT, queries_bytes};
+use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};
 
 /// The memory of one query: of all its tasks, and of its answer until it is sent.
 #[derive(Debug, Default)]
@@ -175,7 +175,7 @@ impl<T> Drop for CountedQuery<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::count;
+    use crate::count;
 
     /// The count belongs to the process.
     static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -5,7 +5,7 @@ use futures::TryStreamExt;
 use tributary_model::{Limit, LimitExceeded};
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BodyError {
+pub enum BodyError {
     #[error(transparent)]
     TooLarge(#[from] LimitExceeded),
     #[error("the body of the request cannot be read: {0}")]
@@ -13,7 +13,7 @@ pub(crate) enum BodyError {
 }
 
 /// A body that is too large is read up to the limit nevertheless: most clients read no answer while they send.
-pub(crate) async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
+pub async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
     let stated = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     let (mut chunks, mut all, mut bytes) = (body.into_data_stream(), Vec::new(), 0);
     while let Some(chunk) = chunks.try_next().await? {

@@ -1,5 +1,6 @@
 //! Checks the API key of each request before a handler sees it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,10 +13,11 @@ use tonic::Status;
 use tributary_access::{Access, Denied, KeyPolicy, Permission};
 use tributary_proto::{Clock, Counter};
 
-use super::activity::SharedActivity;
+use crate::activity::SharedActivity;
+use crate::routes::Routes;
 
-/// Returns the permission that a path requires, or `None` if it is open.
-pub type Demands = fn(&str) -> Option<Permission>;
+/// Returns the permission that a request for an existing route needs, or `None` if it needs no API key.
+type Requirement = Arc<dyn Fn(&Request, &MatchedPath) -> Option<Permission> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct Guard {
@@ -27,23 +29,42 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Guards all routes that the router has now. Their handlers find a [`Caller`](tributary_access::Caller) among the
-    /// extensions of the request.
-    pub fn protect(&self, router: Router, demands: Demands) -> Router {
-        router.layer(from_fn_with_state((self.clone(), demands), check))
+    /// Checks each request for the permission that its route declares. Handlers find a [`Caller`](tributary_access::Caller)
+    /// among the extensions of the request.
+    pub fn protect(&self, routes: Routes) -> Router {
+        let declared: HashMap<_, _> =
+            routes.table().iter().map(|route| (route.path, route.permission)).collect();
+        let requirement = move |_: &Request, path: &MatchedPath| {
+            declared.get(path.as_str()).copied().unwrap_or(Some(Permission::Operate))
+        };
+        self.layer(routes.into_unguarded(), Arc::new(requirement))
+    }
+
+    /// The same for gRPC services, whose methods are declared in their `.proto` files. `permission_of` gets a request's path.
+    pub fn protect_grpc(
+        &self,
+        router: Router,
+        permission_of: fn(&str) -> Option<Permission>,
+    ) -> Router {
+        self.layer(router, Arc::new(move |request, _| permission_of(request.uri().path())))
+    }
+
+    fn layer(&self, router: Router, requirement: Requirement) -> Router {
+        router.layer(from_fn_with_state((self.clone(), requirement), check))
     }
 }
 
 async fn check(
-    State((guard, demands)): State<(Guard, Demands)>,
+    State((guard, requirement)): State<(Guard, Requirement)>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    // The sender of any valid API key may learn that a path does not exist.
-    let exists = request.extensions().get::<MatchedPath>().is_some();
-    let Some(wanted) = demands(request.uri().path())
-        .map(|wanted| if exists { wanted } else { Permission::AnyKey })
-    else {
+    let wanted = match request.extensions().get::<MatchedPath>() {
+        Some(path) => requirement(&request, path),
+        // The sender of any valid API key may learn that a path does not exist.
+        None => Some(Permission::AnyKey),
+    };
+    let Some(wanted) = wanted else {
         return next.run(request).await;
     };
     match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {

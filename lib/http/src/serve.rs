@@ -26,9 +26,9 @@ use tracing::{debug, warn};
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
 
-use super::activity::{SharedActivity, one_to_close};
-use super::escape_request::EscapeRequest;
-use super::write_timeout::WriteTimeout;
+use crate::activity::{SharedActivity, one_to_close};
+use crate::escape_request::EscapeRequest;
+use crate::write_timeout::WriteTimeout;
 
 /// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections. `tributary ctl` connects for
 /// each call.
