@@ -14,15 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use axum::Router;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
-use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use tributary_access::Permission;
 use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards};
+use tributary_http::{Methods, Routes};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
@@ -34,7 +33,7 @@ use crate::health::ComponentHealth;
 use crate::identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, Options, Process, StopSignals, announce_readiness};
-use crate::{LEVELS, config, self_metrics};
+use crate::{LEVELS, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -67,7 +66,7 @@ pub async fn run(mut options: Options) -> Result<()> {
         CoreList { name: name.clone(), configured: process.options.config.link.cores.clone() };
     let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
     let addresses = cores.in_order(&identity.credentials().cores);
-    let state = state_router(&name, shards.joined_cluster(), &addresses);
+    let state = state_routes(&name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(&name, "edge", &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder.cannot_open())?;
     process.start_receivers(otlp, edge.clone());
@@ -114,8 +113,9 @@ fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
 /// Gives an edge its own moment to flush, so that edges with the same configuration do not all send at one instant.
 fn spread_flushes(name: &str, config: &mut Config) {
     let spread_ms = FLUSH_SPREAD_MS.min(config.edge.window.as_ms() / 10).max(1);
-    config.edge.grace =
-        config::Duration::ms(config.edge.grace.as_ms() + xxh3_64(name.as_bytes()) % spread_ms);
+    config.edge.grace = tributary_model::Duration::ms(
+        config.edge.grace.as_ms() + xxh3_64(name.as_bytes()) % spread_ms,
+    );
 }
 
 /// Chooses the addresses of the cores for the edge with this name.
@@ -179,11 +179,11 @@ struct ServerListeners {
 }
 
 /// Starts the HTTP servers, and the prober that checks them.
-fn serve(process: &mut Process, listeners: ServerListeners, state: Router, edge: EdgeHandle) {
+fn serve(process: &mut Process, listeners: ServerListeners, state: Routes, edge: EdgeHandle) {
     let (prober, _) = process.prober(edge);
     process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
     let state = state.merge(self_metrics::metrics_route(process.registry.clone()));
-    process.serve("the state port", listeners.state, state, |_| Some(Permission::Observe));
+    process.serve("the state port", listeners.state, state);
     process.serve_self_metrics(listeners.self_metrics);
     process.serve_span_metrics(listeners.span_metrics);
 }
@@ -207,11 +207,11 @@ fn banner(name: &str, process: &Process, cores: &[String]) -> String {
 }
 
 /// Shows the edge's own state, and refuses queries.
-fn state_router(
+fn state_routes(
     name: &str,
     joined_cluster: watch::Receiver<Option<JoinedCluster>>,
     cores: &[String],
-) -> Router {
+) -> Routes {
     let hosts: BTreeSet<_> =
         cores.iter().filter_map(|core| core.rsplit_once(':')).map(|(host, _)| host).collect();
     let hosts = Vec::from_iter(hosts).join(" or ");
@@ -235,7 +235,9 @@ fn state_router(
             "Edge {name}, {cluster}. It stores no series: use the query API of a core, on {hosts}.\nOwn metrics: /metrics\n"
         )
     };
-    Router::new().route("/", get(state)).fallback(refuse)
+    Routes::default()
+        .route(Methods::Get, "/", Permission::Observe, state, "Names the edge's cluster and cores.")
+        .map(|router| router.fallback(refuse))
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@
 //! - [`demo`]: generated traffic of a small web shop.
 
 mod admin;
-pub mod api;
 pub mod config;
 pub mod core;
 pub mod ctl;
@@ -34,7 +33,6 @@ pub mod scrape;
 pub mod self_metrics;
 mod shard_reader;
 pub mod web;
-pub mod workers;
 
 use tributary_proto::link::Levels;
 

@@ -6,18 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
-use axum::{Extension, Router};
 use tokio::time::timeout;
-use tributary_access::{Access, Caller, FairSlots, Share, Volume};
+use tributary_access::{Access, Caller, FairSlots, Permission, Scope, Share, Volume};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
 use tributary_edge::{EdgeHandle, SampleDelivery};
-use tributary_http::read_body;
+use tributary_http::{Methods, Routes, read_body};
 use tributary_model::{Limit, Tenant};
 use tributary_proto::{Clock, Counter, Metric};
 use tributary_receivers::IngestError;
@@ -79,8 +78,11 @@ impl RemoteWrite {
         &self.metrics
     }
 
-    pub(crate) fn router(self) -> Router {
-        Router::new().route("/api/v1/write", post(write)).with_state(self)
+    pub(crate) fn routes(self) -> Routes {
+        let summary = "Stores samples: Prometheus's remote write 1.0 and 2.0, compressed with snappy or zstd.";
+        Routes::default()
+            .route(Methods::Post, "/api/v1/write", Permission::Data(Scope::Write), write, summary)
+            .map(|router| router.with_state(self))
     }
 }
 

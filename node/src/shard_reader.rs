@@ -2,12 +2,11 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tributary_api::Workers;
 use tributary_memory::CountedQuery;
 use tributary_proto::ShardId;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::ShardReader;
-
-use crate::workers::Workers;
 
 /// Reads shards of this core for others. The core that asks has admitted the query.
 pub(crate) struct Reader {

@@ -3,12 +3,11 @@
 //! The server inserts nothing but a nonce. Clients choose the names of their spans, so the web UI inserts data only as text, and its
 //! Content-Security-Policy allows only these files.
 
-use axum::Router;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use tower_http::compression::CompressionLayer;
+use tributary_http::{Methods, Routes};
 use xxhash_rust::xxh3::xxh3_64;
 
 const HTML: &str = include_str!("../web/index.html");
@@ -19,17 +18,20 @@ const ASSETS: [(&str, &str, &str); 4] = [
     ("editor.js", "text/javascript", include_str!("../web/dist/editor.js")),
     ("licenses.txt", "text/plain", include_str!("../web/dist/licenses.txt")),
 ];
-/// The paths of the views. All are on one level, so that relative links work behind a proxy that adds a prefix.
-const VIEWS: [&str; 6] = ["/", "/service", "/alerts", "/query", "/graph", "/cluster"];
 
-pub fn router() -> Router {
-    let views = VIEWS.iter().fold(Router::new(), |router, path| router.route(path, get(page)));
-    views.route("/assets/{name}", get(asset)).layer(CompressionLayer::new())
-}
-
-/// Whether a path belongs to the web UI's files, which contain no data and need no API key.
-pub(crate) fn is_own(path: &str) -> bool {
-    VIEWS.contains(&path) || path.starts_with("/assets/")
+/// The web UI has no data, so it needs no API key. All views are on one level, so that relative links work behind a proxy that adds
+/// a prefix.
+#[rustfmt::skip]
+pub fn routes() -> Routes {
+    Routes::default()
+        .route(Methods::Get, "/", None, page, "Web UI: the overview.")
+        .route(Methods::Get, "/service", None, page, "Web UI: one service.")
+        .route(Methods::Get, "/alerts", None, page, "Web UI: alerts and rules.")
+        .route(Methods::Get, "/query", None, page, "Web UI: PromQL queries.")
+        .route(Methods::Get, "/graph", None, page, "Web UI: PromQL queries, under the path that Prometheus's links use.")
+        .route(Methods::Get, "/cluster", None, page, "Web UI: the cluster status.")
+        .route(Methods::Get, "/assets/{name}", None, asset, "Web UI: scripts, styles and licences.")
+        .map(|router| router.layer(CompressionLayer::new()))
 }
 
 async fn page() -> impl IntoResponse {

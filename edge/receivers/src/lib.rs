@@ -9,6 +9,11 @@
 //! The receivers know nothing of what a request contains. The edge, which counts spans, is a consumer. The servers are in
 //! `serving`, behind the feature `server`, so that a consumer can run in the simulator without them.
 
+#![cfg_attr(
+    not(feature = "testing"),
+    allow(unreachable_pub, reason = "tests use the message types")
+)]
+
 mod consumer;
 mod ingest_error;
 mod memory_limits;

@@ -5,10 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tributary_access::RegistryChange;
+use tributary_api::EdgeRegistry;
 use tributary_proto::admin::RegistryChanged;
 use tributary_raft::{ChangeError, Cluster, MetadataCommand};
-
-use super::edges::EdgeRegistry;
 
 /// How long the answer to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,8 +4,6 @@
 pub(crate) mod archive;
 mod changes;
 mod client;
-pub(crate) mod cluster_json;
-pub(crate) mod edges;
 mod keys;
 mod registration;
 mod rollout;
@@ -15,8 +13,6 @@ mod tenants;
 mod tokens;
 
 pub(crate) use client::connect;
-pub(crate) use cluster_json::router as cluster_router;
-pub(crate) use edges::{EdgeRegistry, router as edges_router};
 pub(crate) use keys::{new_key, put_operator_key};
-pub(crate) use server::{AdminService, demands};
+pub(crate) use server::{AdminService, permission_of};
 pub(crate) use tenants::TenantAdmin;

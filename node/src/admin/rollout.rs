@@ -2,6 +2,7 @@
 
 use tonic::Status;
 use tracing::{info, warn};
+use tributary_proto::admin::json::is_healthy;
 use tributary_proto::admin::{
     NodeRelease, ReportReleaseRequest, RolloutAnswer, RolloutStatus, StatusAnswer,
 };
@@ -11,7 +12,6 @@ use tributary_raft::{
 };
 
 use super::changes::{change, refusal};
-use super::cluster_json::is_healthy;
 
 const MAX_RELEASE_BYTES: usize = 64;
 /// A longer reason for a failure is truncated to this many characters.

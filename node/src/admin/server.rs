@@ -7,6 +7,7 @@ use axum::Router;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
+use tributary_api::{Api, EdgeRegistry};
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::registration_server::RegistrationServer;
 use tributary_proto::admin::*;
@@ -16,11 +17,9 @@ use tributary_rules::{FileChange, Rules};
 
 use super::archive::{ARCHIVE_PATH, Archive, SCRIPT_PATH};
 use super::changes::{change, refusal};
-use super::edges::EdgeRegistry;
 use super::registration::RegistrationService;
 use super::tenants::TenantAdmin;
 use super::{keys, rollout, rules, tokens};
-use crate::api::Api;
 use crate::config::change_setting;
 use crate::identity::NodeIdentity;
 
@@ -384,7 +383,7 @@ impl AdminService {
 }
 
 /// The permission that each method requires. The registration methods check tokens and signatures themselves.
-pub(crate) fn demands(path: &str) -> Option<Permission> {
+pub(crate) fn permission_of(path: &str) -> Option<Permission> {
     if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
         return None;
     }

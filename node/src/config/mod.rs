@@ -55,7 +55,6 @@ pub(crate) use settings::change_setting;
 pub use size::Size;
 pub use store::{Scrub, Store};
 pub(crate) use tenant::TenantFile;
-use tributary_model::Duration;
 pub use web_ui::WebUi;
 use yaml::{YamlWriter, choice, section};
 

@@ -10,7 +10,7 @@ use super::servers::ServerListeners;
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// Labels whose values depend on the configuration or the build, so that the page does not list them.
-const FREE_LABELS: [&str; 3] = ["edge", "tenant", "version"];
+const FREE_LABELS: [&str; 4] = ["edge", "handler", "tenant", "version"];
 
 /// The labels of each metric, with their values if the page lists them.
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;

@@ -24,5 +24,7 @@ mod servers;
 mod drain_test;
 #[cfg(test)]
 mod metrics_test;
+#[cfg(test)]
+mod routes_test;
 
 pub use commands::{run, run_dev};

@@ -6,13 +6,13 @@ use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, ensure};
 use tokio::signal::unix::{SignalKind, signal};
+use tributary_api::Workers;
 use tributary_memory::CountedQuery;
 use tributary_model::Labels;
 use tributary_rules::{EvaluatorService, External, Options, RuleMetrics, Rules};
 
 use super::running::Core;
 use crate::rules::{Alertmanagers, ConfiguredFiles};
-use crate::workers::Workers;
 
 const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 

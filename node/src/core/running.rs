@@ -7,6 +7,8 @@ use std::thread::available_parallelism;
 use anyhow::{Context, Result, bail};
 use tracing::{error, info, warn};
 use tributary_access::Fingerprint;
+use tributary_api as api;
+use tributary_api::Workers;
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_memory as memory;
@@ -19,12 +21,11 @@ use tributary_store::{ScrubHandle, Scrubber};
 
 use crate::admin::{new_key, put_operator_key};
 use crate::config::Config;
+use crate::health;
 use crate::identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
-use crate::workers::Workers;
-use crate::{api, health};
 
 /// The number of shards in a new folder of `tributary dev`.
 const DEV_SHARDS: u16 = 16;
@@ -45,6 +46,8 @@ pub(super) struct Core {
     store_stage: Stage,
     /// The links, over which the shards reach their replicas.
     pub(super) link_stage: Stage,
+    #[cfg(test)]
+    pub(super) api_table: Vec<tributary_http::Route>,
 }
 
 impl Core {
@@ -104,6 +107,8 @@ impl Core {
             process,
             cluster,
             is_dev: false,
+            #[cfg(test)]
+            api_table: Vec::new(),
             scrub,
             query_workers,
             draining_stage: Stage::new(),

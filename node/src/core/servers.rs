@@ -3,26 +3,26 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use axum::Router;
 use tokio::net::TcpListener;
+use tributary_api as api;
+use tributary_api::{Api, EdgeRegistry, RequestCounts};
 use tributary_edge::EdgeHandle;
 use tributary_http as http;
-use tributary_http::{Guard, Protocol};
+use tributary_http::{Guard, Protocol, Routes};
 use tributary_model::Tenant;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
 
 use super::running::Core;
 use crate::admin::archive::Archive;
-use crate::admin::{self, AdminService, EdgeRegistry, TenantAdmin, cluster_router, edges_router};
-use crate::api::{self, Api};
+use crate::admin::{AdminService, TenantAdmin};
 use crate::config::Config;
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
 use crate::remote_write::RemoteWrite;
 use crate::rules::alerts_url;
-use crate::{health, self_metrics, web};
+use crate::{admin, health, self_metrics, web};
 
 /// The listeners of all TCP ports but those for OTLP.
 #[derive(Default)]
@@ -65,16 +65,20 @@ impl Core {
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own = if self.is_dev { self.process.own_edges.clone() } else { Vec::new() };
         let edges = Arc::new(EdgeRegistry { cluster: self.cluster.clone(), own });
-        let api = self.query_api(probes.clone(), rules.clone(), edges.clone());
+        let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
         self.serve_admin(listeners.admin, api.clone(), rules);
-        let mut api = self.api_router(api, own_edge).merge(edges_router(edges));
+        let mut api = self.api_routes(api, own_edge);
         if self.is_dev {
-            api = api.merge(files.router());
+            api = api.merge(files.routes());
         }
+        let (api, counts) = RequestCounts::of(api);
+        self.process.registry.add(&[], move || counts.collect());
+        #[cfg(test)]
+        self.api_table.extend(api.table());
 
         let process = &mut self.process;
-        process.serve("the API", listeners.api, api, api::demands);
+        process.serve("the API", listeners.api, api);
         process.serve_self_metrics(listeners.self_metrics);
         process.serve_span_metrics(listeners.span_metrics);
         process.serve_health(listeners.health);
@@ -105,8 +109,8 @@ impl Core {
             archive,
             is_dev: self.is_dev,
         };
-        let router =
-            Guard { keys, ..process.guard.clone() }.protect(service.router(), admin::demands);
+        let router = Guard { keys, ..process.guard.clone() }
+            .protect_grpc(service.router(), admin::permission_of);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
         process
             .input_stage
@@ -123,12 +127,13 @@ impl Core {
             source: source.clone(),
             rules,
             cluster: self.cluster.clone(),
+            edges,
         };
         let node = self.cluster.node.clone();
         let ports = &self.process.ports;
         let options = api::Options {
             workers: self.query_workers.clone(),
-            regions: Arc::new(move || edges.regions()),
+            targets: Arc::new(move || probes.report()),
             web_ui: api::WebUiSettings {
                 otlp_http_port: ports.otlp_http.port,
                 otlp_grpc_port: ports.otlp_grpc.port,
@@ -162,7 +167,6 @@ impl Core {
             Arc::new(source),
             storage,
             self.cluster.node.access.clone(),
-            probes,
             clock,
         );
         let metrics = api.metrics().clone();
@@ -182,7 +186,7 @@ impl Core {
     }
 
     /// The routes of the query API, and of what shares its port.
-    fn api_router(&self, api: Api, own_edge: EdgeHandle) -> Router {
+    fn api_routes(&self, api: Api, own_edge: EdgeHandle) -> Routes {
         let process = &self.process;
         let node = self.cluster.node.clone();
         let retention = move |tenant: &Tenant| {
@@ -195,11 +199,10 @@ impl Core {
             RemoteWrite::new(own_edge, access, Arc::new(retention), process.clock.clone());
         let metrics = remote_write.metrics().clone();
         process.registry.add(&[], move || metrics.collect());
-        api::router(api)
-            .merge(web::router())
+        api::routes(api)
+            .merge(web::routes())
             // A Prometheus serves its own metrics on the port of its API.
             .merge(self_metrics::metrics_route(process.registry.clone()))
-            .merge(cluster_router(self.cluster.clone()))
-            .merge(remote_write.router())
+            .merge(remote_write.routes())
     }
 }

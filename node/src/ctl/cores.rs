@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use tokio::time::timeout;
+use tributary_proto::admin::json::{cores_to_json, is_healthy};
 use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::wait_until;
 use super::status::{print_status, table_of_cores};
 use super::tokens::TokenArgs;
-use crate::admin::cluster_json::{cores_to_json, is_healthy};
 use crate::identity::Role;
 
 /// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use clap::Subcommand;
+use tributary_proto::admin::json::edge_to_json;
 use tributary_proto::admin::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::{age, table};
 use super::tokens::TokenArgs;
-use crate::admin::edges::to_json;
 use crate::identity::Role;
 
 #[derive(Subcommand)]
@@ -69,7 +69,7 @@ pub(super) async fn run(command: EdgeCommand) -> Result<()> {
 
 fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
-        return print_json(&edges.iter().map(to_json).collect());
+        return print_json(&edges.iter().map(edge_to_json).collect());
     }
     let header = ["NAME", "REGION", "STATE", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
         .map(str::to_owned);

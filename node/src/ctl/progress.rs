@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::{Instant, sleep};
 use tributary_proto::admin::StatusAnswer;
+use tributary_proto::admin::json::{given, is_settled};
 
 use super::client::{AdminArgs, Denied};
 use super::table::{size, time};
-use crate::admin::cluster_json::{given, is_settled};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const PRINT_EVERY: Duration = Duration::from_secs(2);

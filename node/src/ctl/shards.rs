@@ -3,11 +3,11 @@
 use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
+use tributary_proto::admin::json::{given, name, shards_to_json};
 use tributary_proto::admin::{ReplicaStatus, ShardStatus, SkipEntryRequest};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::table::{age, table};
-use crate::admin::cluster_json::{given, name, shards_to_json};
 
 #[derive(Subcommand)]
 pub enum ShardCommand {

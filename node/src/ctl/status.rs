@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use tributary_proto::admin::json::{given, is_healthy, name, status_to_json};
 use tributary_proto::admin::{CoreStatus, StatusAnswer};
 
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::{Backlog, wait_until};
 use super::table::{age, size, table};
-use crate::admin::cluster_json::{given, is_healthy, name, status_to_json};
 
 #[derive(Args)]
 pub struct StatusArgs {

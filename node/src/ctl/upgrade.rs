@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::sleep;
+use tributary_proto::admin::json::given;
 use tributary_proto::admin::{
     FinishUpgradeRequest, ForgetFailuresRequest, GetRolloutRequest, NodeRelease, RolloutStatus,
 };
@@ -14,7 +15,6 @@ use tributary_raft::archive_of;
 use super::client::{AdminArgs, Output, print_json};
 use super::progress::{UNREACHABLE_TIMEOUT, once_reachable};
 use super::table::table;
-use crate::admin::cluster_json::given;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// How long a core that has answered before may be out of reach: it may be trying a release that does not start.
@@ -119,7 +119,8 @@ async fn wait(admin: &AdminArgs, wanted: &WantedReleases) -> Result<()> {
         match left.iter().find(|node| !node.installing.is_empty()) {
             Some(node) => line += &format!("; {} holds the upgrade lock", node.name),
             None => {
-                line += &format!("; waiting for install.sh to run, for example on {}", left[0].name)
+                line +=
+                    &format!("; waiting for install.sh to run, for example on {}", left[0].name);
             }
         }
         if line != printed {

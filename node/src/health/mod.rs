@@ -17,20 +17,18 @@ mod status;
 mod store;
 mod target;
 
-use axum::Router;
 use axum::extract::RawQuery;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use serde::Serialize;
-
 pub use edge::edge;
 pub use registry::{ComponentHealth, Health};
+use serde::Serialize;
 pub use store::store;
 pub use target::target;
+use tributary_http::{Methods, Routes};
 
 /// The routes of the health port. A core opens it once all other ports answer.
-pub fn router(health: Health) -> Router {
+pub fn routes(health: Health) -> Routes {
     let available = {
         let health = health.clone();
         move || {
@@ -48,13 +46,25 @@ pub fn router(health: Health) -> Router {
             }
         }
     };
-    Router::new()
-        .route("/", get(available.clone()))
-        .route("/health", get(available))
-        .route("/health/status", get(status))
-        .fallback(|| async {
-            (StatusCode::NOT_FOUND, "not found: this port has /health and /health/status\n")
-        })
+    let not_found =
+        async || (StatusCode::NOT_FOUND, "not found: this port has /health and /health/status\n");
+    Routes::default()
+        .route(
+            Methods::Get,
+            "/health",
+            None,
+            available.clone(),
+            "Answers 200, or 503 once the node is stopping.",
+        )
+        .route(Methods::Get, "/", None, available, "The same as `/health`.")
+        .route(
+            Methods::Get,
+            "/health/status",
+            None,
+            status,
+            "Returns the health of the node, and with `?verbose` that of each component.",
+        )
+        .map(|router| router.fallback(not_found))
 }
 
 fn is_verbose(query: Option<&str>) -> bool {

@@ -17,7 +17,6 @@ use tributary_proto::admin::{
 
 use super::PortArgs;
 use crate::admin::archive::ARCHIVE_PATH;
-use crate::config;
 use crate::identity::{CallError, IdentityRecord, call_any};
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -34,7 +33,7 @@ pub struct InstallerArgs {
     node: PortArgs,
     /// How long to keep retrying
     #[arg(long, value_name = "DURATION", default_value = "0s")]
-    wait: config::Duration,
+    wait: tributary_model::Duration,
     #[command(subcommand)]
     step: Step,
 }

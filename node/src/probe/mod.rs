@@ -22,8 +22,6 @@ mod target;
 
 #[cfg(test)]
 mod prober_test;
-#[cfg(test)]
-pub(crate) mod testing;
 
 pub use metrics::ProbeMetrics;
 pub use options::Options;

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
+use tributary_api::ProbedTarget;
 use tributary_edge::{EdgeHandle, Sample, SampleDelivery};
 use tributary_model::{Labels, METRIC_NAME, Metadata};
 use tributary_proto::{Clock, DAY_MS, Metric, MetricValue, Shutdown};
@@ -49,8 +50,22 @@ impl Handle {
         &self.metrics
     }
 
-    pub fn options(&self) -> &Options {
-        &self.options
+    /// The targets as the API reports them.
+    pub fn report(&self) -> Vec<ProbedTarget> {
+        let report = |state: &TargetState| ProbedTarget {
+            job: state.target.job().into(),
+            scheme: state.target.scheme(),
+            address: state.target.address().to_string(),
+            path: state.target.path().into(),
+            labels: state.target.labels.clone(),
+            interval: self.options.interval,
+            timeout: self.options.timeout,
+            health: state.health.as_str(),
+            last_error: state.last_error.clone(),
+            last_probe_ms: state.last_probe_ms,
+            last_duration: state.last_duration,
+        };
+        self.targets().iter().map(report).collect()
     }
 }
 

@@ -1,11 +1,14 @@
 //! Tests of the prober with real ports, an edge and a store: they check the targets and the stored series.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use axum::Router;
 use axum::routing::{get, post};
-use tributary_proto::{Counter, Histogram};
+use tributary_api::testing::{Rig, closed_port};
+use tributary_proto::{Counter, Histogram, SystemClock};
 
-use super::testing::{Rig, closed_port};
-use super::{Target, TargetHealth};
+use super::{Handle, Options, Prober, Target, TargetHealth};
 use crate::self_metrics::{self, Registry};
 
 fn registry() -> Registry {
@@ -23,7 +26,7 @@ fn registry() -> Registry {
 #[tokio::test]
 async fn targets_that_fail_have_up_0() {
     let rig = Rig::start().await;
-    let own = rig.serve(self_metrics::router(registry())).await;
+    let own = rig.serve(self_metrics::routes(registry()).into_unguarded()).await;
     let receiver = rig.serve(Router::new().route("/v1/traces", post(|| async {}))).await;
     let broken = rig.serve(Router::new().route("/health", get(|| async { broken() }))).await;
     let closed = closed_port().await;
@@ -32,7 +35,7 @@ async fn targets_that_fail_have_up_0() {
         Target::page("broken", broken, "/health"),
         Target::page("closed", closed, "/health"),
     ];
-    let targets = rig.probe(Target::page("tributary", own, "/metrics"), others, registry());
+    let targets = probe(&rig, Target::page("tributary", own, "/metrics"), others, registry());
 
     let expected = [
         (format!(r#"{{__name__="up",instance="{broken}",job="broken"}}"#), 0.0),
@@ -82,7 +85,7 @@ async fn targets_that_fail_have_up_0() {
 async fn own_metrics_are_stored_only_while_their_page_answers() {
     let rig = Rig::start().await;
     let targets =
-        rig.probe(Target::page("tributary", closed_port().await, "/metrics"), vec![], registry());
+        probe(&rig, Target::page("tributary", closed_port().await, "/metrics"), vec![], registry());
     assert_eq!(targets.targets()[0].health, TargetHealth::Unknown);
     assert_eq!(rig.values("up", 1).await[0].1, 0.0);
     assert_eq!(rig.values("test_total", 0).await, []);
@@ -90,4 +93,13 @@ async fn own_metrics_are_stored_only_while_their_page_answers() {
 
 fn broken() -> axum::http::StatusCode {
     axum::http::StatusCode::INTERNAL_SERVER_ERROR
+}
+
+/// Starts a prober.
+fn probe(rig: &Rig, own: Target, others: Vec<Target>, registry: Registry) -> Handle {
+    let options = Options { interval: Duration::from_millis(200), ..Options::default() };
+    let clock = Arc::new(SystemClock);
+    let (prober, handle) = Prober::new(options, own, others, registry, rig.edge.clone(), clock);
+    tokio::spawn(prober.run(rig.shutdown()));
+    handle
 }

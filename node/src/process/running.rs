@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
-use axum::Router;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tributary_access::{Access, Permission, Scope};
+use tributary_access::Access;
 use tributary_edge::EdgeHandle;
-use tributary_http::{Demands, Guard};
+use tributary_http::{Guard, Routes};
 use tributary_link::tcp::TlsPolicy;
 use tributary_memory as memory;
 use tributary_model::Tenant;
@@ -202,20 +201,19 @@ impl Process {
         &mut self,
         name: &'static str,
         listeners: Vec<TcpListener>,
-        router: Router,
-        demands: Demands,
+        routes: Routes,
     ) {
         self.input_stage.serve(
             name,
             listeners,
-            self.guard.protect(router, demands),
+            self.guard.protect(routes),
             self.protection.tls.clone(),
         );
     }
 
     pub(crate) fn serve_self_metrics(&mut self, listeners: Vec<TcpListener>) {
-        let router = self_metrics::router(self.registry.clone());
-        self.serve("the self-metrics port", listeners, router, |_| Some(Permission::Observe));
+        let routes = self_metrics::routes(self.registry.clone());
+        self.serve("the self-metrics port", listeners, routes);
     }
 
     pub(crate) fn serve_span_metrics(&mut self, listeners: Vec<TcpListener>) {
@@ -224,16 +222,14 @@ impl Process {
         let scrape = scrape::Scrape::new(options, self.scraped_edges.clone());
         let metrics = scrape.metrics().clone();
         self.registry.add(&[], move || metrics.collect());
-        self.serve("the span metrics port", listeners, scrape::router(scrape), |_| {
-            Some(Permission::Data(Scope::Read))
-        });
+        self.serve("the span metrics port", listeners, scrape::routes(scrape));
     }
 
     pub(crate) fn serve_health(&mut self, listeners: Vec<TcpListener>) {
         self.health_stage.serve(
             "the health port",
             listeners,
-            health::router(self.health.clone()),
+            health::routes(self.health.clone()).into_unguarded(),
             TlsPolicy::Off,
         );
     }

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
 use tokio::signal::unix::Signal;
 use tracing::{error, info};
+use tributary_access::Permission;
+use tributary_http::{Methods, Routes};
 use tributary_model::Tenant;
 use tributary_rules::{FileChange, Rules};
 
@@ -66,11 +66,13 @@ impl ConfiguredFiles {
         }
     }
 
-    pub(crate) fn router(self) -> Router {
+    pub(crate) fn routes(self) -> Routes {
         let reload = async move || {
             self.reload().await.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error + "\n"))
         };
-        Router::new().route("/-/reload", post(reload))
+        let summary =
+            "Reads the files of `rules.files` again. Only `tributary dev` has this route.";
+        Routes::default().route(Methods::Post, "/-/reload", Permission::Operate, reload, summary)
     }
 
     async fn reload(&self) -> Result<(), String> {

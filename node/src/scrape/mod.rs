@@ -31,4 +31,4 @@ mod scrape_test;
 
 pub use edges::Edges;
 pub use metrics::ScrapeMetrics;
-pub use router::{Options, Scrape, router};
+pub use router::{Options, Scrape, routes};

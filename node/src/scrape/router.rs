@@ -3,16 +3,16 @@
 use std::io;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Extension, Router};
 use bytes::Bytes;
 use futures::stream;
 use tokio::time::Instant;
-use tributary_access::{Caller, FairSlots, Share, Slot};
+use tributary_access::{Caller, FairSlots, Permission, Scope, Share, Slot};
+use tributary_http::{Methods, Routes};
 use tributary_model::Naming;
 
 use super::accept;
@@ -55,11 +55,13 @@ impl Scrape {
     }
 }
 
-pub fn router(scrape: Scrape) -> Router {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: this port has /metrics\n") })
-        .with_state(scrape)
+pub fn routes(scrape: Scrape) -> Routes {
+    let summary =
+        "Returns the span metrics that this node has counted, for a Prometheus to scrape.";
+    let not_found = async || (StatusCode::NOT_FOUND, "not found: this port has /metrics\n");
+    Routes::default()
+        .route(Methods::Get, "/metrics", Permission::Data(Scope::Read), metrics, summary)
+        .map(|router| router.fallback(not_found).with_state(scrape))
 }
 
 async fn metrics(

@@ -23,7 +23,7 @@ use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
 use tributary_raft::ReplicatedStore;
 
-use super::{Edges, Options, Scrape, router};
+use super::{Edges, Options, Scrape, routes};
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";
@@ -70,7 +70,8 @@ impl World {
         }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let router = router(Scrape::new(options, scraped))
+        let router = routes(Scrape::new(options, scraped))
+            .into_unguarded()
             .layer(axum::Extension(tributary_access::Caller::default()));
         // The server outlives the edges, to test requests after these have ended.
         tokio::spawn(http::serve(vec![listener], router, http_options, never()));

@@ -7,22 +7,22 @@ mod exposition;
 mod process;
 mod registry;
 
-use axum::Router;
 use axum::http::{StatusCode, header};
-use axum::routing::get;
-use tributary_proto::{Metric, MetricValue};
-
 pub use process::process;
 pub use registry::Registry;
+use tributary_access::Permission;
+use tributary_http::{Methods, Routes};
+use tributary_proto::{Metric, MetricValue};
 
 /// The routes of port 8888.
-pub fn router(registry: Registry) -> Router {
+pub fn routes(registry: Registry) -> Routes {
     let not_found = "not found: this port has /metrics\n";
-    metrics_route(registry).fallback(move || async move { (StatusCode::NOT_FOUND, not_found) })
+    metrics_route(registry)
+        .map(|router| router.fallback(move || async move { (StatusCode::NOT_FOUND, not_found) }))
 }
 
 /// The route `/metrics`, for a port that has other routes too.
-pub fn metrics_route(registry: Registry) -> Router {
+pub fn metrics_route(registry: Registry) -> Routes {
     let metrics = move || {
         let registry = registry.clone();
         async move {
@@ -30,7 +30,13 @@ pub fn metrics_route(registry: Registry) -> Router {
             ([(header::CONTENT_TYPE, content_type)], exposition::text(&registry.collect()))
         }
     };
-    Router::new().route("/metrics", get(metrics))
+    Routes::default().route(
+        Methods::Get,
+        "/metrics",
+        Permission::Observe,
+        metrics,
+        "Returns the node's own metrics.",
+    )
 }
 
 /// A metric that is always 1. Its label is the version of the build.

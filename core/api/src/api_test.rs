@@ -1,0 +1,702 @@
+//! Tests of the API over a real port with a store: responses, errors and their metrics.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::{Extension, Router};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tributary_access::Caller;
+use tributary_edge::{Sample, SampleDelivery};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{DeltaSet, Labels, Metadata, Naming, Tenant};
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{
+    Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    Shutdown, SystemClock,
+};
+use tributary_query::Engine;
+use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
+use tributary_store::Scrubber;
+
+use crate::testing::{Rig, get, send_request};
+use crate::{Api, EdgeRegistry, Options, ProbedTarget, RequestCounts, Storage, routes};
+
+struct World {
+    rig: Rig,
+    api: Api,
+    at: SocketAddr,
+    now_ms: i64,
+}
+
+fn storage(rig: &Rig) -> Storage {
+    let disk = Arc::new(MemoryDisk::new());
+    let (store, every) = (rig.store.clone(), Duration::ZERO);
+    let (scrubber, scrub) = Scrubber::new(store, disk, every, Arc::new(ManualClock::default()));
+    let (stop, stopped) = Shutdown::channel();
+    tokio::spawn(async move {
+        scrubber.run(stopped).await;
+        drop(stop);
+    });
+    let source = (*rig.source).clone();
+    Storage {
+        scrub,
+        disk: None,
+        naming: Naming::default(),
+        source,
+        rules: rig.rules.clone(),
+        cluster: rig.cluster.clone(),
+        edges: Arc::new(EdgeRegistry::of(rig.cluster.clone())),
+    }
+}
+
+fn open_router(api: &Api) -> Router {
+    routes(api.clone())
+        .into_unguarded()
+        .layer(Extension(Caller { is_operator: true, ..Caller::default() }))
+}
+
+impl World {
+    /// Starts an API with two series: `sold{shop="a"}` is 3, and `sold{shop="b"}` is 4. It also has `up` and its metadata.
+    async fn start() -> Self {
+        let rig = Rig::start().await;
+        let now_ms = SystemClock.now_ms();
+        let sample = |shop, value| Sample {
+            labels: Labels::from_pairs([("__name__", "sold"), ("shop", shop)]),
+            time_ms: now_ms,
+            value,
+        };
+        let metadata = Metadata {
+            metric: "up".into(),
+            kind: "gauge".into(),
+            help: "Probed.".into(),
+            unit: String::new(),
+        };
+        let of_prober = |labels| Sample { labels, time_ms: now_ms + 1, value: 1.0 };
+        let up = Labels::from_pairs([("__name__", "up")]);
+        let samples =
+            vec![sample("a", 3.0), sample("b", 4.0), of_prober(up), of_prober(metadata.labels())];
+        rig.edge
+            .ingest_samples(&Tenant::default(), samples, SampleDelivery::WithWindow)
+            .await
+            .unwrap();
+        rig.values("sold", 2).await;
+        rig.values("up", 1).await;
+        let target = ProbedTarget {
+            job: "gone".into(),
+            labels: Labels::from_pairs([("region", "n")]),
+            interval: Duration::from_millis(200),
+            health: "down",
+            last_error: "cannot connect".into(),
+            ..ProbedTarget::default()
+        };
+        let options =
+            Options { targets: Arc::new(move || vec![target.clone()]), ..Options::default() };
+        let (clock, source) = (Arc::new(SystemClock), rig.source.clone());
+        let engine = Engine::default();
+        let api = Api::new(options, engine, source, storage(&rig), Arc::default(), clock);
+        let at = rig.serve(open_router(&api)).await;
+        World { rig, api, at, now_ms }
+    }
+
+    /// Starts another API, which reads from `source`.
+    async fn read_from(&mut self, source: Arc<dyn SeriesSource>) {
+        let storage = storage(&self.rig);
+        let options = Options::default();
+        let engine = Engine::default();
+        let clock = Arc::new(SystemClock);
+        let api = Api::new(options, engine, source, storage, Arc::default(), clock);
+        self.at = self.rig.serve(open_router(&api)).await;
+        self.api = api;
+    }
+
+    async fn get(&self, path: &str) -> (u16, Value) {
+        let (status, body) = get(self.at, path).await;
+        (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{path}: {body}")))
+    }
+
+    async fn data(&self, path: &str) -> Value {
+        let (status, mut answer) = self.get(path).await;
+        assert_eq!((status, &answer["status"]), (200, &json!("success")), "{path}: {answer}");
+        answer["data"].take()
+    }
+
+    async fn post(&self, path: &str, form: &str) -> (u16, Value) {
+        let head = "Content-Type: application/x-www-form-urlencoded\r\nConnection: close";
+        let length = form.len();
+        let request = format!(
+            "POST {path} HTTP/1.1\r\nHost: x\r\n{head}\r\nContent-Length: {length}\r\n\r\n{form}"
+        );
+        let (status, body) = send_request(self.at, &request).await;
+        (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{path}: {body}")))
+    }
+
+    /// Number of errors that were counted with a reason.
+    fn errors(&self, reason: &str) -> f64 {
+        let matches = |m: &tributary_proto::Metric| {
+            m.name.contains("refused") && m.labels.iter().any(|(_, value)| value == reason)
+        };
+        let metrics = self.api.metrics().collect();
+        let samples =
+            metrics.iter().filter(|m| matches(m)).flat_map(tributary_proto::Metric::samples);
+        samples.map(|sample| sample.value).sum()
+    }
+}
+
+#[tokio::test]
+async fn instant_and_range_queries_answer_in_prometheus_json() {
+    let world = World::start().await;
+    let (seconds, ms) = (world.now_ms / 1_000 + 1, (world.now_ms / 1_000 + 1) * 1_000);
+    let instant = world.data(&format!("/api/v1/query?query=sum(sold)&time={seconds}")).await;
+    let vector = json!({"resultType": "vector", "result": [
+        {"metric": {}, "value": [seconds, "7"]}
+    ]});
+    assert_eq!(instant, vector);
+    let stamp = tributary_model::rfc3339::format(ms);
+    let range = format!(
+        "/api/v1/query_range?query=sold%7Bshop=%22a%22%7D&start={stamp}&end={}&step=10s",
+        seconds + 10
+    );
+    let matrix = json!({"resultType": "matrix", "result": [{
+        "metric": {"__name__": "sold", "shop": "a"},
+        "values": [[seconds, "3"], [seconds + 10, "3"]]
+    }]});
+    assert_eq!(world.data(&range).await, matrix);
+}
+
+#[tokio::test]
+async fn form_parameters_override_those_of_the_url() {
+    let world = World::start().await;
+    let time = world.now_ms / 1_000 + 1;
+    let by_url = world.data(&format!("/api/v1/query?query=sold&time={time}")).await;
+    let (status, answer) =
+        world.post("/api/v1/query?query=1", &format!("query=sold&time={time}")).await;
+    assert_eq!((status, &answer["data"]), (200, &by_url));
+}
+
+#[tokio::test]
+async fn limit_truncates_results_with_a_warning() {
+    let world = World::start().await;
+    for path in
+        ["query?query=sold", "series?match[]=sold", "labels?match[]=sold", "label/shop/values?"]
+    {
+        let (status, answer) = world.get(&format!("/api/v1/{path}&limit=1")).await;
+        assert_eq!(status, 200, "{answer}");
+        let items = answer["data"].get("result").unwrap_or(&answer["data"]);
+        assert_eq!(items.as_array().map(Vec::len), Some(1), "{path}");
+        assert_eq!(answer["warnings"], json!(["results truncated due to limit"]), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn labels_values_and_series_search_all_stored_data() {
+    let world = World::start().await;
+    let names = world.data("/api/v1/labels?match[]=sold").await;
+    assert_eq!(names, json!(["__name__", "shop"]));
+    assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a", "b"]));
+    let names = world.data("/api/v1/label/__name__/values?match[]=%7Bshop!=%22%22%7D").await;
+    assert_eq!(names, json!(["sold"]));
+    let series = world.data("/api/v1/series?match[]=sold%7Bshop=%22b%22%7D&match[]=none").await;
+    assert_eq!(series, json!([{"__name__": "sold", "shop": "b"}]));
+    let before = world.now_ms / 1_000 - 100;
+    let none = world.data(&format!("/api/v1/label/shop/values?end={before}")).await;
+    assert_eq!(none, json!([]));
+}
+
+#[tokio::test]
+async fn federation_serves_the_current_values_of_chosen_series() {
+    let world = World::start().await;
+    let path = r#"/federate?match[]=sold{shop="b"}&match[]={__name__=~"so.*"}"#;
+    let (status, text) = get(world.at, path).await;
+    assert!(
+        text.lines().skip(1).all(|line| line.ends_with(&format!(" {}", world.now_ms))),
+        "{text}"
+    );
+    let lines: Vec<_> = text.lines().map(|line| line.rsplit_once(' ').unwrap().0).collect();
+    let expected =
+        ["# TYPE sold", r#"sold{shop="a",instance=""} 3"#, r#"sold{shop="b",instance=""} 4"#];
+    assert_eq!((status, &lines[..]), (200, &expected[..]), "{text}");
+    let (status, answer) = world.get("/federate").await;
+    assert_eq!((status, &answer["error"]), (400, &json!("no match[] parameter provided")));
+    let (status, answer) = world.get("/federate?match[]=sold%2B1").await;
+    assert_eq!((status, &answer["errorType"]), (400, &json!("bad_data")), "{answer}");
+}
+
+#[tokio::test]
+async fn queries_are_formatted_and_parsed() {
+    let world = World::start().await;
+    assert_eq!(world.data("/api/v1/format_query?query=foo/bar").await, json!("foo / bar"));
+    let tree = world.data("/api/v1/parse_query?query=foo/bar").await;
+    assert_eq!((&tree["type"], &tree["lhs"]["name"]), (&json!("binaryExpr"), &json!("foo")));
+    let (status, answer) = world.get("/api/v1/format_query?query=foo/").await;
+    assert_eq!((status, &answer["errorType"]), (400, &json!("bad_data")));
+}
+
+#[tokio::test]
+async fn status_tells_the_settings() {
+    let world = World::start().await;
+    let flags = world.data("/api/v1/status/flags").await;
+    assert_eq!(flags["query.lookback-delta"], "300s");
+    let started = world.data("/api/v1/status/runtimeinfo").await["startTime"].take();
+    let started = tributary_model::rfc3339::parse(started.as_str().unwrap()).unwrap();
+    assert!((world.now_ms..world.now_ms + 60_000).contains(&started));
+    assert_eq!(world.data("/api/v1/status/config").await, json!({ "yaml": "" }));
+}
+
+#[tokio::test]
+async fn large_answers_are_compressed_if_the_client_accepts_it() {
+    let world = World::start().await;
+    let path = "/api/v1/query?query=vector(1)%5B10000s:1s%5D";
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\nConnection: close\r\n\r\n"
+    );
+    let mut stream = tokio::net::TcpStream::connect(world.at).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).await.unwrap();
+    let head = String::from_utf8_lossy(&answer).to_lowercase();
+    assert!(head.contains("content-encoding: gzip"), "{head}");
+    let plain = world.data(path).await.to_string().len();
+    assert!(answer.len() * 4 < plain, "{} of {plain}", answer.len());
+}
+
+#[tokio::test]
+async fn without_rule_files_there_are_only_the_rules_of_objectives() {
+    let world = World::start().await;
+    let groups = &world.data("/api/v1/rules?type=alert").await["groups"];
+    let files = Vec::from_iter(groups.as_array().unwrap().iter().map(|group| &group["file"]));
+    assert_eq!(files, ["built-in/slo"]);
+    assert_eq!(world.data("/api/v1/notifications").await, json!([]));
+    let jobs = &world.data("/api/v1/scrape_pools").await["scrapePools"];
+    assert_eq!(jobs, &json!(["gone"]));
+    assert_eq!(world.data("/api/v1/alerts").await, json!({"alerts": []}));
+}
+
+#[tokio::test]
+async fn url_may_have_unescaped_quotes() {
+    let world = World::start().await;
+    let typed = world.data(r#"/api/v1/series?match[]=sold{shop="b"}"#).await;
+    assert_eq!(typed, json!([{"__name__": "sold", "shop": "b"}]));
+}
+
+#[tokio::test]
+async fn metadata_is_not_visible_as_series() {
+    let world = World::start().await;
+    let all = world.data("/api/v1/metadata").await;
+    let kinds = |name: &str| all[name][0]["type"].clone();
+    assert_eq!(kinds("up"), "gauge", "{all}");
+    assert_eq!(kinds("llm_traces_span_metrics_calls_total"), "counter", "{all}");
+    assert_eq!(kinds("llm_traces_span_metrics_latency"), "histogram", "{all}");
+    let one = world.data("/api/v1/metadata?metric=up&limit_per_metric=1").await;
+    assert_eq!(one, json!({"up": all["up"]}));
+    assert_eq!(
+        world.data("/api/v1/metadata?limit=1").await.as_object().map(serde_json::Map::len),
+        Some(1)
+    );
+    assert_eq!(world.data("/api/v1/label/help/values").await, json!([]));
+}
+
+#[tokio::test]
+async fn targets_have_the_form_of_scrape_targets() {
+    let world = World::start().await;
+    let mut data = world.data("/api/v1/targets").await;
+    let target = data["activeTargets"][0].take();
+    assert_eq!((&target["health"], &target["labels"]["region"]), (&json!("down"), &json!("n")));
+    assert!(target["lastError"].as_str().unwrap().contains("cannot connect"), "{target}");
+    assert_eq!(target["scrapeInterval"], "0.2s");
+    assert_eq!(data["droppedTargets"], json!([]));
+    let none = world.data("/api/v1/targets?state=dropped").await;
+    assert_eq!(none["activeTargets"], json!([]));
+}
+
+#[tokio::test]
+async fn status_counts_series_before_and_after_a_checkpoint() {
+    let world = World::start().await;
+    for is_written in [false, true] {
+        let data = world.data("/api/v1/status/tsdb?limit=2").await;
+        // One of them is the metadata of `up`.
+        assert_eq!(data["headStats"]["numSeries"], 4, "{data}");
+        let metrics = json!([{"name": "sold", "value": 2}, {"name": "__metadata__", "value": 1}]);
+        assert_eq!(data["seriesCountByMetricName"], metrics);
+        let labels = json!([{"name": "__name__", "value": 3}, {"name": "shop", "value": 2}]);
+        assert_eq!(data["labelValueCountByLabelName"], labels);
+        assert_eq!(data["memoryInBytesByLabelName"], json!([]));
+        let most = &data["seriesCountByLabelValuePair"][0];
+        assert_eq!(most, &json!({"name": "__name__=sold", "value": 2}));
+        let tenants = data["tributary"]["tenants"].as_object().unwrap();
+        assert_eq!(tenants.keys().collect::<Vec<_>>(), ["default"]);
+        let of_tenant = &tenants["default"];
+        assert_eq!((&of_tenant["groups"], &of_tenant["storedSeries"]), (&json!(0), &json!(4)));
+        assert!(of_tenant["samples"].as_u64() >= Some(4), "{of_tenant}");
+        assert_eq!(of_tenant["bytes"].as_u64() > Some(0), is_written, "{of_tenant}");
+        let (first, last) = (&data["headStats"]["minTime"], &data["headStats"]["maxTime"]);
+        assert!(first.as_i64() <= Some(world.now_ms) && last.as_i64() > first.as_i64(), "{data}");
+        world.rig.store.checkpoint().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn checkpoint_requires_post() {
+    let world = World::start().await;
+    let path = "/api/v1/admin/tsdb/checkpoint";
+    let checkpoints = || world.rig.store.metrics().checkpoints.get();
+    let before = checkpoints();
+    let (status, answer) = world.get(path).await;
+    assert_eq!((status, &answer["errorType"]), (405, &json!("bad_data")));
+    assert_eq!(checkpoints(), before);
+    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+    let (status, body) =
+        send_request(world.at, &format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n")).await;
+    assert_eq!((status, body.as_str()), (204, ""));
+    assert!(checkpoints() > before);
+}
+
+#[tokio::test]
+async fn matching_series_are_deleted_and_single_series_of_a_group_are_rejected() {
+    let world = World::start().await;
+    let path = "/api/v1/admin/tsdb/delete_series";
+    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+    let by_url = format!("{path}?match[]=sold%7Bshop=%22b%22%7D");
+    let (status, body) =
+        send_request(world.at, &format!("POST {by_url} HTTP/1.1\r\n{head}\r\n\r\n")).await;
+    assert_eq!((status, body.as_str()), (204, ""));
+    assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
+    let calls = "match[]=llm_traces_span_metrics_calls_total";
+    for (form, expected) in
+        [(calls, "match all of them"), ("start=1", "no match"), ("match[]=%7B", "")]
+    {
+        let (status, answer) = world.post(path, form).await;
+        let error = answer["error"].as_str().unwrap_or_default();
+        assert!(status == 400 && error.contains(expected), "{form}: {answer}");
+    }
+    assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
+}
+
+#[tokio::test]
+async fn scrub_answers_once_all_rows_were_read() {
+    let world = World::start().await;
+    world.rig.store.checkpoint().await.unwrap();
+    let (status, answer) = world.post("/api/v1/admin/tsdb/scrub", "").await;
+    let data = &answer["data"];
+    let failed = world.rig.store.failed_shards();
+    assert!(failed.is_empty(), "{failed:?}");
+    assert_eq!((status, &data["isDone"], &data["failedShards"]), (200, &json!(true), &json!(0)));
+    assert_eq!(data["rows"], world.rig.store.metrics().scrubbed_rows.get());
+    assert!(data["rows"].as_u64() > Some(4), "{answer}");
+}
+
+#[tokio::test]
+async fn an_export_is_listed_until_it_is_released() {
+    let world = World::start().await;
+    let admin = "/api/v1/admin/tsdb";
+    let names = async || {
+        let data = world.data(&format!("{admin}/exports")).await;
+        let names = data.as_array().unwrap().iter().map(|one| one["name"].clone());
+        names.collect::<Vec<_>>()
+    };
+    let (status, answer) = world.post(&format!("{admin}/export"), "name=monday").await;
+    assert_eq!((status, &answer["data"]["folder"]), (200, &json!("exports/monday")), "{answer}");
+    assert_eq!(answer["data"]["shards"].as_array().unwrap().len(), 16);
+    assert!(answer["data"]["bytes"].as_u64() > Some(0));
+    let (status, answer) = world.post(&format!("{admin}/export?name=monday"), "").await;
+    assert_eq!((status, &answer["errorType"]), (400, &json!("bad_data")), "{answer}");
+    let (status, by_time) = world.post(&format!("{admin}/export"), "").await;
+    assert_eq!(status, 200, "{by_time}");
+    assert_eq!(names().await, [&by_time["data"]["name"], &json!("monday")].map(Clone::clone));
+    for (name, expected) in [("monday", 204), ("monday", 404), ("..", 400), ("", 400)] {
+        let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+        let request = format!("POST {admin}/release?name={name} HTTP/1.1\r\n{head}\r\n\r\n");
+        assert_eq!(send_request(world.at, &request).await.0, expected, "{name:?}");
+    }
+    assert_eq!(names().await, [by_time["data"]["name"].clone()]);
+}
+
+#[tokio::test]
+async fn shard_that_has_not_failed_is_replaced_only_with_force() {
+    let world = World::start().await;
+    let admin = "/api/v1/admin/tsdb";
+    let post = async |path: &str| {
+        let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+        send_request(world.at, &format!("POST {admin}/{path} HTTP/1.1\r\n{head}\r\n\r\n")).await
+    };
+    assert_eq!(world.post(&format!("{admin}/export"), "name=monday").await.0, 200);
+    let series = async || world.data("/api/v1/label/shop/values").await;
+    for (path, status, expected) in [
+        ("drop_shard", 400, "from 0 to 15"),
+        ("drop_shard?shard=16", 400, "from 0 to 15"),
+        ("drop_shard?shard=3", 400, "force=true"),
+        ("import_shard?shard=3", 400, "name"),
+        ("import_shard?shard=3&name=monday", 400, "force=true"),
+        ("import_shard?shard=3&name=friday&force=true", 404, "friday"),
+    ] {
+        let (found, body) = post(path).await;
+        assert!(found == status && body.contains(expected), "{path}: {found} {body}");
+    }
+    assert_eq!(series().await, json!(["a", "b"]));
+    for shard in 0..16 {
+        assert_eq!(post(&format!("drop_shard?shard={shard}&force=true")).await.0, 204);
+    }
+    assert_eq!(series().await, json!([]));
+    for shard in 0..16 {
+        let path = format!("import_shard?shard={shard}&name=monday&force=true");
+        assert_eq!(post(&path).await.0, 204);
+    }
+    assert_eq!(series().await, json!(["a", "b"]));
+}
+
+#[tokio::test]
+async fn edge_can_continue_after_a_shard_was_dropped() {
+    let world = World::start().await;
+    let content = DeltaSet::default();
+    let batch = ProducerMessage::Batch(DeltaBatch {
+        producer: ProducerId { edge: EdgeId([7; 16]), boot: BootId([7; 8]) },
+        shard: ShardId(3),
+        seq: Seq(9),
+        digest: Digest(content.digest()),
+        watermark_ms: 0,
+        payload: content.encode().into(),
+    });
+    let store = &world.rig.store;
+    assert_eq!(store.propose(ShardId(3), batch.clone()).await, Ok(Ack::OutOfSequence(Seq(1))));
+    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+    let path = "/api/v1/admin/tsdb/drop_shard?shard=3&force=true";
+    let request = format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n");
+    assert_eq!(send_request(world.at, &request).await, (204, String::new()));
+    assert_eq!(store.propose(ShardId(3), batch).await, Ok(Ack::Applied));
+}
+
+#[tokio::test]
+async fn pages_of_other_origins_cannot_use_the_admin_api() {
+    let world = World::start().await;
+    let before = world.rig.store.metrics().checkpoints.get();
+    for path in ["checkpoint", "export", "release?name=x"] {
+        let head = "Host: localhost\r\nOrigin: http://evil.example\r\nConnection: close";
+        let request = format!(
+            "POST /api/v1/admin/tsdb/{path} HTTP/1.1\r\n{head}\r\nContent-Length: 0\r\n\r\n"
+        );
+        let (status, body) = send_request(world.at, &request).await;
+        assert!(status == 403 && body.contains("another origin"), "{path}: {status} {body}");
+    }
+    assert_eq!(world.rig.store.metrics().checkpoints.get(), before);
+    assert_eq!(world.errors("origin"), 3.0);
+}
+
+#[tokio::test]
+async fn errors_have_a_json_body_and_are_counted() {
+    let world = World::start().await;
+    let requests = [
+        ("query?query=sum(", 400, "bad_data", "bad_data"),
+        ("query", 400, "bad_data", "bad_data"),
+        ("query?query=1&time=yesterday", 400, "bad_data", "bad_data"),
+        ("query?query=1&timeout=-1", 400, "bad_data", "bad_data"),
+        ("query?query=1&latency_offset=5", 400, "bad_data", "bad_data"),
+        ("query?query=1&limit=x", 400, "bad_data", "bad_data"),
+        ("query_range?query=1&start=0&end=60", 400, "bad_data", "bad_data"),
+        ("query_range?query=1&start=0&end=60&step=0", 400, "bad_data", "bad_data"),
+        ("query_range?query=1&start=0&end=11001&step=1", 400, "bad_data", "bad_data"),
+        ("series", 400, "bad_data", "bad_data"),
+        ("series?match[]=up[5m]", 400, "bad_data", "bad_data"),
+        ("labels?start=20&end=10", 400, "bad_data", "bad_data"),
+        ("label/U__/values", 400, "bad_data", "bad_data"),
+        ("label/%ff/values", 400, "bad_data", "bad_data"),
+        ("targets?state=x", 400, "bad_data", "bad_data"),
+        ("status/tsdb?limit=0", 400, "bad_data", "bad_data"),
+        ("query?query=sold%2Bon()sold", 422, "execution", "execution"),
+        ("no/such", 404, "not_found", "not_found"),
+    ];
+    for (path, status, error_type, reason) in requests {
+        let before = world.errors(reason);
+        let (found, answer) = world.get(&format!("/api/v1/{path}")).await;
+        assert_eq!((found, &answer["status"]), (status, &json!("error")), "{path}: {answer}");
+        assert_eq!(answer["errorType"], error_type, "{path}");
+        assert!(answer["error"].as_str().is_some_and(|text| !text.is_empty()), "{path}");
+        assert_eq!(world.errors(reason), before + 1.0, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn errors_name_the_parameter_as_in_prometheus() {
+    let world = World::start().await;
+    for (path, parameter, problem) in [
+        ("query?query=sum(", "query", "parse error: "),
+        ("query", "query", "parse error: "),
+        ("query?query=no_such(up)", "query", "parse error: "),
+        ("query?query=1&time=yesterday", "time", "cannot parse \"yesterday\""),
+        ("query?query=1&timeout=x", "timeout", "cannot parse \"x\""),
+        ("query_range?query=1&end=60&step=1", "start", "cannot parse \"\""),
+        ("query_range?query=1&start=0&end=x&step=1", "end", "cannot parse \"x\""),
+        ("query_range?query=1&start=60&end=0&step=1", "end", "end timestamp must not be before"),
+        ("query_range?query=1&start=0&end=60&step=x", "step", "cannot parse \"x\""),
+        ("query_range?query=1&start=0&end=60&step=0", "step", "zero or negative"),
+        ("query_range?query=up[5m]&start=0&end=60&step=1", "query", "invalid expression type"),
+        ("series?match[]=sum(", "match[]", "parse error: "),
+    ] {
+        let (_, answer) = world.get(&format!("/api/v1/{path}")).await;
+        let error = answer["error"].as_str().unwrap();
+        let expected = format!("invalid parameter \"{parameter}\": {problem}");
+        assert!(error.starts_with(&expected), "{path}: {error}");
+    }
+    // This error is about several parameters, so it names none, as in Prometheus.
+    let (_, answer) = world.get("/api/v1/query_range?query=1&start=0&end=11001&step=1").await;
+    assert!(answer["error"].as_str().unwrap().starts_with("exceeded maximum"), "{answer}");
+}
+
+#[tokio::test]
+async fn large_forms_and_wrong_methods_are_errors() {
+    let world = World::start().await;
+    let long = "x".repeat(tributary_model::Limit::FORM_BYTES.allowed + 1);
+    let (status, answer) = world.post("/api/v1/query", &long).await;
+    assert_eq!((status, &answer["errorType"]), (413, &json!("bad_data")));
+    let (status, answer) = world.post("/api/v1/targets", "").await;
+    assert_eq!((status, &answer["errorType"]), (405, &json!("bad_data")));
+    assert_eq!((world.errors("too_large"), world.errors("method")), (1.0, 1.0));
+}
+
+#[tokio::test]
+async fn query_ends_when_its_client_disconnects() {
+    /// Its requests never end by themselves.
+    #[derive(Default)]
+    struct Waits {
+        asked: Notify,
+        ended: Arc<Notify>,
+    }
+    struct Ends(Arc<Notify>);
+    impl Drop for Ends {
+        fn drop(&mut self) {
+            self.0.notify_one();
+        }
+    }
+    #[async_trait::async_trait]
+    impl SeriesSource for Waits {
+        async fn select(&self, _: &Selection) -> Result<SeriesSet, SourceError> {
+            let _ends = Ends(self.ended.clone());
+            self.asked.notify_one();
+            std::future::pending().await
+        }
+    }
+    let (mut world, source) = (World::start().await, Arc::new(Waits::default()));
+    world.read_from(source.clone()).await;
+    let mut client = TcpStream::connect(world.at).await.unwrap();
+    client.write_all(b"GET /api/v1/query?query=up HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    source.asked.notified().await;
+    drop(client);
+    let ended = source.ended.notified();
+    tokio::time::timeout(Duration::from_secs(20), ended).await.expect("the query went on");
+}
+
+#[tokio::test]
+async fn empty_answer_names_the_setting_for_other_names() {
+    let world = World::start().await;
+    for (query, preset) in
+        [("traces_spanmetrics_calls_total", "tempo"), ("traces_span_metrics_calls_total", "otel")]
+    {
+        let (_, answer) = world.get(&format!("/api/v1/query?query={query}")).await;
+        assert!(answer["infos"][0].as_str().unwrap().contains(&format!("'names: {preset}'")));
+    }
+    let (_, answer) = world.get("/api/v1/query?query=llm_traces_span_metrics_calls_total").await;
+    assert!(answer.get("infos").is_none(), "{answer}");
+}
+
+#[tokio::test]
+async fn stats_are_added_on_request() {
+    let world = World::start().await;
+    let time = world.now_ms / 1_000 + 1;
+    let path = format!("/api/v1/query?query=sum(sold)&time={time}");
+    assert!(world.data(&path).await.get("stats").is_none());
+    let data = world.data(&format!("{path}&stats=all")).await;
+    assert_eq!(data["result"][0]["value"][1], "7", "{data}");
+    let stats = &data["stats"];
+    assert_eq!(stats["samples"]["totalQueryableSamples"], 2, "{stats}");
+    assert!(stats["samples"]["peakSamples"].as_u64() >= Some(2), "{stats}");
+    assert!(stats["timings"]["execTotalTime"].as_f64() > Some(0.0), "{stats}");
+}
+
+#[tokio::test]
+async fn panic_in_a_query_becomes_an_internal_error() {
+    struct Panics;
+    #[async_trait::async_trait]
+    impl SeriesSource for Panics {
+        async fn select(&self, _: &Selection) -> Result<SeriesSet, SourceError> {
+            panic!("panic on purpose");
+        }
+    }
+    let mut world = World::start().await;
+    world.read_from(Arc::new(Panics)).await;
+    for _ in 0..20 {
+        // More queries than permits: a query that panics releases its permit.
+        let (status, answer) = world.get("/api/v1/query?query=up").await;
+        assert_eq!((status, &answer["errorType"]), (500, &json!("internal")));
+    }
+    assert_eq!(world.errors("internal"), 20.0);
+}
+
+#[tokio::test]
+async fn a_request_above_a_limit_is_told_its_name_and_both_numbers() {
+    let world = World::start().await;
+    let selectors = |count, selector: &str| vec![format!("match[]={selector}"); count].join("&");
+    let two_regexes = "{a=~%22a.%22,b=~%22b.%22}";
+    for path in ["series", "labels", "admin/tsdb/delete_series"] {
+        for (form, expected) in [
+            (selectors(101, "a"), "101 selectors in a request exceed the limit selectors of 100"),
+            (selectors(100, two_regexes), "exceed the limit regexes of 128"),
+            (
+                "a&".repeat(10_001),
+                "10001 parameters in a request exceed the limit parameters of 10000",
+            ),
+        ] {
+            let (status, answer) = world.post(&format!("/api/v1/{path}"), &form).await;
+            assert!(
+                status == 400 && answer["error"].as_str().unwrap().contains(expected),
+                "{answer}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_parsed_or_deleted_without_a_queue_slot() {
+    let world = World::start().await;
+    let take = || world.api.admission().take_queue_slot(&Tenant::default()).ok();
+    let _all = Vec::from_iter(std::iter::from_fn(take));
+    for path in ["format_query", "parse_query", "query", "series", "admin/tsdb/delete_series"] {
+        assert_eq!(
+            world.post(&format!("/api/v1/{path}"), "query=(&match[]=(").await.0,
+            503,
+            "{path}"
+        );
+    }
+    assert_eq!(get(world.at, "/health").await.0, 200);
+}
+
+#[tokio::test]
+async fn a_tenant_is_told_what_was_rejected_of_its_own_data() {
+    let world = World::start().await;
+    let account = |name| world.rig.cluster.node.access.account(&Tenant::new(name).unwrap());
+    account("default").reject("otlp_logs", 7, "");
+    account("other").reject("otlp_metrics", 1, "");
+    assert_eq!(world.data("/api/v1/status/rejections").await, json!({ "otlp_logs": 7 }));
+}
+
+#[tokio::test]
+async fn requests_count_by_the_path_of_their_route() {
+    let mut world = World::start().await;
+    let (routes, counts) = RequestCounts::of(routes(world.api.clone()));
+    world.at = world.rig.serve(routes.into_unguarded().layer(Extension(Caller::default()))).await;
+    for path in
+        ["/api/v1/label/shop/values", "/api/v1/label/job/values", "/api/v1/slos", "/no/such"]
+    {
+        world.get(path).await;
+    }
+    let counted = counts
+        .collect()
+        .into_iter()
+        .map(|metric| (metric.labels[0].1.clone(), metric.samples()[0].value));
+    let counted = Vec::from_iter(counted.filter(|(_, requests)| *requests > 0.0));
+    assert_eq!(
+        json!(counted),
+        json!([["/api/v1/label/{name}/values", 2.0], ["/api/v1/slos", 1.0], ["other", 1.0]])
+    );
+}

@@ -1,0 +1,85 @@
+//! What a core knows of the edges of its cluster, including those that are unreachable.
+
+use std::collections::{BTreeMap, HashMap};
+
+use tributary_proto::admin::{EdgeStatus, StatusAnswer};
+use tributary_raft::{Cluster, EdgeMember};
+
+pub struct EdgeRegistry {
+    pub cluster: Cluster,
+    /// Edges of this process that are listed too.
+    pub own: Vec<EdgeStatus>,
+}
+
+impl EdgeRegistry {
+    pub fn of(cluster: Cluster) -> Self {
+        EdgeRegistry { cluster, own: Vec::new() }
+    }
+
+    /// All edges, sorted by name.
+    pub async fn list(&self) -> Vec<EdgeStatus> {
+        self.list_from(&self.cluster.status().await)
+    }
+
+    /// The time up to which each region is complete.
+    pub fn regions(&self) -> BTreeMap<String, i64> {
+        let mut regions = BTreeMap::new();
+        for edge in self.list_from(&StatusAnswer::default()) {
+            if let Some(to_ms) = edge.complete_to_ms {
+                regions
+                    .entry(edge.region)
+                    .and_modify(|known: &mut i64| *known = to_ms.min(*known))
+                    .or_insert(to_ms);
+            }
+        }
+        regions
+    }
+
+    /// `status` has the latest report of each edge.
+    pub fn list_from(&self, status: &StatusAnswer) -> Vec<EdgeStatus> {
+        let (reports, state) = (&status.edges, self.cluster.node.state());
+        let mut complete_to_ms = HashMap::<String, i64>::new();
+        for view in self.cluster.store.views() {
+            for (producer, watermark_ms) in &*view.completeness().live {
+                let lowest = complete_to_ms.entry(producer.edge.to_string()).or_insert(i64::MAX);
+                *lowest = (*lowest).min(*watermark_ms);
+            }
+        }
+        let complete_to_ms =
+            |id: &str| complete_to_ms.get(id).copied().filter(|to_ms| *to_ms > i64::MIN);
+        let status = |(id, member): (&String, &EdgeMember)| {
+            let report =
+                reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
+            EdgeStatus {
+                name: member.name.clone(),
+                region: member.region.clone(),
+                id: id.clone(),
+                complete_to_ms: complete_to_ms(id),
+                is_lagging: report.registry_version < state.tenant_registry.version,
+                ..report
+            }
+        };
+        let mut edges: Vec<_> =
+            state.edges.iter().filter(|(_, member)| !member.is_core()).map(status).collect();
+        edges.extend(
+            self.own
+                .iter()
+                .map(|own| EdgeStatus { complete_to_ms: complete_to_ms(&own.id), ..own.clone() }),
+        );
+        // An edge has an id only once it has reached a core over the link.
+        for (name, registration) in
+            state.registrations.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))
+        {
+            if edges.iter().all(|edge| edge.name != *name) {
+                edges.push(EdgeStatus {
+                    name: name.clone(),
+                    region: registration.location.clone(),
+                    is_lagging: true,
+                    ..EdgeStatus::default()
+                });
+            }
+        }
+        edges.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+        edges
+    }
+}

@@ -1,0 +1,123 @@
+//! `services` and `causes`: what has changed in the requests of a tenant's services, and which labels account for the change.
+
+use axum::response::Response;
+use tributary_access::Caller;
+use tributary_explain::{Explanation, Period, Reader};
+use tributary_model::{METRIC_NAME, Tenant};
+use tributary_proto::DAY_MS;
+use tributary_query::{Error as QueryError, parse_selector};
+use tributary_store::{MatchOp, Matcher};
+
+use super::regions::{complete_to_ms, own_regions};
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+use crate::request::units;
+use crate::state::Api;
+
+const DEFAULT_RANGE_MS: i64 = 3_600_000;
+/// The longest range, and the largest offset.
+const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
+
+pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
+    let reader = reader(&api, matchers).await?;
+    let overview = Box::pin(tributary_explain::overview(&reader, period)).await?;
+    success(overview, &reader.into_warnings(), &[])
+}
+
+pub(crate) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let (explanation, warnings) = explain(&api, &parameters).await?;
+    success(explanation, &warnings, &[])
+}
+
+impl Api {
+    /// Answers `tributary ctl explain`, whose parameters are those of `causes`.
+    pub async fn explain(
+        &self,
+        tenant: Tenant,
+        parameters: Vec<(String, String)>,
+    ) -> Result<Explanation, String> {
+        let slot = self.admission().take_queue_slot(&tenant).map_err(|error| error.message)?;
+        let work = |_| {
+            let caller = Caller { tenant: tenant.clone(), is_operator: false };
+            let (api, parameters) =
+                (TenantApi::new(self.clone(), caller), Parameters(parameters.clone()));
+            async move { explain(&api, &parameters).await }
+        };
+        let explained = self.run_admitted(&slot, self.engine().options().timeout, work).await;
+        let (explanation, _warnings) = explained.flatten().map_err(|error| error.message)?;
+        Ok(explanation)
+    }
+}
+
+/// Returns the warnings too.
+async fn explain(
+    api: &TenantApi,
+    parameters: &Parameters,
+) -> Result<(Explanation, Vec<String>), ApiError> {
+    let (period, mut matchers) = (period(api, parameters)?, matchers(parameters)?);
+    let service = parameters.all("service").next();
+    let service = service
+        .ok_or_else(|| ApiError::bad_parameter("service", "the name of a service is expected"))?;
+    matchers.push(
+        Matcher::new(&api.storage().naming.service, MatchOp::Equal, service)
+            .expect("it is no pattern"),
+    );
+    let offset_ms =
+        parameters.get("offset").map(|text| units::duration_ms("offset", text)).transpose()?;
+    if offset_ms.is_some_and(|offset_ms| !(period.length_ms()..=MAX_RANGE_MS).contains(&offset_ms))
+    {
+        return Err(ApiError::bad_parameter(
+            "offset",
+            "it has to be at least as long as the range, and at most 100 years",
+        ));
+    }
+    let reader = reader(api, matchers).await?;
+    let explanation = Box::pin(tributary_explain::explain(&reader, period, offset_ms)).await?;
+    Ok((explanation, reader.into_warnings()))
+}
+
+fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
+    let end_ms =
+        parameters.time("end")?.unwrap_or(api.now_ms()).clamp(0, api.now_ms() + MAX_RANGE_MS);
+    let start_ms =
+        parameters.time("start")?.unwrap_or(end_ms - DEFAULT_RANGE_MS).max(end_ms - MAX_RANGE_MS);
+    if start_ms >= end_ms {
+        return Err(ApiError::bad_parameter("end", "it has to be after the start"));
+    }
+    Ok(Period { start_ms, end_ms })
+}
+
+fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
+    let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
+    // PromQL requires a matcher that empty values do not satisfy.
+    let selector = format!("spans{text}");
+    let mut matchers =
+        parse_selector(&selector).map_err(|error| ApiError::bad_parameter("match", error))?;
+    matchers.retain(|matcher| matcher.name() != METRIC_NAME);
+    if !text.starts_with('{') || matchers.iter().any(|matcher| matcher.name() == "le") {
+        return Err(ApiError::bad_parameter(
+            "match",
+            "labels of spans are expected, such as {region=\"eu-1\"}",
+        ));
+    }
+    Ok(matchers)
+}
+
+/// A region that the matchers leave out may be lagging.
+async fn reader(api: &TenantApi, matchers: Vec<Matcher>) -> Result<Reader<'_>, QueryError> {
+    let is_selected = |region: &str| {
+        matchers.iter().all(|matcher| matcher.name() != "region" || matcher.matches(region))
+    };
+    let complete_to_ms = complete_to_ms(api, &own_regions(api, is_selected).await?).await?;
+    Ok(Reader {
+        source: api.source(),
+        tenant: api.tenant(),
+        naming: &api.storage().naming,
+        matchers,
+        complete_to_ms,
+        warnings: Default::default(),
+    })
+}

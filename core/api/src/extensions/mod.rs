@@ -1,0 +1,8 @@
+//! The handlers of the routes that only Tributary has.
+
+pub(crate) mod admin;
+pub(crate) mod changes;
+pub(crate) mod cluster;
+pub(crate) mod regions;
+pub(crate) mod rejections;
+pub(crate) mod slos;

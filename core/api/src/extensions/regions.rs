@@ -1,0 +1,85 @@
+//! `status/regions`: up to when the data of each of a tenant's regions is complete.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::response::Response;
+use serde_json::json;
+use tributary_model::{METRIC_NAME, Tenant};
+use tributary_proto::DAY_MS;
+use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
+use tributary_store::{MatchOp, Matcher};
+
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::tenant_api::TenantApi;
+
+/// A region is a tenant's if the tenant has had spans in it within this time.
+const LOOKBACK_MS: i64 = DAY_MS;
+/// How long that is remembered. It takes long to find all groups of a region, but not to find none.
+const REMEMBERED_MS: i64 = 3_600_000;
+
+/// When each tenant was last found to have spans in a region.
+pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;
+
+pub(crate) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
+    let mut own = own_regions(&api, |_| true).await?;
+    let complete_to_ms = complete_to_ms(&api, &own).await?;
+    own.remove("");
+    let regions =
+        own.iter().map(|(region, to_ms)| json!({ "region": region, "complete_to_ms": to_ms }));
+    let regions = Vec::from_iter(regions);
+    let data =
+        json!({ "now_ms": api.now_ms(), "complete_to_ms": complete_to_ms, "regions": regions });
+    success(data, &[], &[])
+}
+
+/// Up to when each of the tenant's regions is complete. Edges without a region have the empty one.
+pub(crate) async fn own_regions(
+    api: &TenantApi,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<BTreeMap<String, i64>, SourceError> {
+    let mut own = BTreeMap::new();
+    for (region, to_ms) in api.storage().edges.regions() {
+        if is_wanted(&region) && is_own(api, &region).await? {
+            own.insert(region, to_ms);
+        }
+    }
+    Ok(own)
+}
+
+/// Up to when all these regions are complete. Without any, the spans come through cores, which never lag.
+pub(crate) async fn complete_to_ms(
+    api: &TenantApi,
+    regions: &BTreeMap<String, i64>,
+) -> Result<i64, SourceError> {
+    if let Some(to_ms) = regions.values().min() {
+        return Ok(*to_ms);
+    }
+    let edges = api.storage().source.freshness().await?.edges;
+    let is_current = |to_ms: &i64| *to_ms > api.now_ms() - MAX_HOLD_MS;
+    let current = edges.iter().map(|edge| edge.watermark_ms).filter(is_current);
+    Ok(current.min().unwrap_or(api.now_ms() - MAX_HOLD_MS))
+}
+
+async fn is_own(api: &TenantApi, region: &str) -> Result<bool, SourceError> {
+    let known = || api.known_regions().lock().expect("nothing panics while it is held");
+    let (key, end) = ((api.tenant().clone(), region.to_owned()), api.now_ms());
+    if known().get(&key).is_some_and(|found_ms| *found_ms > end - REMEMBERED_MS) {
+        return Ok(true);
+    }
+    let matchers = [(METRIC_NAME, &*api.storage().naming.calls), ("region", region)]
+        .map(|(name, value)| Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern"));
+    let selection = Selection {
+        tenant: key.0.clone(),
+        matchers: matchers.into(),
+        start: end - LOOKBACK_MS,
+        end,
+    };
+    let is_found = AtomicBool::new(false);
+    api.source().labels(&selection, &|_| is_found.store(true, Ordering::Relaxed)).await?;
+    let is_found = is_found.into_inner();
+    known().extend(is_found.then_some((key, end)));
+    Ok(is_found)
+}

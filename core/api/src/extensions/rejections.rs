@@ -1,0 +1,21 @@
+//! `status/rejections`: what the nodes of the cluster have lately rejected of a tenant's data.
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::tenant_api::TenantApi;
+
+/// Answers with the number of samples, data points or log records by reason. Unreadable rule files are warnings.
+pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
+    let mut usage = api.storage().cluster.usage(Vec::new()).await;
+    let by_node = usage.tenants.remove(api.tenant().as_str()).unwrap_or_default();
+    let mut by_reason = BTreeMap::<String, u64>::new();
+    for (reason, count) in by_node.into_iter().flat_map(|used| used.rejected) {
+        let sum = by_reason.entry(reason).or_default();
+        *sum = sum.saturating_add(count);
+    }
+    success(by_reason, &api.storage().rules.unreadable(api.tenant()), &[])
+}

@@ -1,0 +1,195 @@
+//! Counts series by metric name and by label, from the cardinality statistics of all shards. Each group has the
+//! series of a counter and a histogram: calls, sum, count and one for each bucket.
+//!
+//! For each label, a shard returns the most frequent values, and the number of all its values. The counts are exact
+//! if the shards return all values of a label. Otherwise they are lower bounds, and the label is in
+//! [`SeriesCounts::partial`].
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use serde::Serialize;
+use tributary_model::{Field, Labels, METRIC_NAME, Naming};
+use tributary_proto::query::{Cardinality, FieldValues};
+
+pub(crate) struct SeriesCounts<'a> {
+    naming: &'a Naming,
+    /// Upper bounds of the buckets. `None` is the bucket +Inf.
+    bounds: Vec<Option<u64>>,
+    pub(crate) series: u64,
+    labels: BTreeMap<String, LabelValues>,
+}
+
+#[derive(Debug, Default)]
+struct LabelValues {
+    /// Number of series with each value.
+    series: HashMap<String, u64>,
+    /// The largest number of values in one shard, including those that it did not return.
+    max_in_one_shard: u64,
+    /// Whether a shard has values that it did not return.
+    is_partial: bool,
+}
+
+/// A name and its count, as in Prometheus's response.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Stat {
+    name: String,
+    value: u64,
+}
+
+impl<'a> SeriesCounts<'a> {
+    /// `bounds_ns` are the bounds of all buckets that groups have.
+    pub(crate) fn new(naming: &'a Naming, bounds_ns: &BTreeSet<u64>) -> Self {
+        let bounds = bounds_ns.iter().copied().map(Some).chain([None]).collect();
+        SeriesCounts { naming, bounds, series: 0, labels: BTreeMap::new() }
+    }
+
+    /// Adds the groups of a shard.
+    pub(crate) fn add_groups(&mut self, groups: &Cardinality) {
+        if groups.count == 0 {
+            return;
+        }
+        let (naming, none) = (self.naming, Labels::default());
+        let single =
+            [naming.calls_labels(&none), naming.sum_labels(&none), naming.count_labels(&none)];
+        let buckets = self.bounds.iter().map(|bound| naming.bucket_labels(&none, *bound));
+        let virtual_labels: Vec<_> = single.into_iter().chain(buckets).collect();
+        for (label, value) in virtual_labels.iter().flat_map(Labels::iter) {
+            self.add(label, value, groups.count);
+        }
+        let series_per_group = virtual_labels.len() as u64;
+        self.series += groups.count * series_per_group;
+        for field in &groups.fields {
+            if let Some(name) = Field::of_name(&field.name) {
+                self.add_field(&naming.label(name), field, series_per_group);
+            }
+        }
+    }
+
+    /// Adds the stored series of a shard.
+    pub(crate) fn add_series(&mut self, series: &Cardinality) {
+        self.series += series.count;
+        series.fields.iter().for_each(|field| self.add_field(&field.name, field, 1));
+    }
+
+    fn add_field(&mut self, label: &str, field: &FieldValues, series_per_member: u64) {
+        // An empty value means that the label is missing.
+        let returned = field.largest.iter().filter(|(value, _)| !value.is_empty());
+        returned
+            .clone()
+            .for_each(|(value, members)| self.add(label, value, members * series_per_member));
+        if let Some(values) = self.labels.get_mut(label) {
+            values.max_in_one_shard = values.max_in_one_shard.max(field.values);
+            values.is_partial |= (returned.count() as u64) < field.values;
+        }
+    }
+
+    fn add(&mut self, label: &str, value: &str, series: u64) {
+        let values = self.labels.entry(label.to_owned()).or_default();
+        *values.series.entry(value.to_owned()).or_default() += series;
+    }
+
+    /// Number of pairs of a label and a value.
+    pub(crate) fn pairs(&self) -> u64 {
+        self.labels.values().map(LabelValues::count).sum()
+    }
+
+    pub(crate) fn by_metric(&self, limit: usize) -> Vec<Stat> {
+        let names = self.labels.get(METRIC_NAME).into_iter().flat_map(|names| &names.series);
+        largest(names.map(|(name, series)| (*series, name)), limit, String::clone)
+    }
+
+    pub(crate) fn values_by_label(&self, limit: usize) -> Vec<Stat> {
+        let labels = self.labels.iter().map(|(label, values)| (values.count(), label));
+        largest(labels, limit, String::clone)
+    }
+
+    pub(crate) fn by_pair(&self, limit: usize) -> Vec<Stat> {
+        let pairs = self.labels.iter().flat_map(|(label, values)| {
+            values.series.iter().map(move |(value, series)| (*series, (label, value)))
+        });
+        largest(pairs, limit, |(label, value)| format!("{label}={value}"))
+    }
+
+    /// Labels with values that a shard did not return.
+    pub(crate) fn partial(&self) -> impl Iterator<Item = &str> {
+        let partial = self.labels.iter().filter(|(_, values)| values.is_partial);
+        partial.map(|(label, _)| label.as_str())
+    }
+}
+
+impl LabelValues {
+    fn count(&self) -> u64 {
+        self.max_in_one_shard.max(self.series.len() as u64)
+    }
+}
+
+/// The `limit` largest values, in descending order. Equal ones are in the order of their names.
+fn largest<T: Ord>(
+    all: impl Iterator<Item = (u64, T)>,
+    limit: usize,
+    name: impl Fn(T) -> String,
+) -> Vec<Stat> {
+    let mut all: Vec<_> = all.map(|(value, key)| (Reverse(value), key)).collect();
+    all.sort_unstable();
+    all.truncate(limit);
+    all.into_iter().map(|(Reverse(value), key)| Stat { name: name(key), value }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The name of a field, its number of values, and those that the shard returns.
+    type TestField<'a> = (&'a str, u64, &'a [(&'a str, u64)]);
+
+    fn members(count: u64, fields: &[TestField<'_>]) -> Cardinality {
+        let field = |(name, values, largest): &TestField<'_>| FieldValues {
+            name: (*name).to_owned(),
+            values: *values,
+            largest: largest.iter().map(|(value, members)| ((*value).into(), *members)).collect(),
+        };
+        Cardinality { count, fields: fields.iter().map(field).collect(), ..Cardinality::default() }
+    }
+
+    fn pairs(stats: Vec<Stat>) -> Vec<(String, u64)> {
+        stats.into_iter().map(|stat| (stat.name, stat.value)).collect()
+    }
+
+    #[test]
+    fn group_has_series_for_calls_sum_count_and_each_bucket() {
+        let naming = Naming::default();
+        let mut counts = SeriesCounts::new(&naming, &[2_000_000, 5_000_000].into());
+        counts.add_groups(&members(3, &[("service", 2, &[("cart", 2), ("mail", 1)])]));
+        counts.add_groups(&members(1, &[("service", 1, &[("cart", 1)])]));
+        counts.add_series(&members(5, &[("__name__", 1, &[("up", 5)])]));
+        assert_eq!(counts.series, 4 * 6 + 5);
+        let latency = "llm_traces_span_metrics_latency";
+        assert_eq!(
+            pairs(counts.by_metric(3)),
+            [
+                (format!("{latency}_bucket"), 12),
+                ("up".to_owned(), 5),
+                ("llm_traces_span_metrics_calls_total".to_owned(), 4)
+            ]
+        );
+        let labels = [("__name__", 5), ("le", 3), ("service_name", 2)];
+        assert_eq!(pairs(counts.values_by_label(9)), labels.map(|(l, n)| (l.to_owned(), n)));
+        assert_eq!(counts.pairs(), 10);
+        let by_pair = pairs(counts.by_pair(20));
+        assert_eq!(by_pair[0], ("service_name=cart".to_owned(), 18));
+        assert!(by_pair.contains(&("le=+Inf".to_owned(), 4)), "{by_pair:?}");
+        assert_eq!(counts.partial().count(), 0);
+    }
+
+    #[test]
+    fn counts_are_lower_bounds_if_shards_do_not_return_all_values() {
+        let naming = Naming::default();
+        let mut counts = SeriesCounts::new(&naming, &BTreeSet::new());
+        counts.add_series(&members(90, &[("pod", 70, &[("a", 2), ("b", 2)])]));
+        counts.add_series(&members(90, &[("pod", 2, &[("b", 1), ("c", 1)])]));
+        assert_eq!(pairs(counts.values_by_label(1)), [("pod".to_owned(), 70)]);
+        assert_eq!(pairs(counts.by_pair(1)), [("pod=b".to_owned(), 3)]);
+        assert_eq!(counts.partial().collect::<Vec<_>>(), ["pod"]);
+    }
+}

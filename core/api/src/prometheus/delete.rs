@@ -1,0 +1,70 @@
+//! `admin/tsdb/delete_series`: deletes the data of all series that match any `match[]`, between `start` and `end`.
+//!
+//! As in Prometheus, all data of these series is deleted without `start` and `end`, and the response has no body.
+
+use axum::http::StatusCode;
+use tributary_proto::ProposeError;
+use tributary_query::span_series::whole_groups;
+use tributary_store::{DeleteId, DeleteRequest, Matcher, TimeRange};
+
+use super::discover::selectors;
+use crate::request::error::{ApiError, ApiErrorKind};
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+/// Deleted time ranges end at most this far in the future. No stored data is later, and the store can forget a delete
+/// once all data in its range has expired.
+const MAX_AHEAD_MS: i64 = 24 * 3600 * 1000;
+/// How often a delete is tried, since a shard may recover from a disk error.
+const MAX_ATTEMPTS: usize = 3;
+
+pub(crate) async fn delete_series(
+    api: TenantApi,
+    parameters: Parameters,
+) -> Result<StatusCode, ApiError> {
+    let start = parameters.time("start")?.map_or(i64::MIN, |start| start.saturating_sub(1));
+    let end = parameters.time("end")?.unwrap_or(i64::MAX);
+    if end <= start {
+        let problem = "end timestamp must not be before start timestamp";
+        return Err(ApiError::bad_parameter("end", problem));
+    }
+    let latest = api.now_ms().saturating_add(MAX_AHEAD_MS);
+    let range = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
+    let deletes =
+        selectors(&parameters)?.into_iter().map(|series| delete_request(&api, series, range));
+    let deletes = deletes.collect::<Result<Vec<_>, _>>()?;
+    if deletes.is_empty() {
+        return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
+    }
+    for request in deletes {
+        delete(&api, request).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// All selectors are checked before anything is deleted.
+fn delete_request(
+    api: &TenantApi,
+    series: Vec<Matcher>,
+    range: TimeRange,
+) -> Result<DeleteRequest, ApiError> {
+    let naming = api.storage().naming.clone();
+    let groups = whole_groups(&series, &naming)
+        .map_err(|error| ApiError::bad_parameter("match[]", error))?;
+    let (id, tenant) = (DeleteId(rand::random()), api.tenant().clone());
+    Ok(DeleteRequest { id, tenant, groups, naming, series, range })
+}
+
+async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError> {
+    let mut attempt = 1;
+    loop {
+        match api.storage().cluster.store.delete(request.clone()).await {
+            Ok(()) => return Ok(()),
+            Err(error) if !error.errors.iter().any(ProposeError::is_retryable) => {
+                return Err(ApiError::new(ApiErrorKind::Execution, error.to_string()));
+            }
+            Err(_) if attempt < MAX_ATTEMPTS => attempt += 1,
+            Err(error) => return Err(ApiError::new(ApiErrorKind::Unavailable, error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! `labels`, `label/<name>/values` and `series`: list the labels and series that exist.
+//!
+//! Without `start` and `end` they search all stored data, as in Prometheus. A range of more than some hours is
+//! extended to whole days. Times are limited to the range in which data can exist, from 1970 to [`FUTURE_MS`] after
+//! now.
+
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::response::Response;
+use tributary_model::Labels;
+use tributary_query::json::Metric;
+use tributary_query::parse_selectors;
+use tributary_query::source::{LabelVisitor, Selection};
+use tributary_store::Matcher;
+
+use super::label_name::label_name;
+use crate::request::envelope::{success, truncate};
+use crate::request::error::{ApiError, ApiErrorKind};
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+/// Stored samples are at most this far in the future.
+const FUTURE_MS: i64 = 3_600_000;
+
+pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let found = DistinctValues::default();
+    let visit = |labels: &Labels| labels.iter().for_each(|(name, _)| found.add(name));
+    let warnings = find(&api, &parameters, &visit).await?;
+    respond(found.into_items(), warnings, &parameters)
+}
+
+pub(crate) async fn values(
+    api: TenantApi,
+    path: Result<Path<String>, PathRejection>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let Path(in_path) =
+        path.map_err(|error| ApiError::new(ApiErrorKind::BadData, error.body_text()))?;
+    let name = label_name(&in_path)?;
+    let found = DistinctValues::default();
+    let visit = |labels: &Labels| labels.get(&name).into_iter().for_each(|value| found.add(value));
+    let warnings = find(&api, &parameters, &visit).await?;
+    respond(found.into_items(), warnings, &parameters)
+}
+
+pub(crate) async fn series(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    if parameters.all("match[]").next().is_none() {
+        return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
+    }
+    let found = DistinctValues::default();
+    let visit = |labels: &Labels| found.add(labels);
+    let warnings = find(&api, &parameters, &visit).await?;
+    let found: Vec<Labels> = found.into_items();
+    respond(found.iter().map(Metric).collect(), warnings, &parameters)
+}
+
+/// Collects values, without duplicates.
+struct DistinctValues<T>(Mutex<BTreeSet<T>>);
+
+impl<T: Ord> Default for DistinctValues<T> {
+    fn default() -> Self {
+        DistinctValues(Mutex::new(BTreeSet::new()))
+    }
+}
+
+impl<T: Ord> DistinctValues<T> {
+    fn add<B: Ord + ToOwned<Owned = T> + ?Sized>(&self, item: &B)
+    where
+        T: Borrow<B>,
+    {
+        let mut items = self.0.lock().expect("not poisoned: no holder panics");
+        if !items.contains(item) {
+            items.insert(item.to_owned());
+        }
+    }
+
+    fn into_items(self) -> Vec<T> {
+        self.0.into_inner().expect("not poisoned: no holder panics").into_iter().collect()
+    }
+}
+
+fn respond<T: serde::Serialize>(
+    mut items: Vec<T>,
+    mut warnings: Vec<String>,
+    parameters: &Parameters,
+) -> Result<Response, ApiError> {
+    truncate(&mut items, parameters.limit()?, &mut warnings);
+    success(items, &warnings, &[])
+}
+
+/// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if there is none. Returns
+/// warnings for the client.
+async fn find(
+    api: &TenantApi,
+    parameters: &Parameters,
+    visit: LabelVisitor<'_>,
+) -> Result<Vec<String>, ApiError> {
+    parameters.limit()?;
+    let mut warnings = BTreeSet::new();
+    for selection in selections(api, parameters)? {
+        warnings.extend(api.source().labels(&selection, visit).await?);
+    }
+    Ok(warnings.into_iter().collect())
+}
+
+/// The matchers of each `match[]`.
+pub(crate) fn selectors(parameters: &Parameters) -> Result<Vec<Vec<Matcher>>, ApiError> {
+    parse_selectors(&Vec::from_iter(parameters.all("match[]")))
+        .map_err(|error| ApiError::bad_parameter("match[]", error))
+}
+
+fn selections(api: &TenantApi, parameters: &Parameters) -> Result<Vec<Selection>, ApiError> {
+    let latest = api.now_ms() + FUTURE_MS;
+    let start = parameters.time("start")?.unwrap_or(0);
+    let end = parameters.time("end")?.unwrap_or(latest);
+    if end < start && parameters.get("end").is_some() {
+        let problem = "end timestamp must not be before start timestamp";
+        return Err(ApiError::bad_parameter("end", problem));
+    }
+    let mut matchers = selectors(parameters)?;
+    if matchers.is_empty() {
+        matchers.push(Vec::new());
+    }
+    let selection = |matchers| Selection {
+        tenant: api.tenant().clone(),
+        matchers,
+        // The start of a selection is exclusive.
+        start: start.clamp(0, latest) - 1,
+        end: end.clamp(0, latest),
+    };
+    Ok(matchers.into_iter().map(selection).collect())
+}

@@ -1,0 +1,38 @@
+//! `query_exemplars`: the exemplars of all series that a query selects.
+
+use axum::response::Response;
+use tributary_query::json::ExemplarsOf;
+use tributary_query::selectors;
+use tributary_query::source::{ExemplarSet, Selection};
+
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let now_ms = api.now_ms();
+    let start = parameters.time("start")?.unwrap_or(0);
+    let end = parameters.time("end")?.unwrap_or(now_ms);
+    if end < start {
+        let problem = "end timestamp must not be before start timestamp";
+        return Err(ApiError::bad_parameter("end", problem));
+    }
+    let query = parameters.get("query").unwrap_or_default();
+    let matchers = selectors(query).map_err(|error| ApiError::bad_parameter("query", error))?;
+    let mut found = ExemplarSet::default();
+    for matchers in matchers {
+        let (tenant, start) = (api.tenant().clone(), start.max(0) - 1);
+        let selection = Selection { tenant, matchers, start, end };
+        let of_selector = api.source().exemplars(&selection).await?;
+        found.series.extend(of_selector.series);
+        found.warnings.extend(of_selector.warnings);
+        found.infos.extend(of_selector.infos);
+    }
+    let ExemplarSet { mut series, warnings, infos } = found;
+    // Several selectors may match the same series.
+    series.sort_by(|a, b| a.labels.cmp(&b.labels));
+    series.dedup_by(|a, b| a.labels == b.labels);
+    let series: Vec<_> = series.iter().map(ExemplarsOf).collect();
+    success(series, &warnings, &infos)
+}

@@ -1,0 +1,73 @@
+//! `metadata`: the type, help text and unit of each metric, in Prometheus's format.
+//!
+//! The metadata of span metrics follows from their naming. That of other metrics is stored once a day as series.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use axum::response::Response;
+use serde::Serialize;
+use tributary_model::{Labels, METRIC_NAME, Metadata};
+use tributary_query::source::Selection;
+use tributary_store::{MatchOp, Matcher};
+
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+/// How far back to search for stored metadata. It is stored again once a day.
+const LOOKBACK_MS: i64 = 2 * 24 * 3600 * 1000;
+
+#[derive(Serialize)]
+struct MetadataEntry {
+    #[serde(rename = "type")]
+    kind: String,
+    help: String,
+    unit: String,
+}
+
+pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let limit = parameters.limit()?;
+    let per_metric = match parameters.get("limit_per_metric").map(str::parse::<usize>) {
+        None | Some(Ok(0)) => usize::MAX,
+        Some(Ok(limit)) => limit,
+        Some(Err(_)) => {
+            return Err(ApiError::bad_parameter("limit_per_metric", "a number is expected"));
+        }
+    };
+    let metric_name = parameters.get("metric");
+    let equal = |name: &str, value: &str| {
+        Matcher::new(name, MatchOp::Equal, value).expect("it has no regular expression")
+    };
+    let series = [equal(METRIC_NAME, Metadata::SERIES)];
+    let matchers = series.into_iter().chain(metric_name.map(|name| equal(Metadata::METRIC, name)));
+    let now = api.now_ms();
+    let selection = Selection {
+        tenant: api.tenant().clone(),
+        matchers: matchers.collect(),
+        start: now - LOOKBACK_MS,
+        end: now,
+    };
+    let stored = Mutex::new(BTreeSet::new());
+    let collect = |labels: &Labels| {
+        stored.lock().expect("not poisoned: no holder panics").extend(Metadata::of(labels));
+    };
+    let warnings = api.source().labels(&selection, &collect).await?;
+    let of_spans = api.storage().naming.metadata().into_iter();
+    let of_spans =
+        of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
+    let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();
+    let mut all = stored.into_inner().expect("not poisoned: no holder panics");
+    all.extend(of_spans);
+    for Metadata { metric, kind, help, unit } in all {
+        if limit > 0 && by_metric.len() == limit && !by_metric.contains_key(&metric) {
+            break;
+        }
+        let of_metric = by_metric.entry(metric).or_default();
+        if of_metric.len() < per_metric {
+            of_metric.push(MetadataEntry { kind, help, unit });
+        }
+    }
+    success(by_metric, &warnings, &[])
+}

@@ -1,0 +1,184 @@
+//! `query` and `query_range`: evaluate PromQL.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::response::Response;
+use serde::Serialize;
+use tokio::time::Instant;
+use tributary_model::Naming;
+use tributary_query::{
+    Engine, Error as QueryError, OnLarge, Params, QueryAnswer, Steps, Value, json,
+};
+
+use crate::request::admission::Admitted;
+use crate::request::envelope::{success, truncate};
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+use crate::request::units;
+
+pub(crate) async fn instant(
+    api: TenantApi,
+    Extension(admitted): Extension<Admitted>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let request = QueryRequest::new(&api, admitted, &parameters)?;
+    let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
+    let (source, tenant) = (api.source(), api.tenant());
+    let work = request.engine.instant(source, tenant, &request.query, time, &request.params);
+    request.respond(&api, work).await
+}
+
+pub(crate) async fn range(
+    api: TenantApi,
+    Extension(admitted): Extension<Admitted>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let request = QueryRequest::new(&api, admitted, &parameters)?;
+    let required = |name| parameters.get(name).unwrap_or_default();
+    let start = units::time("start", required("start"))?;
+    let end = units::time("end", required("end"))?;
+    if end < start {
+        let problem = "end timestamp must not be before start time";
+        return Err(ApiError::bad_parameter("end", problem));
+    }
+    let step = units::duration_ms("step", required("step"))?;
+    if step <= 0 {
+        let problem = "zero or negative query resolution step widths are not accepted. Try a \
+                       positive integer";
+        return Err(ApiError::bad_parameter("step", problem));
+    }
+    let steps = Steps { start, end, step };
+    let (source, tenant) = (api.source(), api.tenant());
+    let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
+    request.respond(&api, work).await
+}
+
+/// The parameters that both handlers have in common.
+struct QueryRequest {
+    query: String,
+    params: Params,
+    /// The query engine, with the timeout and the lookback of this request.
+    engine: Engine,
+    queued: Duration,
+    /// Zero: no limit.
+    max_series: usize,
+    has_stats: bool,
+}
+
+#[derive(Serialize)]
+struct Data<'a> {
+    #[serde(flatten)]
+    value: json::Data<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stats: Option<Stats>,
+}
+
+/// What the parameter `stats` adds to an answer.
+#[derive(Serialize)]
+struct Stats {
+    timings: Timings,
+    samples: Samples,
+}
+
+/// In seconds.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Timings {
+    eval_total_time: f64,
+    exec_queue_time: f64,
+    exec_total_time: f64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Samples {
+    total_queryable_samples: usize,
+    /// Those that the limit applies to, whether or not they were in memory at the same time.
+    peak_samples: usize,
+}
+
+/// How the metrics of each value of `names` in the configuration begin.
+const PREFIXES: [(&str, &str); 3] = [
+    ("llm_traces_span_metrics_", "tributary"),
+    ("traces_span_metrics_", "otel"),
+    ("traces_spanmetrics_", "tempo"),
+];
+
+/// A hint for a query that finds nothing because it has the names of another producer of span metrics.
+fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
+    let (prefix, preset) = PREFIXES.into_iter().find(|(prefix, _)| query.contains(prefix))?;
+    (!naming.calls.starts_with(prefix)).then(|| {
+        format!(
+            "this server has span metrics as {}: for the names of this query, set 'names: {preset}' in its configuration",
+            naming.calls
+        )
+    })
+}
+
+impl QueryRequest {
+    fn new(api: &TenantApi, admitted: Admitted, parameters: &Parameters) -> Result<Self, ApiError> {
+        let query = parameters.get("query").unwrap_or_default();
+        let mut options = api.engine().options().clone();
+        if let Some(text) = parameters.get("timeout") {
+            options.timeout = units::positive_duration("timeout", text)?.min(options.timeout);
+        }
+        if let Some(text) = parameters.get("lookback_delta") {
+            options.lookback = units::positive_duration("lookback_delta", text)?;
+        }
+        let latency_offset = parameters.get("latency_offset");
+        let latency_offset =
+            latency_offset.map(|text| units::duration_ms("latency_offset", text)).transpose()?;
+        if latency_offset.is_some_and(|ms| ms != 0) {
+            let problem =
+                "only 0 is supported: it includes the latest data, which may not be complete yet";
+            return Err(ApiError::bad_parameter("latency_offset", problem));
+        }
+        let queued = admitted.queued;
+        options.on_large = OnLarge::new(move || admitted.release_slot());
+        Ok(QueryRequest {
+            query: query.to_owned(),
+            params: Params { latency_offset_zero: latency_offset.is_some() },
+            queued,
+            engine: Engine::new(options),
+            max_series: parameters.limit()?,
+            has_stats: parameters.get("stats").is_some(),
+        })
+    }
+
+    /// Runs the query and writes its answer.
+    async fn respond(
+        &self,
+        api: &TenantApi,
+        work: impl Future<Output = Result<QueryAnswer, QueryError>>,
+    ) -> Result<Response, ApiError> {
+        let began = Instant::now();
+        let answer = work.await?;
+        let (queued, total) = (self.queued, self.queued + began.elapsed());
+        let QueryAnswer { mut value, mut warnings, mut infos, samples } = answer;
+        let is_empty = match &mut value {
+            Value::Vector(samples) => {
+                truncate(samples, self.max_series, &mut warnings);
+                samples.is_empty()
+            }
+            Value::Matrix(series) => {
+                truncate(series, self.max_series, &mut warnings);
+                series.is_empty()
+            }
+            Value::Scalar(..) | Value::String(..) => false,
+        };
+        if is_empty {
+            infos.extend(names_of_others(&self.query, &api.storage().naming));
+        }
+        let stats = self.has_stats.then(|| Stats {
+            timings: Timings {
+                eval_total_time: (total - queued).as_secs_f64(),
+                exec_queue_time: queued.as_secs_f64(),
+                exec_total_time: total.as_secs_f64(),
+            },
+            samples: Samples { total_queryable_samples: samples.read, peak_samples: samples.all },
+        });
+        success(Data { value: json::Data(&value), stats }, &warnings, &infos)
+    }
+}

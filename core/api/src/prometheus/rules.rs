@@ -1,0 +1,203 @@
+//! `rules`, `alerts` and `alertmanagers`, in the format of Prometheus. Its clients ignore the fields `lateEdges` and `isSilent`.
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use serde_json::{Value, json};
+use tributary_model::{Labels, rfc3339};
+use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
+use tributary_store::Matcher;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::discover::selectors;
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+/// What Go writes for a time that was never set.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let filter = Filter::of(&parameters)?;
+    let mut groups = api.storage().rules.groups(api.tenant());
+    if let Some(next) = parameters.get("group_next_token") {
+        let problem =
+            "no rule group has this token, so the rules have changed: request the first page again";
+        let at = groups.iter().position(|group| token(group) == next);
+        groups.drain(..at.ok_or_else(|| ApiError::bad_parameter("group_next_token", problem))?);
+    }
+    let mut passing = groups.iter().filter_map(|group| Some((group, filter.group(group)?)));
+    let mut data = json!({ "groups": Vec::from_iter(passing.by_ref().take(filter.group_limit).map(|(_, json)| json)) });
+    if let Some((next, _)) = passing.next() {
+        data["groupNextToken"] = token(next).into();
+    }
+    success(data, &api.storage().rules.unreadable(api.tenant()), &[])
+}
+
+pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
+    let groups = api.storage().rules.groups(api.tenant());
+    let rules = groups
+        .iter()
+        .flat_map(|of| of.scheduled.group.rules.iter().filter_map(|rule| of.state.of(rule)));
+    success(
+        json!({ "alerts": Vec::from_iter(rules.flat_map(|rule| &rule.alerts).filter_map(alert)) }),
+        &api.storage().rules.unreadable(api.tenant()),
+        &[],
+    )
+}
+
+pub(crate) async fn alertmanagers(api: TenantApi) -> Result<Response, ApiError> {
+    let is_own = |tenants: &[String]| {
+        tenants.is_empty() || tenants.iter().any(|tenant| tenant == api.tenant().as_str())
+    };
+    let own = api.options().alertmanagers.iter().filter(|(_, tenants)| is_own(tenants));
+    let active = Vec::from_iter(own.map(|(url, _)| json!({ "url": url })));
+    success(json!({ "activeAlertmanagers": active, "droppedAlertmanagers": [] }), &[], &[])
+}
+
+struct Filter<'a> {
+    parameters: &'a Parameters,
+    /// Whether alerting or recording rules are wanted. `None` means both.
+    alerting: Option<bool>,
+    selectors: Vec<Vec<Matcher>>,
+    has_alerts: bool,
+    group_limit: usize,
+}
+
+impl<'a> Filter<'a> {
+    fn of(parameters: &'a Parameters) -> Result<Self, ApiError> {
+        let lower = |name| parameters.get(name).map(str::to_lowercase);
+        let alerting = match lower("type").as_deref() {
+            None => None,
+            Some(kind @ ("alert" | "record")) => Some(kind == "alert"),
+            Some(_) => return Err(ApiError::bad_parameter("type", "alert or record is expected")),
+        };
+        let has_alerts = match lower("exclude_alerts").as_deref() {
+            None | Some("false" | "f" | "0") => true,
+            Some("true" | "t" | "1") => false,
+            Some(_) => {
+                return Err(ApiError::bad_parameter("exclude_alerts", "true or false is expected"));
+            }
+        };
+        let group_limit = match parameters.get("group_limit") {
+            None if parameters.get("group_next_token").is_none() => Some(usize::MAX),
+            limit => limit.and_then(|limit| limit.parse().ok()).filter(|limit| *limit > 0),
+        };
+        let group_limit = group_limit.ok_or_else(|| {
+            ApiError::bad_parameter("group_limit", "a whole number above 0 is expected")
+        })?;
+        let selectors = selectors(parameters)?;
+        Ok(Filter { parameters, alerting, selectors, has_alerts, group_limit })
+    }
+
+    /// `None` if no rule of the rule group passes.
+    fn group(&self, GroupStatus { scheduled, state }: &GroupStatus) -> Option<Value> {
+        let group = &scheduled.group;
+        let evaluated = state
+            .evaluated_ms
+            .map_or(NEVER.into(), |time_ms| rfc3339::format(time_ms + group.query_offset_ms));
+        let is_named =
+            self.is_named("file[]", &scheduled.file) && self.is_named("rule_group[]", &group.name);
+        let rules = group.rules.iter().filter(|rule| is_named && self.passes(rule));
+        let rules = Vec::from_iter(
+            rules.map(|rule| self.rule(rule, state.of(rule), &evaluated, group.is_silent)),
+        );
+        (!rules.is_empty()).then(|| {
+            json!({
+                "name": group.name,
+                "file": scheduled.file,
+                "rules": rules,
+                "interval": seconds(group.interval_ms),
+                "limit": group.limit,
+                "evaluationTime": state.seconds,
+                "lastEvaluation": evaluated,
+            })
+        })
+    }
+
+    fn passes(&self, rule: &Rule) -> bool {
+        // A label that is a template has no value yet.
+        let labels =
+            Labels::from_pairs(rule.labels.iter().filter(|(_, value)| !value.contains("{{")));
+        self.is_named("rule_name[]", &rule.name)
+            && self.alerting.is_none_or(|alerting| alerting == rule.alerting.is_some())
+            && (self.selectors.is_empty()
+                || self.selectors.iter().any(|selector| Matcher::all_match(selector, &labels)))
+    }
+
+    fn is_named(&self, parameter: &str, name: &str) -> bool {
+        self.parameters.all(parameter).next().is_none()
+            || self.parameters.all(parameter).any(|wanted| wanted == name)
+    }
+
+    fn rule(
+        &self,
+        rule: &Rule,
+        state: Option<&RuleState>,
+        evaluated: &str,
+        is_silent: bool,
+    ) -> Value {
+        let mut json = json!({
+            "type": if rule.alerting.is_some() { "alerting" } else { "recording" },
+            "name": rule.name,
+            "query": rule.query,
+            "labels": rule.labels,
+            "health": state.map_or("unknown", |state| if state.error.is_some() { "err" } else { "ok" }),
+            "evaluationTime": state.map_or(0.0, |state| state.seconds),
+            "lastEvaluation": state.map_or(NEVER, |_| evaluated),
+        });
+        if let Some(error) = state.and_then(|state| state.error.clone()) {
+            json["lastError"] = error.into();
+        }
+        if let Some(state) = state.filter(|state| !state.late_edges.is_empty()) {
+            json["lateEdges"] = json!(state.late_edges);
+        }
+        let Some(alerting) = &rule.alerting else { return json };
+        let alerts = || state.iter().flat_map(|state| &state.alerts);
+        // In the alphabet, firing comes before pending.
+        json["state"] = state
+            .map_or("unknown", |_| alerts().filter_map(Alert::state).min().unwrap_or("inactive"))
+            .into();
+        json["duration"] = seconds(alerting.pending_ms);
+        json["keepFiringFor"] = seconds(alerting.keep_firing_ms);
+        json["annotations"] = json!(BTreeMap::from_iter(
+            alerting.annotations.iter().map(|(name, template)| (name, template.text()))
+        ));
+        json["alerts"] = json!(self.has_alerts.then(|| Vec::from_iter(alerts().filter_map(alert))));
+        if is_silent {
+            json["isSilent"] = true.into();
+        }
+        json
+    }
+}
+
+/// `None` for an alert that is resolved.
+fn alert(alert: &Alert) -> Option<Value> {
+    let mut json = json!({
+        "labels": alert.labels,
+        "annotations": alert.annotations,
+        "state": alert.state()?,
+        "activeAt": rfc3339::format(alert.active_ms),
+        "value": alert.value_text(),
+    });
+    if let Some(since_ms) = alert.keep_firing_since_ms {
+        json["keepFiringSince"] = rfc3339::format(since_ms).into();
+    }
+    Some(json)
+}
+
+fn seconds(duration_ms: i64) -> Value {
+    if duration_ms % 1000 == 0 {
+        (duration_ms / 1000).into()
+    } else {
+        (duration_ms as f64 / 1000.0).into()
+    }
+}
+
+fn token(GroupStatus { scheduled, .. }: &GroupStatus) -> String {
+    format!(
+        "{:032x}",
+        xxh3_128(format!("{:?}{:?}", scheduled.file, scheduled.group.name).as_bytes())
+    )
+}

@@ -1,0 +1,101 @@
+//! `targets`: the targets of the prober, in the format of Prometheus's scrape targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::Serialize;
+use serde_json::json;
+use tributary_model::rfc3339;
+use tributary_query::json::Metric;
+
+use crate::options::ProbedTarget;
+use crate::request::envelope::success;
+use crate::request::error::ApiError;
+use crate::request::params::Parameters;
+use crate::state::Api;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Targets<'a> {
+    active_targets: Vec<ActiveTarget<'a>>,
+    /// Always empty: only relabelling drops targets, and there is none.
+    dropped_targets: [(); 0],
+    dropped_target_counts: BTreeMap<&'a str, usize>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ActiveTarget<'a> {
+    discovered_labels: BTreeMap<&'static str, String>,
+    labels: Metric<'a>,
+    scrape_pool: &'a str,
+    scrape_url: String,
+    global_url: String,
+    last_error: &'a str,
+    last_scrape: String,
+    last_scrape_duration: f64,
+    health: &'static str,
+    scrape_interval: String,
+    scrape_timeout: String,
+}
+
+/// The `lastScrape` that Prometheus returns for a target that was not scraped yet.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+pub(crate) async fn targets(
+    State(api): State<Api>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let targets = (api.options().targets)();
+    let wants_active = match parameters.get("state").unwrap_or("any") {
+        "any" | "active" => true,
+        "dropped" => false,
+        _ => return Err(ApiError::bad_parameter("state", "active, dropped or any is expected")),
+    };
+    let pool = parameters.get("scrapePool");
+    let wanted =
+        |target: &&ProbedTarget| wants_active && pool.is_none_or(|pool| pool == target.job);
+    let active = targets.iter().filter(wanted).map(active).collect();
+    let dropped = targets.iter().map(|target| (&*target.job, 0)).collect();
+    let found =
+        Targets { active_targets: active, dropped_targets: [], dropped_target_counts: dropped };
+    success(found, &[], &[])
+}
+
+pub(crate) async fn scrape_pools(State(api): State<Api>) -> Result<Response, ApiError> {
+    let targets = (api.options().targets)();
+    let pools: BTreeSet<_> = targets.iter().map(|target| &target.job).collect();
+    success(json!({ "scrapePools": pools }), &[], &[])
+}
+
+fn active(target: &ProbedTarget) -> ActiveTarget<'_> {
+    let (interval, timeout) = (seconds(target.interval), seconds(target.timeout));
+    let url = format!("{}://{}{}", target.scheme, target.address, target.path);
+    let discovered = [
+        ("__address__", target.address.clone()),
+        ("__metrics_path__", target.path.clone()),
+        ("__scheme__", target.scheme.to_owned()),
+        ("__scrape_interval__", interval.clone()),
+        ("__scrape_timeout__", timeout.clone()),
+        ("job", target.job.clone()),
+    ];
+    ActiveTarget {
+        discovered_labels: discovered.into(),
+        labels: Metric(&target.labels),
+        scrape_pool: &target.job,
+        scrape_url: url.clone(),
+        global_url: url,
+        last_error: &target.last_error,
+        last_scrape: target.last_probe_ms.map_or_else(|| NEVER.to_owned(), rfc3339::format),
+        last_scrape_duration: target.last_duration.as_secs_f64(),
+        health: target.health,
+        scrape_interval: interval,
+        scrape_timeout: timeout,
+    }
+}
+
+fn seconds(duration: Duration) -> String {
+    format!("{}s", duration.as_secs_f64())
+}

@@ -1,0 +1,273 @@
+//! The one way by which a request reaches the parser, the index or the store.
+//!
+//! ```text
+//! request ─▶ queue slot ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ answer, sent within a deadline
+//!                │                       ▲                  │
+//!                └ none: 429 or 503      └─ memory lock ◀───┘ if it needs more memory than the shared part has
+//! ```
+//!
+//! Both kinds of slots and the memory lock are shared fairly among tenants. A request keeps its queue slot until its answer is sent, so
+//! these slots also bound the memory of forms and of answers that clients do not read.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::{Bytes, HttpBody, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::header;
+use axum::middleware::Next;
+use axum::response::Response;
+use futures::stream;
+use tokio::time::{Instant, timeout};
+use tributary_access::{Access, Account, Caller, FairSlots, Share, Slot};
+use tributary_http::{CHUNK_BYTES, timed_body};
+use tributary_memory::CountedQuery;
+use tributary_model::Tenant;
+use tributary_query::Error as QueryError;
+
+use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
+use super::params::{asked_timeout, read_form};
+use crate::options::Options;
+use crate::state::Api;
+
+pub(crate) struct Admission {
+    /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while
+    /// it waits.
+    queue: FairSlots,
+    running: FairSlots,
+    /// Counts the requests of each tenant for its limit `running_queries`, which includes large ones.
+    of_tenants: FairSlots,
+    access: Arc<Access>,
+}
+
+/// What a request holds until its answer is sent.
+pub(crate) struct QueueSlot {
+    tenant: Tenant,
+    memory: CountedQuery<()>,
+    _held: Slot,
+}
+
+/// What a handler knows of its admission.
+#[derive(Clone)]
+pub(crate) struct Admitted {
+    /// How long the request has waited.
+    pub(crate) queued: Duration,
+    running: Arc<Mutex<Option<Slot>>>,
+}
+
+impl Admitted {
+    /// A large query gives its running slot back, since large queries have slots of their own.
+    pub(crate) fn release_slot(&self) {
+        drop(self.running.lock().expect("nothing panics while it is held").take());
+    }
+}
+
+/// Held by the work itself, which may outlast its request until it next yields.
+struct Running {
+    admitted: Admitted,
+    account: Arc<Account>,
+    _of_tenant: Slot,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.admitted.release_slot();
+        self.account.running_queries.sub(1);
+    }
+}
+
+impl Admission {
+    pub(crate) fn new(options: &Options, access: Arc<Access>) -> Self {
+        Admission {
+            queue: FairSlots::new(options.max_running + options.max_waiting),
+            running: FairSlots::new(options.max_running),
+            of_tenants: FairSlots::new(usize::MAX),
+            access,
+        }
+    }
+
+    pub(crate) fn take_queue_slot(&self, tenant: &Tenant) -> Result<QueueSlot, ApiError> {
+        let Some(slot) = self.queue.try_acquire(tenant, self.access.share(tenant)) else {
+            return Err(if self.queue.try_acquire(tenant, Share::All).is_some() {
+                let what = "has too many queries that are running or waiting";
+                let over = self.access.account(tenant).refuse(what, RETRY_AFTER_S);
+                ApiError::new(ApiErrorKind::TenantLimit, over.to_string())
+            } else {
+                ApiError::new(
+                    ApiErrorKind::Unavailable,
+                    "too many queries are running and waiting; try again later, or query shorter time ranges",
+                )
+            });
+        };
+        Ok(QueueSlot {
+            tenant: tenant.clone(),
+            memory: CountedQuery::of_tenant(tenant),
+            _held: slot,
+        })
+    }
+
+    /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be waiting for the lock.
+    async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
+        let tenant = &slot.tenant;
+        let acquire = async |slots: &FairSlots, share| {
+            if slot.memory.has_lock() {
+                slots.acquire_first(tenant, share).await
+            } else {
+                slots.acquire(tenant, share).await
+            }
+        };
+        let limit = self.access.tenant_registry().limits(tenant).running_queries;
+        let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
+        let of_tenant = acquire(&self.of_tenants, own).await;
+        let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);
+        let running = Arc::new(Mutex::new(Some(acquire(&self.running, share).await)));
+        let account = self.access.account(tenant);
+        account.running_queries.add(1);
+        let admitted = Admitted { queued: began.elapsed(), running };
+        Running { admitted, account, _of_tenant: of_tenant }
+    }
+}
+
+impl Api {
+    /// Runs a request on the workers once it has a running slot. If it was refused memory, it runs once more when it may have all of it. The
+    /// timeout includes all waiting.
+    pub(crate) async fn run_admitted<F>(
+        &self,
+        slot: &QueueSlot,
+        limit: Duration,
+        mut work: impl FnMut(Admitted) -> F,
+    ) -> Result<F::Output, ApiError>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let began = Instant::now();
+        let attempts = async {
+            loop {
+                let running = self.admission().wait_to_run(slot, began).await;
+                let (work, started) =
+                    (slot.memory.with(work(running.admitted.clone())), Instant::now());
+                let holding = async move {
+                    let _running = running;
+                    work.await
+                };
+                let outcome = self.options().workers.run(holding).await;
+                self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
+                if !slot.memory.needs_lock() {
+                    self.metrics().queries.add(1);
+                    return outcome;
+                }
+                drop(outcome);
+                slot.memory.wait_for_lock().await;
+            }
+        };
+        timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
+    }
+}
+
+/// The middleware of the routes that parse a query or read the data of a tenant.
+pub(crate) async fn admit(
+    State(api): State<Api>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let Some(caller) = request.extensions().get::<Caller>() else {
+        return Err(ApiError::new(
+            ApiErrorKind::Internal,
+            "the API key of the request was not checked",
+        ));
+    };
+    let slot = api.admission().take_queue_slot(&caller.tenant)?;
+    let (head, body) = request.into_parts();
+    let form = read_form(&head, body, api.options().form_timeout).await?;
+    let longest = api.engine().options().timeout;
+    let limit = asked_timeout(&head, &form).map_or(longest, |asked| asked.min(longest));
+    let handle = move |admitted| {
+        let mut request = Request::from_parts(head.clone(), form.clone().into());
+        request.extensions_mut().insert(admitted);
+        next.clone().run(request)
+    };
+    let response = api.run_admitted(&slot, limit, handle).await?;
+    send_holding(slot, response, longest).await
+}
+
+/// The server takes a whole body at once, and keeps it for as long as the client does not read. So a large one is given to it in copies
+/// of its parts.
+async fn send_holding(
+    slot: QueueSlot,
+    response: Response,
+    limit: Duration,
+) -> Result<Response, ApiError> {
+    if response.body().size_hint().lower() <= 4 * CHUNK_BYTES as u64 {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let whole = to_bytes(body, usize::MAX).await;
+    let whole = whole.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
+    head.headers.insert(header::CONTENT_LENGTH, whole.len().into());
+    let chunks = (0..whole.len()).step_by(CHUNK_BYTES).map(move |at| {
+        let _held = &slot;
+        Ok(Bytes::copy_from_slice(&whole[at..whole.len().min(at + CHUNK_BYTES)]))
+    });
+    Ok(Response::from_parts(head, timed_body(stream::iter(chunks), limit)))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    fn admission(max_running: usize, max_waiting: usize) -> Admission {
+        Admission::new(&Options { max_running, max_waiting, ..Options::default() }, Arc::default())
+    }
+
+    async fn start(
+        admission: &Admission,
+        tenant: &str,
+    ) -> Result<(QueueSlot, Running), ApiErrorKind> {
+        let tenant = Tenant::new(tenant).unwrap();
+        let slot = admission.take_queue_slot(&tenant).map_err(|error| error.kind)?;
+        let running = admission.wait_to_run(&slot, Instant::now()).await;
+        Ok((slot, running))
+    }
+
+    #[tokio::test]
+    async fn waiting_queries_run_later_and_further_ones_are_rejected() {
+        let admission = admission(1, 1);
+        let first = start(&admission, "default").await.unwrap();
+        let mut second = Box::pin(start(&admission, "default"));
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(start(&admission, "default").await.err(), Some(ApiErrorKind::Unavailable));
+        drop(first);
+        assert!(second.await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_tenant_leaves_slots_for_the_queries_of_others() {
+        let admission = admission(2, 2);
+        let _first = start(&admission, "noisy").await.unwrap();
+        let mut second = Box::pin(start(&admission, "noisy"));
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(start(&admission, "noisy").await.err(), Some(ApiErrorKind::TenantLimit));
+        assert!(start(&admission, "quiet").await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn large_query_lets_others_run() {
+        let admission = admission(1, 64);
+        let (_slot, large) = start(&admission, "default").await.unwrap();
+        assert!(poll!(Box::pin(start(&admission, "default"))).is_pending());
+        large.admitted.release_slot();
+        assert!(start(&admission, "default").await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_answer_keeps_its_queue_slot_until_the_deadline() {
+        let (admission, tenant) = (admission(1, 0), Tenant::default());
+        let (slot, limit) = (admission.take_queue_slot(&tenant).unwrap(), Duration::from_secs(5));
+        let _unread = send_holding(slot, Response::new(vec![0; 1 << 20].into()), limit).await;
+        assert!(admission.take_queue_slot(&tenant).is_err());
+        tokio::time::sleep(2 * limit).await;
+        assert!(admission.take_queue_slot(&tenant).is_ok());
+    }
+}

@@ -1,0 +1,10 @@
+//! What all handlers share: admission, parameters, and the forms of answers and errors.
+
+pub(crate) mod admission;
+pub(crate) mod envelope;
+pub(crate) mod error;
+pub(crate) mod origin;
+pub(crate) mod params;
+pub(crate) mod shared_answers;
+pub(crate) mod tenant_api;
+pub(crate) mod units;

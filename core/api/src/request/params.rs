@@ -1,0 +1,91 @@
+//! The parameters of a request, from its form and its URL. Those of the form have priority, as in Prometheus.
+
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest, Request};
+use axum::http::request::Parts;
+use axum::http::{Method, header};
+use tokio::time::timeout;
+use tributary_http::{BodyError, read_body};
+use tributary_model::Limit;
+use tributary_query::source::TimeMs;
+
+use super::error::{ApiError, ApiErrorKind};
+use super::units;
+use crate::state::Api;
+
+type Pairs = Vec<(String, String)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Parameters(pub(crate) Pairs);
+
+impl Parameters {
+    /// The first parameter with this name. `None` if it is missing or empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        let value = self.all(name).next()?;
+        (!value.is_empty()).then_some(value)
+    }
+
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(n, _)| n == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn time(&self, name: &str) -> Result<Option<TimeMs>, ApiError> {
+        self.get(name).map(|text| units::time(name, text)).transpose()
+    }
+
+    /// The parameter `limit`. Zero, which is also the default, means no limit.
+    pub(crate) fn limit(&self) -> Result<usize, ApiError> {
+        let Some(text) = self.get("limit") else { return Ok(0) };
+        let problem = "a whole number is expected; 0 means no limit";
+        text.parse().map_err(|_| ApiError::bad_parameter("limit", problem))
+    }
+}
+
+impl FromRequest<Api> for Parameters {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        let (head, body) = request.into_parts();
+        let form = read_form(&head, body, api.options().form_timeout).await?;
+        let texts = [&form[..], head.uri.query().unwrap_or_default().as_bytes()];
+        let pairs = || texts.into_iter().flat_map(form_urlencoded::parse);
+        let counted = Limit::PARAMETERS.check(pairs().count());
+        counted.map_err(|error| ApiError::new(ApiErrorKind::BadData, error.to_string()))?;
+        Ok(Parameters(pairs().map(|(name, value)| (name.into(), value.into())).collect()))
+    }
+}
+
+/// The parameter `timeout`, which also limits the wait for admission. The handler reports an invalid one. A form that is larger than any
+/// query is not searched.
+pub(crate) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
+    let texts = [form, head.uri.query().unwrap_or_default().as_bytes()].into_iter();
+    let mut pairs = texts
+        .filter(|text| text.len() <= 4 * Limit::QUERY_BYTES.allowed)
+        .flat_map(form_urlencoded::parse);
+    units::positive_duration("timeout", &pairs.find(|(name, _)| name == "timeout")?.1).ok()
+}
+
+/// The bytes of a request's form. Bodies of other types are ignored.
+pub(crate) async fn read_form(
+    head: &Parts,
+    body: Body,
+    limit: Duration,
+) -> Result<Bytes, ApiError> {
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok());
+    let is_form = content_type.is_some_and(|v| v.starts_with("application/x-www-form-urlencoded"));
+    if !is_form || head.method != Method::POST {
+        return Ok(Bytes::new());
+    }
+    let late = |_| {
+        ApiError::new(ApiErrorKind::SlowForm, format!("the form did not arrive within {limit:?}"))
+    };
+    let form = timeout(limit, read_body(body, Limit::FORM_BYTES)).await.map_err(late)?;
+    form.map_err(|error| match error {
+        BodyError::TooLarge(_) => {
+            ApiError::new(ApiErrorKind::TooLarge, format!("{error}; split the query"))
+        }
+        BodyError::Broken(_) => ApiError::new(ApiErrorKind::BadData, error.to_string()),
+    })
+}

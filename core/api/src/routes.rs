@@ -1,0 +1,146 @@
+//! The table of the API's routes, and the middleware that they have in common.
+
+use std::panic::AssertUnwindSafe;
+
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
+use tower_http::CompressionLevel;
+use tower_http::compression::CompressionLayer;
+use tracing::error;
+use tributary_access::Permission::{self, AnyKey, Observe, Operate};
+use tributary_access::Scope;
+use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
+use tributary_http::Routes;
+
+use crate::extensions::{admin, changes, cluster, regions, rejections, slos};
+use crate::prometheus::{
+    delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
+};
+use crate::request::admission::admit;
+use crate::request::error::{ApiError, ApiErrorKind};
+use crate::request::origin::reject_cross_origin;
+use crate::request::shared_answers::{SharedAnswers, share};
+use crate::state::Api;
+
+const READ: Permission = Permission::Data(Scope::Read);
+const DELETE: Permission = Permission::Data(Scope::Delete);
+
+/// All routes of the API. Those that parse a query or read a tenant's data run only after `admit` has let them in.
+pub fn routes(api: Api) -> Routes {
+    let admitted = |routes: Routes<Api>| {
+        routes.map(|router| router.route_layer(from_fn_with_state(api.clone(), admit)))
+    };
+    let same_origin =
+        |routes: Routes<Api>| routes.map(|router| router.route_layer(from_fn(reject_cross_origin)));
+    let finished = |routes: Routes<Api>| {
+        routes.map(|router| {
+            router
+                .method_not_allowed_fallback(wrong_method)
+                .layer(from_fn_with_state(api.clone(), guard))
+                // Answers are very repetitive, so a higher level would hardly save more.
+                .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
+        })
+    };
+    let shared = finished(admitted(reads()))
+        .map(|router| router.route_layer(from_fn_with_state(SharedAnswers::default(), share)));
+    let others = admitted(parsing().merge(same_origin(deletes())))
+        .merge(statuses())
+        .merge(same_origin(operations()));
+    shared
+        .merge(finished(others.map(|router| router.fallback(no_such_path))))
+        .map(|router| router.with_state(api.clone()))
+}
+
+#[rustfmt::skip]
+fn reads() -> Routes<Api> {
+    Routes::default()
+        .route(GetOrPost, "/api/v1/query", READ, query::instant, "Evaluates a PromQL query at one time.")
+        .route(GetOrPost, "/api/v1/query_range", READ, query::range, "Evaluates a PromQL query over a range of time.")
+        .route(GetOrPost, "/api/v1/query_exemplars", READ, exemplars::query, "Lists the exemplars of a query's series, with their trace ids.")
+        .route(GetOrPost, "/api/v1/labels", READ, discover::names, "Lists label names.")
+        .route(Get, "/api/v1/label/{name}/values", READ, discover::values, "Lists the values of a label.")
+        .route(GetOrPost, "/api/v1/series", READ, discover::series, "Lists the series that match `match[]`.")
+        .route(Get, "/api/v1/metadata", READ, metadata::metadata, "Lists the types and help texts of metrics.")
+        .route(Get, "/api/v1/rules", READ, rules::rules, "Lists the recording and alerting rules, with their state.")
+        .route(Get, "/api/v1/alerts", READ, rules::alerts, "Lists the pending and firing alerts.")
+        .route(Get, "/api/v1/alertmanagers", READ, rules::alertmanagers, "Lists the Alertmanagers that get the tenant's alerts.")
+        .route(Get, "/api/v1/slos", READ, slos::budgets, "Lists the SLOs with their remaining error budgets.")
+        .route(Get, "/api/v1/services", READ, changes::services, "Lists the services, with the changes in their traffic, errors and latency.")
+        .route(Get, "/api/v1/causes", READ, changes::causes, "Names the labels that account for a change.")
+        .route(Get, "/api/v1/status/regions", READ, regions::regions, "Says up to what time the data of each region is complete.")
+        .route(Get, "/api/v1/status/rejections", READ, rejections::rejections, "Lists the tenant's rejected data, by reason.")
+        .route(Get, "/api/v1/status/tsdb", READ, tsdb::status, "Counts series and label values, and reports the size of the store.")
+        .route(Get, "/federate", READ, federate::federate, "Returns the latest samples of `match[]`, for another Prometheus to scrape.")
+}
+
+#[rustfmt::skip]
+fn parsing() -> Routes<Api> {
+    Routes::default()
+        .route(GetOrPost, "/api/v1/format_query", AnyKey, syntax::format, "Formats a PromQL query.")
+        .route(GetOrPost, "/api/v1/parse_query", AnyKey, syntax::parse, "Returns the syntax tree of a PromQL query.")
+}
+
+#[rustfmt::skip]
+fn deletes() -> Routes<Api> {
+    Routes::default()
+        .route(PostOrPut, "/api/v1/admin/tsdb/delete_series", DELETE, delete::delete_series, "Deletes the series that match `match[]` between `start` and `end`.")
+}
+
+#[rustfmt::skip]
+fn statuses() -> Routes<Api> {
+    Routes::default()
+        .route(Get, "/api/v1/targets", Observe, targets::targets, "Lists the node's own ports that it probes, with their health.")
+        .route(Get, "/api/v1/scrape_pools", Observe, targets::scrape_pools, "Lists the jobs of these targets.")
+        .route(Get, "/api/v1/status/cluster", Observe, cluster::status, "Returns the cluster status, with all cores and shards.")
+        .route(Get, "/api/v1/status/edges", Observe, cluster::edges, "Lists the edges.")
+        .route(Get, "/api/v1/status/config", Observe, status::config, "Returns the node's configuration as YAML.")
+        .route(Get, "/api/v1/status/runtimeinfo", Observe, status::runtime_info, "Returns the node's start time and its retention.")
+        .route(Get, "/api/v1/status/buildinfo", AnyKey, status::build_info, "Returns the version, from which Grafana learns what the API supports.")
+        .route(Get, "/api/v1/status/flags", AnyKey, status::flags, "Returns some settings under the names of Prometheus's flags.")
+        .route(Get, "/api/v1/status/page", AnyKey, status::page, "Returns the settings that the web UI needs.")
+        .route(Get, "/api/v1/status/walreplay", AnyKey, status::wal_replay, "Reports that no replay is running, for clients of Prometheus.")
+        .route(Get, "/api/v1/notifications", AnyKey, status::notifications, "Returns an empty list, for clients of Prometheus.")
+        .route(Get, "/health", None, async || "OK", "Answers `OK`.")
+        .route(Get, "/-/healthy", None, async || "Tributary is healthy.\n", "Prometheus's liveness check.")
+        .route(Get, "/-/ready", None, async || "Tributary is ready.\n", "Prometheus's readiness check.")
+}
+
+#[rustfmt::skip]
+fn operations() -> Routes<Api> {
+    Routes::default()
+        .route(Post, "/api/v1/admin/tsdb/checkpoint", Operate, admin::checkpoint, "Writes what is in memory to tables, so that the next start is quick.")
+        .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
+        .route(Post, "/api/v1/admin/tsdb/export", Operate, admin::export, "Exports this core's shards, for a backup.")
+        .route(Get, "/api/v1/admin/tsdb/exports", Observe, admin::exports, "Lists the exports on this core.")
+        .route(Post, "/api/v1/admin/tsdb/release", Operate, admin::release, "Deletes an export.")
+        .route(Post, "/api/v1/admin/tsdb/import_shard", Operate, admin::import_shard, "Replaces a shard's data with that of an export.")
+        .route(Post, "/api/v1/admin/tsdb/drop_shard", Operate, admin::drop_shard, "Discards the data of a shard that has failed.")
+}
+
+/// Counts errors. If a handler panics, answers with an internal error.
+async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    // Unwind safe: handlers share only counters, and permits that are released when a handler unwinds.
+    let outcome = AssertUnwindSafe(next.run(request)).catch_unwind().await;
+    let response = outcome.unwrap_or_else(|_| {
+        error!(path, "a request caused a panic; please report this bug with the query");
+        ApiError::new(ApiErrorKind::Internal, "internal error: see the log of the server")
+            .into_response()
+    });
+    if let Some(kind) = response.extensions().get::<ApiErrorKind>() {
+        api.metrics().count_error(*kind);
+    }
+    response
+}
+
+async fn wrong_method(request: Request) -> ApiError {
+    let (method, path) = (request.method(), request.uri().path());
+    ApiError::new(ApiErrorKind::Method, format!("{path} does not support the method {method}"))
+}
+
+async fn no_such_path(request: Request) -> ApiError {
+    let path = request.uri().path();
+    ApiError::new(ApiErrorKind::NotFound, format!("there is no path {path:?}"))
+}

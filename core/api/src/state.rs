@@ -1,0 +1,112 @@
+//! The state that all handlers share.
+
+use std::sync::Arc;
+
+use tributary_access::Access;
+use tributary_journal::disk::real::RealDisk;
+use tributary_model::Naming;
+use tributary_proto::Clock;
+use tributary_query::Engine;
+use tributary_query::source::SeriesSource;
+use tributary_query::span_series::SpanSeries;
+use tributary_raft::Cluster;
+use tributary_rules::Rules;
+use tributary_store::ScrubHandle;
+
+use crate::edge_registry::EdgeRegistry;
+use crate::extensions::regions::KnownRegions;
+use crate::metrics::ApiMetrics;
+use crate::options::Options;
+use crate::request::admission::Admission;
+
+/// The API's shared state. Clones refer to the same state.
+#[derive(Clone)]
+pub struct Api(Arc<Shared>);
+
+/// The store and related handles, for the parts of the API that are not PromQL queries.
+pub struct Storage {
+    pub scrub: ScrubHandle,
+    /// The disk with the store's tables. `None` for a store in memory.
+    pub disk: Option<RealDisk>,
+    /// The names of span metrics and their labels.
+    pub naming: Naming,
+    /// Reads the statistics of all shards, also those of other cores.
+    pub source: SpanSeries,
+    pub rules: Arc<Rules>,
+    pub cluster: Cluster,
+    pub edges: Arc<EdgeRegistry>,
+}
+
+struct Shared {
+    options: Options,
+    engine: Engine,
+    source: Arc<dyn SeriesSource>,
+    storage: Storage,
+    clock: Arc<dyn Clock>,
+    admission: Admission,
+    metrics: Arc<ApiMetrics>,
+    known_regions: KnownRegions,
+    started_ms: i64,
+}
+
+impl Api {
+    pub fn new(
+        options: Options,
+        engine: Engine,
+        source: Arc<dyn SeriesSource>,
+        storage: Storage,
+        access: Arc<Access>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let admission = Admission::new(&options, access);
+        let metrics = Arc::new(ApiMetrics::default());
+        let started_ms = clock.now_ms();
+        Api(Arc::new(Shared {
+            options,
+            engine,
+            source,
+            storage,
+            clock,
+            admission,
+            metrics,
+            known_regions: KnownRegions::default(),
+            started_ms,
+        }))
+    }
+
+    pub fn metrics(&self) -> &Arc<ApiMetrics> {
+        &self.0.metrics
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.0.options
+    }
+
+    pub(crate) fn engine(&self) -> &Engine {
+        &self.0.engine
+    }
+
+    pub(crate) fn source(&self) -> &dyn SeriesSource {
+        &*self.0.source
+    }
+
+    pub(crate) fn storage(&self) -> &Storage {
+        &self.0.storage
+    }
+
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.0.admission
+    }
+
+    pub(crate) fn known_regions(&self) -> &KnownRegions {
+        &self.0.known_regions
+    }
+
+    pub(crate) fn started_ms(&self) -> i64 {
+        self.0.started_ms
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.0.clock.now_ms()
+    }
+}

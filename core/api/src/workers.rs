@@ -1,0 +1,51 @@
+//! Threads for work that may compute for long: queries and rules.
+//!
+//! The kernel gives each thread its share of the processors. So the main runtime, which answers `/health`, takes spans and runs Raft,
+//! never waits for such work to yield.
+
+use std::io;
+use std::panic::resume_unwind;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinSet;
+
+/// The default runs all work on the runtime of its caller.
+#[derive(Clone, Debug, Default)]
+pub struct Workers(Option<Handle>);
+
+impl Workers {
+    /// Starts threads that last as long as the process: a connection to another core that their work has opened is needed after it.
+    /// With a `nice` value above 0, they get less of a busy processor than other threads.
+    pub fn start(name: &str, threads: usize, nice: i32) -> io::Result<Self> {
+        let runtime = Builder::new_multi_thread()
+            .thread_name(name)
+            .worker_threads(threads)
+            .max_blocking_threads(64)
+            .on_thread_start(move || lower_priority(nice))
+            .enable_all()
+            .build()?;
+        Ok(Workers(Some(Box::leak(Box::new(runtime)).handle().clone())))
+    }
+
+    /// Runs `work` on these threads. It is cancelled if the returned future is dropped, and its panic becomes the caller's.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.0.clone().unwrap_or_else(Handle::current));
+        match task.join_next().await.expect("it has one task") {
+            Ok(outcome) => outcome,
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            // The runtime is shutting down.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+/// Only Linux has a priority for each thread. If the call is refused, the thread keeps its priority.
+fn lower_priority(nice: i32) {
+    if cfg!(target_os = "linux") && nice > 0 {
+        let _ = rustix::process::setpriority_process(None, nice);
+    }
+}
