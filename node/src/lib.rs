@@ -14,15 +14,14 @@
 //! - [`demo`]: generated traffic of a small web shop.
 
 mod admin;
-pub mod config;
 pub mod core;
-pub mod ctl;
 pub mod demo;
 pub mod edge;
 pub mod health;
 pub mod identity;
 pub mod local;
 pub mod logs;
+mod options;
 pub mod probe;
 pub mod process;
 mod remote_write;

@@ -7,8 +7,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use tracing_subscriber::EnvFilter;
-
-use crate::config::{Format, Level, Log};
+use tributary_config::{Format, Level, Log};
 
 /// The environment variable that overrides the configured level.
 const FILTER_VARIABLE: &str = "RUST_LOG";

@@ -8,10 +8,11 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tributary_config::{Config, Format, Machine};
+use tributary_ctl as ctl;
 use tributary_memory::{CountingAllocator, tune_for_limit};
-use tributary_node::config::{Config, Format, Machine};
 use tributary_node::identity::Joining;
-use tributary_node::{core, ctl, edge, local, logs, process, restore};
+use tributary_node::{core, edge, local, logs, process, restore};
 use tributary_raft::MembershipError;
 
 #[global_allocator]

@@ -33,7 +33,7 @@ pub use authorize::{Caller, Denied, KeyPolicy, Permission};
 pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};
 pub use rate::OverLimit;
-pub use secret::{Fingerprint, new_secret};
+pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::{QueueShare, fits_share};
 pub use tenant::{Histogram, Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
 pub use tenant_registry::{RegistryChange, TenantRegistry};

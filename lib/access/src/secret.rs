@@ -56,6 +56,11 @@ impl TryFrom<String> for Fingerprint {
     }
 }
 
+/// Returns a random API key. Its prefix lets scanners for leaked secrets find it.
+pub fn new_key() -> String {
+    format!("trb_{}", new_secret())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,12 +18,11 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 use tributary_access::Fingerprint;
+use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_http::{CHUNK_BYTES, timed_body};
 use tributary_proto::admin::ServedArchive;
 use tributary_raft::Cluster;
 
-pub(crate) const SCRIPT_PATH: &str = "/install.sh";
-pub(crate) const ARCHIVE_PATH: &str = "/tributary.tar.gz";
 pub(super) const NO_ARCHIVE: &str =
     "this core was not installed from an archive, so it has none to serve";
 /// The downloads that run at the same time. A further one waits for at most [`WAIT_TIMEOUT`].

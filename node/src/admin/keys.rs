@@ -1,7 +1,7 @@
 //! The handlers for `tributary ctl key`, which manages API keys.
 
 use tonic::Status;
-use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope, new_secret};
+use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope};
 use tributary_model::Tenant;
 use tributary_proto::admin::{CreateKeyRequest, KeyInfo, RegistryChanged};
 use tributary_proto::{Clock, SystemClock};
@@ -12,11 +12,6 @@ use super::changes::{change, change_registry};
 /// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
 const OPERATOR: &str = "operator";
 const MAX_NAME_BYTES: usize = 64;
-
-/// Returns a random API key. Its prefix lets scanners for leaked secrets find it.
-pub(crate) fn new_key() -> String {
-    format!("trb_{}", new_secret())
-}
 
 pub(crate) async fn put_operator_key(
     cluster: &Cluster,

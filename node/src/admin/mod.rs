@@ -3,7 +3,6 @@
 
 pub(crate) mod archive;
 mod changes;
-mod client;
 mod keys;
 mod registration;
 mod rollout;
@@ -12,7 +11,6 @@ mod server;
 mod tenants;
 mod tokens;
 
-pub(crate) use client::connect;
-pub(crate) use keys::{new_key, put_operator_key};
+pub(crate) use keys::put_operator_key;
 pub(crate) use server::{AdminService, permission_of};
 pub(crate) use tenants::TenantAdmin;

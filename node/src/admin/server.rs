@@ -8,6 +8,8 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
 use tributary_api::{Api, EdgeRegistry};
+use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
+use tributary_config::change_setting;
 use tributary_proto::admin::admin_server::{Admin, AdminServer};
 use tributary_proto::admin::registration_server::RegistrationServer;
 use tributary_proto::admin::*;
@@ -15,12 +17,11 @@ use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{Cluster, EdgeReports, MetadataCommand, RolloutChange};
 use tributary_rules::{FileChange, Rules};
 
-use super::archive::{ARCHIVE_PATH, Archive, SCRIPT_PATH};
+use super::archive::Archive;
 use super::changes::{change, refusal};
 use super::registration::RegistrationService;
 use super::tenants::TenantAdmin;
 use super::{keys, rollout, rules, tokens};
-use crate::config::change_setting;
 use crate::identity::NodeIdentity;
 
 /// The size of the largest request that a caller without an API key may send, in bytes.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use tonic::Status;
 use tributary_access::{Key, RegistryChange, Role};
+use tributary_config::{Config, TenantFile};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::admin::{ApplyTenantRequest, RegistryChanged, TenantStatus, TenantUse};
 use tributary_proto::{Clock, DAY_MS, SystemClock};
@@ -13,7 +14,6 @@ use tributary_rules::Rules;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use super::changes::{change, change_registry};
-use crate::config::{Config, TenantFile};
 
 pub(crate) struct TenantAdmin(pub(crate) Cluster);
 

@@ -2,13 +2,13 @@
 
 use tonic::Status;
 use tributary_access::Fingerprint;
+use tributary_client::is_on_loopback;
 use tributary_link::pki::{PeerName, check_host};
 use tributary_proto::admin::{CreateTokenRequest, TokenInfo};
 use tributary_proto::{Clock, SystemClock};
 use tributary_raft::{Cluster, MetadataCommand, Token};
 
 use super::changes::change;
-use crate::process::ports::is_on_loopback;
 
 const MAX_LOCATION_BYTES: usize = 255;
 

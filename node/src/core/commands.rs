@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tracing::info;
+use tributary_client::Role;
 use tributary_raft::MembershipError;
 
 use super::banner::banner;
 use super::link::CoreLink;
 use super::running::Core;
 use super::servers::ServerListeners;
-use crate::identity::{Joining, Role};
+use crate::identity::Joining;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Protection, StopSignals, announce_readiness};
 

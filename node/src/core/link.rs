@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use tracing::{error, info, warn};
+use tributary_config::Config;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkServer, ProtocolErrors};
 use tributary_proto::{EdgeId, SystemClock};
@@ -13,7 +14,6 @@ use tributary_raft::{
 
 use super::running::Core;
 use crate::LEVELS;
-use crate::config::Config;
 use crate::identity::NodeIdentity;
 use crate::process::ports::{Ports, with_port};
 use crate::process::{DataFolder, Stage};
@@ -77,7 +77,7 @@ impl CoreLink {
 }
 
 fn core_options(config: &Config, ports: &Ports, identity: &NodeIdentity) -> Result<CoreOptions> {
-    let mut options = config.core_options(identity.link.name().short(), SHARDS);
+    let mut options = crate::options::core(config, identity.link.name().short(), SHARDS);
     let credentials = identity.credentials();
     let host = match (config.link.address.rsplit_once(':'), identity.hosts.first()) {
         (Some((host, _)), _) => host.trim_matches(['[', ']']).to_owned(),

@@ -71,7 +71,7 @@ impl Core {
     async fn drain_edge(&mut self, name: &str) {
         let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
         let process = &self.process;
-        let options = process.options.config.edge.options(&dir, &Labels::default());
+        let options = crate::options::edge(&process.options.config.edge, &dir, &Labels::default());
         let journal_limit = options.journal_limit_bytes;
         let files = process.folder.disk.clone();
         match Edge::open_to_drain(options, files, process.clock.clone(), self.shards()).await {
@@ -101,7 +101,8 @@ impl Core {
         self.process.health.stop();
         std::mem::replace(&mut self.process.edge_stage, Stage::new()).stop().await?;
         let process = &self.process;
-        let options = process.options.config.edge.options(OWN_EDGE_DIR, &Labels::default());
+        let options =
+            crate::options::edge(&process.options.config.edge, OWN_EDGE_DIR, &Labels::default());
         let edge = Edge::open_to_drain(
             options,
             process.folder.disk.clone(),

@@ -6,9 +6,11 @@ use std::thread::available_parallelism;
 
 use anyhow::{Context, Result, bail};
 use tracing::{error, info, warn};
-use tributary_access::Fingerprint;
+use tributary_access::{Fingerprint, new_key};
 use tributary_api as api;
 use tributary_api::Workers;
+use tributary_client::OPERATOR_KEY_FILE;
+use tributary_config::Config;
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_memory as memory;
@@ -19,10 +21,9 @@ use tributary_raft::{
 };
 use tributary_store::{ScrubHandle, Scrubber};
 
-use crate::admin::{new_key, put_operator_key};
-use crate::config::Config;
+use crate::admin::put_operator_key;
 use crate::health;
-use crate::identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
+use crate::identity::{NodeIdentity, renew_as_core};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Options, Process, Stage};
 use crate::retention::RetentionTask;
@@ -60,7 +61,8 @@ impl Core {
     ) -> Result<Core> {
         let key =
             identity.as_ref().map(|identity| identity.link.key().to_string()).unwrap_or_default();
-        let core_options = CoreOptions { key, ..options.config.core_options("", DEV_SHARDS) };
+        let core_options =
+            CoreOptions { key, ..crate::options::core(&options.config, "", DEV_SHARDS) };
         let linked = LinkedCore::open(folder.disk.clone(), core_options, None)
             .await
             .context(folder.cannot_open())?;
@@ -163,7 +165,7 @@ impl Core {
         let options = span_series::Options {
             naming: config.names.naming(),
             max_points: config.query.max_points(),
-            memory: config.query.memory_check(),
+            memory: crate::options::memory_check(&config.query),
             parallel_tasks: available_parallelism().map_or(1, NonZero::get),
             is_awaited: Arc::new({
                 let node = self.cluster.node.clone();
@@ -188,7 +190,7 @@ impl Core {
     pub(super) fn start_retention(&mut self) {
         let process = &mut self.process;
         let read_options = |settings: &_, tenant_registry: &_| {
-            Config::from_settings(settings).store.retention_options(tenant_registry)
+            crate::options::retention(&Config::from_settings(settings).store, tenant_registry)
         };
         let task = RetentionTask::new(self.cluster.clone(), read_options);
         process.input_stage.spawn("the retention task", |shutdown| task.run(shutdown));
@@ -223,7 +225,9 @@ async fn open_cluster(
     if ![0, shards.into()].contains(&configured) {
         warn!("the cluster was created with {shards} shards, so store.shards has no effect");
     }
-    let opened = ReplicatedStore::open(&*folder.disk, options.config.store.options(), node).await;
+    let opened =
+        ReplicatedStore::open(&*folder.disk, crate::options::store(&options.config.store), node)
+            .await;
     let (store, handle) = opened.context(folder.cannot_open())?;
     let groups = store.groups().clone();
     stage.spawn("the store", |shutdown| store.run(shutdown));

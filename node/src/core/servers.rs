@@ -6,6 +6,7 @@ use anyhow::Result;
 use tokio::net::TcpListener;
 use tributary_api as api;
 use tributary_api::{Api, EdgeRegistry, RequestCounts};
+use tributary_config::Config;
 use tributary_edge::EdgeHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
@@ -16,7 +17,6 @@ use tributary_rules::Rules;
 use super::running::Core;
 use crate::admin::archive::Archive;
 use crate::admin::{AdminService, TenantAdmin};
-use crate::config::Config;
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
@@ -157,7 +157,7 @@ impl Core {
         };
         let engine = Engine::new(query::Options {
             max_samples: config.query.max_points(),
-            memory: config.query.memory_check(),
+            memory: crate::options::memory_check(&config.query),
             ..query::Options::default()
         });
         let clock = self.process.clock.clone();

@@ -1,7 +1,7 @@
 //! The first start of a node: it bootstraps a cluster, or joins one with a token.
 
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -10,15 +10,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tracing::{info, warn};
 use tributary_access::Fingerprint;
+use tributary_client::{IdentityRecord, JoinToken, Role, connect, read_secret};
 use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{JoinRequest, NodeCredentials};
 use tributary_proto::{Clock, SystemClock};
-
-use super::record::IdentityRecord;
-use super::token::JoinToken;
-use crate::admin::connect;
 
 const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
 /// How long a core may take. It gives up earlier on a change that finds no majority.
@@ -42,12 +39,6 @@ pub struct Joining {
     pub zone: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Core,
-    Edge,
-}
-
 /// Why a call of the registration service has failed.
 pub(crate) enum CallError {
     /// No core has answered.
@@ -68,7 +59,7 @@ impl Joining {
         if let Some(record) = stored.clone().filter(|record| record.credentials.is_some()) {
             return Ok(record);
         }
-        let mut record = stored.unwrap_or_else(IdentityRecord::new);
+        let mut record = stored.unwrap_or_else(IdentityRecord::generate);
         let wanted_name = self.wanted_name()?;
         record.credentials = Some(if self.init {
             hosts.iter().try_for_each(|host| check_host(host))?;
@@ -182,18 +173,4 @@ pub(crate) async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>
         }
     }
     Err(CallError::Unavailable(problems.join("; ")))
-}
-
-/// Reads a secret from a file, from standard input if the file is `-`, or else from an environment variable.
-pub(crate) fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<String>> {
-    let mut text = String::new();
-    match file {
-        Some(file) if file == "-" => drop(std::io::stdin().read_to_string(&mut text)?),
-        Some(file) => {
-            text = std::fs::read_to_string(file)
-                .with_context(|| format!("cannot read {}", file.display()))?;
-        }
-        None => text = std::env::var(variable).unwrap_or_default(),
-    }
-    Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
 }

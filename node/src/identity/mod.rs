@@ -9,13 +9,9 @@
 
 mod join;
 mod node_identity;
-mod record;
 mod renewal;
-mod token;
 
 pub use join::Joining;
-pub(crate) use join::{CallError, Role, call_any, read_secret};
+pub(crate) use join::{CallError, call_any};
 pub(crate) use node_identity::{NodeIdentity, issue_credentials};
-pub(crate) use record::{CA_FILE, IdentityRecord, OPERATOR_KEY_FILE};
 pub(crate) use renewal::{follow_cores, renew_as_core, renew_as_edge};
-pub(crate) use token::JoinToken;

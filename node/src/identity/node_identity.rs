@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use tributary_access::Fingerprint;
+use tributary_client::{CA_FILE, IdentityRecord, Role};
+use tributary_config as config;
+use tributary_config::Config;
 use tributary_journal::disk::Files;
 use tributary_link::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of,
@@ -14,9 +17,7 @@ use tributary_link::{CongestionControl, Identity};
 use tributary_proto::admin::NodeCredentials;
 use tributary_proto::{Clock, Metric, MetricValue, SystemClock};
 
-use super::join::{Joining, Role};
-use super::record::{CA_FILE, IdentityRecord};
-use crate::config::{self, Config};
+use super::join::Joining;
 use crate::health::ComponentHealth;
 
 pub(crate) struct NodeIdentity {

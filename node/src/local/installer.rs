@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tributary_access::Fingerprint;
+use tributary_client::{ARCHIVE_PATH, IdentityRecord};
 use tributary_link::pki::fingerprint_of;
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{
@@ -16,8 +17,7 @@ use tributary_proto::admin::{
 };
 
 use super::PortArgs;
-use crate::admin::archive::ARCHIVE_PATH;
-use crate::identity::{CallError, IdentityRecord, call_any};
+use crate::identity::{CallError, call_any};
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
 

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
+use tributary_config::Config;
 
-use crate::config::Config;
 use crate::process::ports::Ports;
 
 /// The arguments of the node that decide on its ports.

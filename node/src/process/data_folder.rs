@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use tributary_client::Role;
+use tributary_config::Config;
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
 
 use super::options::Options;
-use crate::config::Config;
-use crate::identity::{Joining, NodeIdentity, Role};
+use crate::identity::{Joining, NodeIdentity};
 
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
@@ -53,7 +54,7 @@ impl DataFolder {
 }
 
 fn open_disk(options: &Options) -> Result<Arc<RealDisk>> {
-    let disk = RealDisk::open(options.data.clone(), options.config.edge.disk());
+    let disk = RealDisk::open(options.data.clone(), crate::options::disk(&options.config.edge));
     Ok(Arc::new(disk.with_context(|| cannot_open(&options.data))?))
 }
 

@@ -27,8 +27,10 @@ impl Process {
         shards: Arc<dyn Shards>,
     ) -> Result<EdgeHandle, EdgeError> {
         let access = self.guard.access.clone();
-        let options =
-            tributary_edge::Options { access, ..self.options.config.edge.options(dir, labels) };
+        let options = tributary_edge::Options {
+            access,
+            ..crate::options::edge(&self.options.config.edge, dir, labels)
+        };
         let journal_limit = options.journal_limit_bytes;
         let files = self.folder.disk.clone();
         let (edge, handle) =
@@ -72,7 +74,11 @@ impl Process {
         edge: EdgeHandle,
         Protection { keys, tls }: Protection,
     ) {
-        let options = receivers::Options { keys, tls, ..self.options.config.receivers.options() };
+        let options = receivers::Options {
+            keys,
+            tls,
+            ..crate::options::receivers(&self.options.config.receivers)
+        };
         let receivers =
             Receivers::new(options, listeners, Arc::new(edge.clone()), edge.receiver_context());
         self.input_stage.spawn("the receivers", |shutdown| receivers.run(shutdown));

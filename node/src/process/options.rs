@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::config::Config;
+use tributary_config::Config;
+
 use crate::identity::Joining;
 
 #[derive(Clone, Debug, Default)]

@@ -1,13 +1,12 @@
 //! The ports of a process, and its listeners.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail};
 use tokio::net::TcpListener;
+use tributary_config::{Listen, ListenAddress};
 use tributary_receivers::serving::Listeners;
-
-use crate::config::{Listen, ListenAddress};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ports {
@@ -78,35 +77,9 @@ impl Ports {
     }
 }
 
-impl ListenAddress {
-    pub(crate) fn is_loopback(&self) -> bool {
-        self.ip.is_none_or(|ip| ip.is_loopback())
-    }
-
-    /// The address of the port's only or first socket.
-    pub(crate) fn socket(&self) -> SocketAddr {
-        (self.ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), self.port).into()
-    }
-
-    /// The address at which the process reaches its own port.
-    pub(crate) fn local(&self) -> SocketAddr {
-        match self.ip {
-            Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => (Ipv4Addr::LOCALHOST, self.port).into(),
-            Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => (Ipv6Addr::LOCALHOST, self.port).into(),
-            Some(_) | None => self.socket(),
-        }
-    }
-}
-
 /// Joins a host name or an IP address with a port.
 pub(crate) fn with_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Whether an address with a port, such as `localhost:7444`, is on this machine.
-pub(crate) fn is_on_loopback(address: &str) -> bool {
-    address.starts_with("localhost:")
-        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
 }
 
 /// Listens on a TCP port. `what` names its purpose in errors.

@@ -8,9 +8,8 @@ use anyhow::{Context, Result};
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_access::KeyPolicy;
+use tributary_config::{Listen, Tls};
 use tributary_link::tcp::{ServerCertificates, TlsPolicy};
-
-use crate::config::{Listen, Tls};
 
 const READ_FILES_EVERY: Duration = Duration::from_secs(5);
 
@@ -114,8 +113,9 @@ pub(super) fn follow_files(
 
 #[cfg(test)]
 mod tests {
+    use tributary_config::Config;
+
     use super::*;
-    use crate::config::Config;
     use crate::process::ports::Ports;
 
     #[test]

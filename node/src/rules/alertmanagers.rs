@@ -14,12 +14,12 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use tracing::{info, warn};
+use tributary_config::Alertmanager;
 use tributary_model::{Labels, rfc3339};
 use tributary_proto::{Counter, Metric};
 use tributary_rules::{External, Notification, Notifier, Role, query_link};
 
 use super::client::{Client, Refused};
-use crate::config::Alertmanager;
 
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped; each is repeated after a minute.
 const MAX_QUEUE_BYTES: usize = 32 << 20;

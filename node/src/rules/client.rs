@@ -19,8 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-
-use crate::config::Alertmanager;
+use tributary_config::Alertmanager;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of a refusal is read, in bytes.

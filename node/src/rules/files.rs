@@ -1,45 +1,17 @@
-//! Reads rule files from disk, for `tributary ctl` and for the configuration of `tributary dev`.
+//! The rule files that the configuration of `tributary dev` names.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use axum::http::StatusCode;
 use tokio::signal::unix::Signal;
 use tracing::{error, info};
 use tributary_access::Permission;
+use tributary_config::read_matching;
 use tributary_http::{Methods, Routes};
 use tributary_model::Tenant;
-use tributary_rules::{FileChange, Rules};
-
-/// The name of a file is its path as it was given.
-pub(crate) fn read_file(path: &Path) -> Result<FileChange> {
-    let text =
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(FileChange { name: path.strip_prefix("./").unwrap_or(path).display().to_string(), text })
-}
-
-/// Reads the files that match patterns. A pattern without a wildcard has to match.
-pub(crate) fn read_matching(folder: &Path, patterns: &[String]) -> Result<Vec<FileChange>> {
-    let mut files = Vec::new();
-    for pattern in patterns {
-        let (full, before) = (
-            Path::new(&glob::Pattern::escape(&folder.to_string_lossy())).join(pattern),
-            files.len(),
-        );
-        for path in glob::glob(&full.to_string_lossy())
-            .with_context(|| format!("{pattern:?} is no pattern"))?
-        {
-            files.push(read_file(&path?)?);
-        }
-        ensure!(
-            files.len() > before || pattern.contains(['*', '?', '[']),
-            "there is no file {}",
-            folder.join(pattern).display()
-        );
-    }
-    Ok(files)
-}
+use tributary_rules::Rules;
 
 /// The files that `rules.files` names.
 #[derive(Clone)]

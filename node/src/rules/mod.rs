@@ -6,4 +6,4 @@ mod files;
 
 pub(crate) use alertmanagers::Alertmanagers;
 pub(crate) use client::alerts_url;
-pub(crate) use files::{ConfiguredFiles, read_file, read_matching};
+pub(crate) use files::ConfiguredFiles;

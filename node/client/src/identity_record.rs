@@ -1,0 +1,60 @@
+//! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued for that key.
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use tributary_journal::disk::Files;
+use tributary_link::pki::NodeKey;
+use tributary_proto::admin::NodeCredentials;
+
+const FILE: &str = "IDENTITY";
+/// The certificate of the cluster's CA, for clients and for `tributary ctl`.
+pub const CA_FILE: &str = "ca.pem";
+/// The operator key for `tributary ctl` on the machine of a core.
+pub const OPERATOR_KEY_FILE: &str = "operator.key";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct IdentityRecord {
+    /// The private key as PEM. It is saved before the node joins, so that a crash does not waste the token.
+    pub key: String,
+    pub credentials: Option<NodeCredentials>,
+    /// Whether the node has created the CA, and still has to bootstrap its cluster and create the first operator key.
+    pub is_bootstrapping: bool,
+}
+
+impl IdentityRecord {
+    pub fn generate() -> Self {
+        IdentityRecord {
+            key: NodeKey::generate().pem(),
+            credentials: None,
+            is_bootstrapping: false,
+        }
+    }
+
+    pub async fn load(files: &dyn Files) -> Result<Option<Self>> {
+        files.read(FILE).await?.map(|stored| Self::parse(&stored)).transpose()
+    }
+
+    /// Reads the private key and the credentials of the registered node that may be running in a data folder.
+    pub fn read(folder: &std::path::Path) -> Result<(NodeKey, NodeCredentials)> {
+        let path = folder.join(FILE);
+        let stored = std::fs::read(&path).with_context(|| {
+            format!("cannot read {}: --data names the data folder of a node", path.display())
+        })?;
+        let record = Self::parse(&stored)?;
+        Ok((
+            NodeKey::from_pem(&record.key)?,
+            record.credentials.context("this node has not joined a cluster yet")?,
+        ))
+    }
+
+    pub async fn save(&self, files: &dyn Files) -> Result<()> {
+        Ok(files.replace(FILE, serde_json::to_vec_pretty(self)?.into()).await?)
+    }
+
+    fn parse(stored: &[u8]) -> Result<Self> {
+        // The error of the parser could quote the key.
+        serde_json::from_slice(stored).ok().with_context(|| {
+            format!("the file {FILE} in the data folder is damaged: delete it, and start the node with a token for its name")
+        })
+    }
+}

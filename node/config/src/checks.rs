@@ -1,0 +1,69 @@
+//! Checks the values of a parsed configuration, and collects all that are invalid.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+
+/// A value that is not accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidValue {
+    /// The path of the field, such as `edge.histogram.bounds[3]`.
+    pub path: String,
+    pub value: String,
+    /// A description of the accepted values.
+    pub accepted: String,
+}
+
+/// Collects the invalid values of all sections.
+#[derive(Default)]
+pub(crate) struct Checks {
+    sections: Vec<&'static str>,
+    invalid: Vec<InvalidValue>,
+}
+
+impl Checks {
+    pub(crate) fn section(&mut self, name: &'static str, check: impl FnOnce(&mut Checks)) {
+        self.sections.push(name);
+        check(self);
+        self.sections.pop();
+    }
+
+    /// Reports an invalid value.
+    pub(crate) fn invalid(
+        &mut self,
+        field: &str,
+        value: impl Display,
+        accepted: impl Into<String>,
+    ) {
+        let path = self.sections.iter().copied().chain([field]).collect::<Vec<_>>().join(".");
+        self.invalid.push(InvalidValue {
+            path,
+            value: value.to_string(),
+            accepted: accepted.into(),
+        });
+    }
+
+    /// Checks that a value is in a range.
+    pub(crate) fn within<T: PartialOrd + Display>(
+        &mut self,
+        field: &str,
+        value: T,
+        accepted: RangeInclusive<T>,
+    ) {
+        if !accepted.contains(&value) {
+            let (least, most) = accepted.into_inner();
+            self.invalid(field, value, format!("from {least} to {most}"));
+        }
+    }
+
+    /// Checks the number of entries in a list.
+    pub(crate) fn count(&mut self, field: &str, found: usize, accepted: RangeInclusive<usize>) {
+        if !accepted.contains(&found) {
+            let (least, most) = accepted.into_inner();
+            self.invalid(field, format_args!("{found} entries"), format!("from {least} to {most}"));
+        }
+    }
+
+    pub(crate) fn into_invalid_values(self) -> Vec<InvalidValue> {
+        self.invalid
+    }
+}

@@ -1,0 +1,151 @@
+//! The configuration of a node: a YAML file that is read and checked once, at startup.
+//!
+//! ```text
+//! file ─▶ read: names, types ─▶ Config ─▶ checks: values
+//!                                  └─▶ yaml: the same configuration as YAML with comments
+//! ```
+//!
+//! - Each component has a section in a file of its own, with its defaults and its checks.
+//! - Unknown fields and invalid values are errors, with the line and the path. All invalid values are reported
+//!   together.
+//! - Fields that the file leaves out have their defaults. `docs/reference/configuration.md` lists them, and a test compares it
+//!   with [`Config::default`].
+//!
+//! The file must not contain secrets. They are passed in separate files, environment variables or on standard input.
+
+mod checks;
+mod error;
+mod lines;
+mod machine;
+mod read;
+mod rule_files;
+mod sections;
+mod settings;
+mod size;
+mod tenant;
+mod yaml;
+
+use std::path::Path;
+
+use checks::Checks;
+pub use checks::InvalidValue;
+pub use error::Error;
+pub use machine::Machine;
+pub use rule_files::{read_file, read_matching};
+pub use sections::cluster::Cluster;
+pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
+pub use sections::link::{CongestionControl, Link};
+pub use sections::listen::{Listen, ListenAddress, Tls};
+pub use sections::log::{Format, InvalidFormat, Level, Log};
+pub use sections::names::Names;
+pub use sections::query::Query;
+pub use sections::receivers::{Cors, Receivers};
+pub use sections::retention::{Retention, TenantRetention};
+pub use sections::rules::{Alertmanager, Rules};
+pub use sections::store::{Scrub, Store};
+pub use sections::web_ui::WebUi;
+use serde::de::DeserializeOwned;
+pub use settings::change_setting;
+pub use size::Size;
+pub use tenant::TenantFile;
+use yaml::{YamlWriter, section};
+
+section! {
+    /// The configuration file of a node.
+    pub struct Config {
+        /// The names of span metrics and their labels: `tributary`, those of the Collector's span metrics connector (`otel`), or
+        /// those of Tempo's metrics generator (`tempo`). They are applied when data is read, so a change also renames old data.
+        pub names: Names = Names::Tributary,
+        /// Where the ports listen. If any but `health` listens beyond loopback, all others require TLS and an API key.
+        pub listen: Listen = Listen::default(),
+        /// How spans are counted, and the limits of an edge.
+        pub edge: Edge = Edge::default(),
+        /// Limits and timeouts of the OTLP ports.
+        pub receivers: Receivers = Receivers::default(),
+        /// Memory, log size and retention of the shards.
+        pub store: Store = Store::default(),
+        /// Limits of queries.
+        pub query: Query = Query::default(),
+        /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
+        pub rules: Rules = Rules::default(),
+        /// The web UI.
+        pub web_ui: WebUi = WebUi::default(),
+        /// Connections between nodes, for `tributary core` and `tributary edge`.
+        pub link: Link = Link::default(),
+        /// The timers that all cores share. Like retention, they are read only when the cluster is bootstrapped; `tributary ctl settings set`
+        /// changes them afterwards.
+        pub cluster: Cluster = Cluster::default(),
+        /// The log on standard error.
+        pub log: Log = Log::default(),
+    }
+}
+
+impl Config {
+    pub fn load(file: &Path) -> Result<Config, Error> {
+        Config::load_for(Some(file), None)
+    }
+
+    /// Reads the file, if there is one. With a `machine`, memory limits that the file leaves out follow its memory.
+    pub fn load_for(file: Option<&Path>, machine: Option<Machine>) -> Result<Config, Error> {
+        let read = |file: &Path| {
+            std::fs::read_to_string(file)
+                .map_err(|source| Error::Unreadable { file: file.to_owned(), source })
+        };
+        let text = file.map(read).transpose()?.unwrap_or_default();
+        Config::parse_for(file.unwrap_or("the default configuration".as_ref()), &text, machine)
+    }
+
+    /// Parses a configuration. `file` is the file's name in errors.
+    pub fn parse(file: &Path, text: &str) -> Result<Config, Error> {
+        Config::parse_for(file, text, None)
+    }
+
+    fn parse_for(file: &Path, text: &str, machine: Option<Machine>) -> Result<Config, Error> {
+        parse_checked(file, text, |config: &mut Config| {
+            if let Some(machine) = machine {
+                machine.fit(config, &read::read(text).unwrap_or_default());
+            }
+            config.invalid_values()
+        })
+    }
+
+    /// The complete configuration as YAML, with defaults and comments.
+    pub fn to_yaml(&self) -> String {
+        YamlWriter::write(self)
+    }
+
+    fn invalid_values(&self) -> Vec<InvalidValue> {
+        let mut checks = Checks::default();
+        checks.section("listen", |checks| self.listen.check(checks));
+        checks.section("edge", |checks| self.edge.check(checks));
+        checks.section("receivers", |checks| self.receivers.check(checks));
+        checks.section("store", |checks| self.store.check(checks));
+        checks.section("query", |checks| self.query.check(checks));
+        checks.section("rules", |checks| self.rules.check(checks));
+        checks.section("web_ui", |checks| self.web_ui.check(checks));
+        checks.section("link", |checks| self.link.check(checks));
+        checks.section("cluster", |checks| self.cluster.check(checks));
+        checks.into_invalid_values()
+    }
+}
+
+fn parse_checked<T: DeserializeOwned>(
+    file: &Path,
+    text: &str,
+    invalid_values: impl FnOnce(&mut T) -> Vec<InvalidValue>,
+) -> Result<T, Error> {
+    let mut parsed =
+        read::read(text).map_err(|error| Error::Malformed { file: file.to_owned(), error })?;
+    let invalid = invalid_values(&mut parsed);
+    if !invalid.is_empty() {
+        return Err(Error::Invalid {
+            file: file.to_owned(),
+            values: lines::with_lines(text, invalid),
+        });
+    }
+    Ok(parsed)
+}
+
+#[cfg(test)]
+#[path = "config_test.rs"]
+mod tests;

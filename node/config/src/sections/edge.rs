@@ -1,0 +1,218 @@
+//! The section `edge`: how spans are counted, and the limits of an edge.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_model::{Duration, Layout};
+use tributary_query::source::MAX_HOLD_MS;
+
+use crate::Size;
+use crate::checks::Checks;
+use crate::yaml::section;
+
+const DAY: Duration = Duration::days(1);
+const YEAR: Duration = Duration::days(366);
+/// A walker reads 64 attributes at most, among them the service and those that a tenant's span processing needs.
+const MAX_DIMENSIONS: usize = 48;
+const MAX_EXTERNAL_LABELS: usize = 64;
+const MAX_NAME_BYTES: usize = 255;
+
+section! {
+    /// How spans are counted, and the limits of an edge.
+    pub struct Edge {
+        /// Width of the windows in which spans are counted, by the time at which they ended. It divides a day.
+        pub window: Duration = Duration::seconds(10),
+        /// How long after its end a window is sent to the core. Spans that come later still count in it. `window` and
+        /// `grace` together are at most 1m, since queries wait no longer for complete data.
+        pub grace: Duration = Duration::seconds(2),
+        /// The shape of the latency histogram.
+        pub histogram: Histogram = Histogram::default(),
+        /// Attributes that become labels: the span's, or else its resource's. A tenant can have its own, and its own histogram.
+        pub dimensions: Vec<String> = Vec::new(),
+        /// Labels of this edge, on all that it counts, such as { region: eu-1 }.
+        pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
+        /// A span that ended longer ago than this when it arrived is dropped, with reason `late`.
+        pub max_span_age: Duration = Duration::days(30),
+        /// A span that ends further ahead of the clock than this is dropped, with reason `future`.
+        pub max_span_ahead: Duration = Duration::minutes(10),
+        /// Whether to keep exemplars: the slowest span of each label set and minute, with a link to its trace.
+        pub exemplars: bool = true,
+        /// Recognises requests that are sent again, so that they count once.
+        pub dedup: Dedup = Dedup::default(),
+        /// Limits of the label sets that are counted.
+        pub groups: GroupLimits = GroupLimits::default(),
+        /// Requests on disk that were not counted into batches yet.
+        pub journal: Journal = Journal::default(),
+        /// Batches on disk that the core does not have yet.
+        pub outbox: Outbox = Outbox::default(),
+        /// Limits of the process's memory in use, without that of queries.
+        pub memory: Memory = Memory::default(),
+    }
+}
+
+section! {
+    /// The shape of the latency histogram.
+    pub struct Histogram {
+        /// Upper bounds of the buckets, ascending. The bucket +Inf is added.
+        pub bounds: Vec<Duration> = [
+            2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1_000, 1_400, 2_000, 5_000, 10_000, 15_000,
+        ].map(Duration::ms).to_vec(),
+        /// Number of buckets for each power of two from 1us to 36m, instead of `bounds`. With 8, quantiles are accurate
+        /// to 9 % at every latency. 0: use `bounds`.
+        pub buckets_per_doubling: u64 = 0,
+    }
+}
+
+section! {
+    /// Recognises requests that are sent again, so that they count once.
+    pub struct Dedup {
+        /// How long a request is remembered. 0s: never.
+        pub window: Duration = Duration::minutes(10),
+        /// Memory for remembered requests. Beyond it the oldest are forgotten early, which a metric counts.
+        pub memory: Size = Size::mib(64),
+    }
+}
+
+section! {
+    /// Limits of the label sets that are counted.
+    pub struct GroupLimits {
+        /// Maximum number of groups. Spans of further ones count in overflow groups, which keep only service, kind and status.
+        pub limit: u64 = 1_000_000,
+        /// Maximum memory of the groups. If it is full, spans of new groups count in overflow groups too.
+        pub memory: Size = Size::mib(512),
+        /// A group without spans for this long is removed.
+        pub idle: Duration = Duration::minutes(60),
+    }
+}
+
+section! {
+    /// Requests on disk that were not counted into batches yet.
+    pub struct Journal {
+        /// Maximum size. A full journal rejects requests, which clients send again, until the outbox has room.
+        pub limit: Size = Size::gib(1),
+    }
+}
+
+section! {
+    /// Batches on disk that the core does not have yet.
+    pub struct Outbox {
+        /// Maximum size. While the outbox is full, requests stay in the journal.
+        pub limit: Size = Size::gib(10),
+    }
+}
+
+section! {
+    /// Limits of the process's memory in use, without that of queries.
+    pub struct Memory {
+        /// Above this, requests are rejected, and clients send them again. Large bodies are rejected above three quarters of
+        /// it.
+        pub soft: Size = Size::gib(1),
+        /// Memory in use stays below this. Bodies that are being received may fill half of the gap above `soft`.
+        pub hard: Size = Size::mib(1536),
+    }
+}
+
+impl Edge {
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        // How long queries wait for complete data. A window and its grace period together must not be longer.
+        let most = Duration::ms(MAX_HOLD_MS.unsigned_abs());
+        let window = Duration::ms(self.window.as_ms());
+        let in_range = (Duration::seconds(1)..=most).contains(&window);
+        if window != self.window || !in_range || !DAY.as_ms().is_multiple_of(window.as_ms()) {
+            let wanted =
+                format!("a duration from 1s to {most} that divides a day, such as 5s, 10s or 30s");
+            checks.invalid("window", self.window, wanted);
+        } else {
+            let room = Duration::ms(most.as_ms() - window.as_ms());
+            checks.within("grace", self.grace, Duration::ZERO..=room);
+        }
+        checks.section("histogram", |checks| self.histogram.check(checks));
+        check_dimensions(&self.dimensions, checks);
+        self.check_external_labels(checks);
+        checks.within(
+            "max_span_age",
+            self.max_span_age,
+            Duration::minutes(1)..=Duration::days(3660),
+        );
+        checks.within("max_span_ahead", self.max_span_ahead, Duration::ZERO..=DAY);
+        checks.section("dedup", |checks| {
+            checks.within("window", self.dedup.window, Duration::ZERO..=DAY);
+            checks.within("memory", self.dedup.memory, Size::mib(1)..=Size::gib(64));
+        });
+        checks.section("groups", |checks| {
+            checks.within("limit", self.groups.limit, 1..=1_000_000_000);
+            checks.within("memory", self.groups.memory, Size::mib(1)..=Size::gib(16 << 10));
+            checks.within("idle", self.groups.idle, Duration::minutes(1)..=YEAR);
+        });
+        checks.section("journal", |checks| {
+            checks.within("limit", self.journal.limit, Size::mib(16)..=Size::gib(16 << 10));
+        });
+        checks.section("outbox", |checks| {
+            checks.within("limit", self.outbox.limit, Size::mib(64)..=Size::gib(16 << 10));
+        });
+        checks.section("memory", |checks| {
+            checks.within("soft", self.memory.soft, Size::mib(64)..=Size::gib(16 << 10));
+            if self.memory.hard < self.memory.soft {
+                let wanted = format!("at least edge.memory.soft, which is {}", self.memory.soft);
+                checks.invalid("hard", self.memory.hard, wanted);
+            }
+        });
+    }
+
+    fn check_external_labels(&self, checks: &mut Checks) {
+        checks.count("external_labels", self.external_labels.len(), 0..=MAX_EXTERNAL_LABELS);
+        for (name, value) in &self.external_labels {
+            let field = format!("external_labels.{name}");
+            if !is_label_name(name) {
+                let wanted = "a label's name: letters, digits and _, no digit first, not two _ \
+                              first, not le";
+                checks.invalid(&field, format_args!("{name:?}"), wanted);
+            } else if value.is_empty() || value.len() > MAX_NAME_BYTES {
+                let wanted = format!("a text of 1 to {MAX_NAME_BYTES} bytes");
+                checks.invalid(&field, format_args!("{value:?}"), wanted);
+            }
+        }
+    }
+}
+
+pub(crate) fn check_dimensions(dimensions: &[String], checks: &mut Checks) {
+    checks.count("dimensions", dimensions.len(), 0..=MAX_DIMENSIONS);
+    let mut seen = BTreeSet::new();
+    for (at, name) in dimensions.iter().enumerate() {
+        let field = format!("dimensions[{at}]");
+        if name.is_empty() || name.len() > MAX_NAME_BYTES {
+            let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
+            checks.invalid(&field, format_args!("{name:?}"), wanted);
+        } else if !seen.insert(name) {
+            checks.invalid(&field, format_args!("{name:?}"), "each attribute once");
+        }
+    }
+}
+
+impl Histogram {
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        checks.count("bounds", self.bounds.len(), 1..=Layout::MAX_BOUNDS);
+        let mut before = Duration::ZERO;
+        for (at, bound) in self.bounds.iter().enumerate() {
+            if *bound <= before {
+                let wanted = format!("more than {before}: bounds ascend");
+                checks.invalid(&format!("bounds[{at}]"), bound, wanted);
+            }
+            before = before.max(*bound);
+        }
+        if self.buckets_per_doubling != 0 && !Layout::DOUBLINGS.contains(&self.buckets_per_doubling)
+        {
+            checks.invalid(
+                "buckets_per_doubling",
+                self.buckets_per_doubling,
+                "0, 1, 2, 4, 8, 16 or 32",
+            );
+        }
+    }
+}
+
+/// The query engine reserves names that begin with two underscores, and histograms reserve `le`.
+fn is_label_name(name: &str) -> bool {
+    let letters = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
+    let first = name.bytes().next().is_some_and(|b| !b.is_ascii_digit());
+    letters && first && !name.starts_with("__") && name != "le" && name.len() <= MAX_NAME_BYTES
+}

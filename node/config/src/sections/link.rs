@@ -1,0 +1,49 @@
+//! The section `link`: the connections between nodes.
+
+use crate::checks::Checks;
+use crate::yaml::{choice, section};
+
+choice! {
+    /// How a node finds out how fast it may send.
+    pub enum CongestionControl { Bbr = "bbr", Cubic = "cubic", }
+}
+
+section! {
+    /// Connections between nodes, for `tributary core` and `tributary edge`.
+    pub struct Link {
+        /// The addresses of the cores, each with the UDP port of its link. Nodes learn them from the cluster, so this is only
+        /// for an edge that reaches the cores under other addresses, and for cores that have all moved at once.
+        pub cores: Vec<String> = Vec::new(),
+        /// The address at which other nodes reach this core. Empty: its first host name, with the port of its link.
+        pub address: String = String::new(),
+        /// The failure domain of this core, such as an availability zone or a data centre. Each shard has its replicas in three zones, if there are that
+        /// many, so cores that can fail together should have the same zone. If empty, the zone comes from --zone or from the core's token.
+        pub zone: String = String::new(),
+        /// The congestion control algorithm. `bbr` stays fast on high-latency links that lose packets. `cubic` slows down
+        /// after each loss, as TCP usually does.
+        pub congestion_control: CongestionControl = CongestionControl::Bbr,
+    }
+}
+
+impl Link {
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        checks.count("cores", self.cores.len(), 0..=64);
+        for (at, address) in self.cores.iter().enumerate() {
+            check_address(&format!("cores[{at}]"), address, checks);
+        }
+        if !self.address.is_empty() {
+            check_address("address", &self.address, checks);
+        }
+    }
+}
+
+fn check_address(field: &str, address: &str, checks: &mut Checks) {
+    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    if port.is_none() || address.contains("://") {
+        checks.invalid(
+            field,
+            format_args!("{address:?}"),
+            "an address with a port, such as core-1.example.com:7443",
+        );
+    }
+}

@@ -1,0 +1,152 @@
+//! The section `listen`: the address of each port, and how the ports are protected.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use tributary_link::pki::check_host;
+
+use crate::checks::Checks;
+use crate::yaml::{quoted, section};
+
+const LOCALHOST: &str = "localhost";
+
+section! {
+    /// Where the ports listen.
+    pub struct Listen {
+        /// The IP address of all ports: `localhost` for both loopback addresses, 0.0.0.0 for all of IPv4, "::" for all.
+        /// --listen wins.
+        pub address: String = LOCALHOST.into(),
+        /// The host names and IP addresses under which others reach a core, for its certificate. Other nodes use the first one.
+        /// --host adds to them. An edge has those that its token names.
+        pub names: Vec<String> = Vec::new(),
+        /// Another address for this port, such as 10.0.0.5:4317 or localhost:4317. Empty: `address` with port 4317.
+        pub otlp_grpc: String = String::new(),
+        /// The same for port 4318.
+        pub otlp_http: String = String::new(),
+        /// The same for port 9090.
+        pub api: String = String::new(),
+        /// The same for port 8428.
+        pub api_second: String = String::new(),
+        /// The same for port 8888.
+        pub self_metrics: String = String::new(),
+        /// The same for port 8889.
+        pub span_metrics: String = String::new(),
+        /// The same for port 13133, which never has TLS or API keys.
+        pub health: String = String::new(),
+        /// The same for UDP port 7443.
+        pub link: String = String::new(),
+        /// The same for port 7444. Beyond loopback it requires TLS and an operator key, whatever the fields below say.
+        pub admin: String = String::new(),
+        /// Your own TLS certificate for the ports that clients use. Without it, the node presents a certificate from the cluster's CA.
+        pub tls: Tls = Tls::default(),
+        /// Speaks plain HTTP beyond loopback too, for a proxy that ends TLS.
+        pub without_tls: bool = false,
+        /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a proxy that authenticates all clients.
+        pub without_keys: bool = false,
+        /// Requires API keys even if all ports are on loopback. Use it behind a proxy on this machine that does not authenticate clients.
+        pub keys_on_loopback: bool = false,
+    }
+}
+
+section! {
+    /// Files in PEM, which are read again when they change.
+    pub struct Tls {
+        /// The file with the certificate, followed by its chain. It is read again when it changes.
+        pub certificate: String = String::new(),
+        /// The file with its private key.
+        pub key: String = String::new(),
+    }
+}
+
+/// Where one port listens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListenAddress {
+    /// `None` stands for both loopback addresses.
+    pub ip: Option<IpAddr>,
+    pub port: u16,
+}
+
+impl ListenAddress {
+    pub fn is_loopback(&self) -> bool {
+        self.ip.is_none_or(|ip| ip.is_loopback())
+    }
+
+    /// The address of the port's only or first socket.
+    pub fn socket(&self) -> SocketAddr {
+        (self.ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), self.port).into()
+    }
+
+    /// The address at which the process reaches its own port.
+    pub fn local(&self) -> SocketAddr {
+        match self.ip {
+            Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => (Ipv4Addr::LOCALHOST, self.port).into(),
+            Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => (Ipv6Addr::LOCALHOST, self.port).into(),
+            Some(_) | None => self.socket(),
+        }
+    }
+}
+
+impl Listen {
+    /// The address of a port whose field has the value `own`. `None` if that or `address` is invalid.
+    pub fn resolve(&self, own: &str, usual_port: u16) -> Option<ListenAddress> {
+        if own.is_empty() {
+            let ip = (self.address != LOCALHOST).then(|| self.address.parse()).transpose().ok()?;
+            return Some(ListenAddress { ip, port: usual_port });
+        }
+        let address = match own.split_once(':') {
+            Some((LOCALHOST, port)) => ListenAddress { ip: None, port: port.parse().ok()? },
+            _ => own
+                .parse()
+                .map(|own: SocketAddr| ListenAddress { ip: Some(own.ip()), port: own.port() })
+                .ok()?,
+        };
+        Some(address).filter(|address| address.port > 0)
+    }
+
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        if self.resolve("", 0).is_none() {
+            checks.invalid(
+                "address",
+                quoted(&self.address),
+                "localhost, or an IP address such as 0.0.0.0",
+            );
+        }
+        for (at, name) in
+            self.names.iter().enumerate().filter(|(_, name)| check_host(name).is_err())
+        {
+            checks.invalid(
+                &format!("names[{at}]"),
+                quoted(name),
+                "a host name or an IP address, without a port",
+            );
+        }
+        for (field, own) in [
+            ("otlp_grpc", &self.otlp_grpc),
+            ("otlp_http", &self.otlp_http),
+            ("api", &self.api),
+            ("api_second", &self.api_second),
+            ("self_metrics", &self.self_metrics),
+            ("span_metrics", &self.span_metrics),
+            ("health", &self.health),
+            ("link", &self.link),
+            ("admin", &self.admin),
+        ] {
+            if !own.is_empty() && self.resolve(own, 0).is_none() {
+                checks.invalid(
+                    field,
+                    quoted(own),
+                    "localhost or an IP address with a port, such as 10.0.0.5:4317",
+                );
+            }
+        }
+        let Tls { certificate, key } = &self.tls;
+        if certificate.is_empty() != key.is_empty() {
+            checks.invalid("tls", "one file", "both certificate and key");
+        }
+        if self.without_tls && !certificate.is_empty() {
+            checks.invalid("without_tls", true, "false, or no listen.tls");
+        }
+        if self.without_keys && self.keys_on_loopback {
+            checks.invalid("without_keys", true, "false, or no listen.keys_on_loopback");
+        }
+    }
+}

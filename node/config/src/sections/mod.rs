@@ -1,0 +1,14 @@
+//! The sections of the configuration file, each with its defaults and its checks.
+
+pub(crate) mod cluster;
+pub(crate) mod edge;
+pub(crate) mod link;
+pub(crate) mod listen;
+pub(crate) mod log;
+pub(crate) mod names;
+pub(crate) mod query;
+pub(crate) mod receivers;
+pub(crate) mod retention;
+pub(crate) mod rules;
+pub(crate) mod store;
+pub(crate) mod web_ui;

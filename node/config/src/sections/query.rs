@@ -1,0 +1,32 @@
+//! The section `query`: the limits of queries.
+
+use tributary_query::POINT_BYTES;
+
+use crate::checks::Checks;
+use crate::size::Size;
+use crate::yaml::section;
+
+section! {
+    /// Limits of queries.
+    pub struct Query {
+        /// Memory of all queries together. Large queries wait for each other to stay within it. One may have half of it. Rules
+        /// always get up to half of it, however much other queries use.
+        pub memory: Size = Size::gib(1),
+    }
+}
+
+impl Query {
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        checks.within("memory", self.memory, Size::mib(16)..=Size::gib(16 << 10));
+    }
+}
+
+/// The greatest number of points that one query may have, as in Prometheus.
+const MAX_POINTS: usize = 50_000_000;
+
+impl Query {
+    /// The number of points that one query may have.
+    pub fn max_points(&self) -> usize {
+        (self.memory.in_memory() / 2 / POINT_BYTES).min(MAX_POINTS)
+    }
+}

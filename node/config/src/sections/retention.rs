@@ -1,0 +1,101 @@
+//! The section `store.retention`, and the same in the file of a tenant: how long data is retained, by resolution.
+
+use serde::{Deserialize, Serialize};
+use tributary_model::Duration;
+
+use crate::checks::Checks;
+use crate::yaml::section;
+
+section! {
+    /// How long data is retained, by resolution.
+    pub struct Retention {
+        /// Windows at full resolution, and stored samples. Counters keep their values when windows expire.
+        pub raw: Duration = Duration::days(366),
+        /// Older windows, added up by the minute. 0s: no longer than `raw`.
+        pub minutes: Duration = Duration::ZERO,
+        /// Still older windows, added up by the hour. 0s: no longer than `minutes`.
+        pub hours: Duration = Duration::ZERO,
+        /// Exemplars: the slowest span of each label set and minute, with a link to its trace.
+        pub exemplars: Duration = Duration::days(14),
+    }
+}
+
+/// The retention of one tenant, where it differs from that of all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TenantRetention {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raw: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub minutes: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hours: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exemplars: Option<Duration>,
+}
+
+/// Data expires by whole days.
+const LEAST: Duration = Duration::days(1);
+const MOST: Duration = Duration::days(36_600);
+
+impl Retention {
+    /// How long data is kept at any resolution.
+    pub fn longest(&self) -> Duration {
+        self.raw.max(self.minutes).max(self.hours)
+    }
+
+    /// Checks that no tier is kept for a shorter time than in `before`, unless the operator confirms it by `force`.
+    pub fn check_not_shorter(&self, before: &Retention, force: bool) -> Result<(), String> {
+        let tiers = |kept: &Retention| {
+            [kept.raw, kept.raw.max(kept.minutes), kept.longest(), kept.exemplars]
+        };
+        if !force && tiers(self).into_iter().zip(tiers(before)).any(|(new, old)| new < old) {
+            return Err("this shortens the retention, and older data is deleted immediately and permanently: --force confirms it".into());
+        }
+        Ok(())
+    }
+
+    pub fn with(&self, own: &TenantRetention) -> Retention {
+        Retention {
+            raw: own.raw.unwrap_or(self.raw),
+            minutes: own.minutes.unwrap_or(self.minutes),
+            hours: own.hours.unwrap_or(self.hours),
+            exemplars: own.exemplars.unwrap_or(self.exemplars),
+        }
+    }
+
+    /// `at` is the path of this section in the configuration file.
+    pub(crate) fn check(&self, at: &str, checks: &mut Checks) {
+        checks.within(&format!("{at}.raw"), self.raw, LEAST..=MOST);
+        checks.within(&format!("{at}.exemplars"), self.exemplars, LEAST..=MOST);
+        let mut finer = ("raw", self.raw);
+        for (name, kept) in [("minutes", self.minutes), ("hours", self.hours)] {
+            if kept == Duration::ZERO {
+                continue;
+            }
+            let (of, least) = finer;
+            if !(least..=MOST).contains(&kept) {
+                let wanted = format!("0s, or from {least}, as {of} has it, to {MOST}");
+                checks.invalid(&format!("{at}.{name}"), kept, wanted);
+            }
+            finer = (name, kept.max(least));
+        }
+    }
+}
+
+impl From<tributary_access::Retention> for TenantRetention {
+    fn from(stored: tributary_access::Retention) -> Self {
+        let [raw, minutes, hours, exemplars] =
+            [stored.raw_ms, stored.minutes_ms, stored.hours_ms, stored.exemplars_ms]
+                .map(|ms| ms.map(Duration::ms));
+        TenantRetention { raw, minutes, hours, exemplars }
+    }
+}
+
+impl From<TenantRetention> for tributary_access::Retention {
+    fn from(own: TenantRetention) -> Self {
+        let [raw_ms, minutes_ms, hours_ms, exemplars_ms] =
+            [own.raw, own.minutes, own.hours, own.exemplars].map(|kept| kept.map(Duration::as_ms));
+        tributary_access::Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+    }
+}

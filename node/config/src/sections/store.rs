@@ -1,0 +1,54 @@
+//! The section `store`: memory, log size and retention of the shards.
+
+use tributary_model::Duration;
+
+use super::retention::Retention;
+use crate::checks::Checks;
+use crate::size::Size;
+use crate::yaml::section;
+
+section! {
+    /// Memory, log size and retention of the shards.
+    pub struct Store {
+        /// The number of parts into which a new cluster divides its series, each with a log and tables of its own. It cannot be
+        /// changed later. A cluster can grow to about as many cores. 0: 64, or 16 for `tributary dev`.
+        pub shards: u64 = 0,
+        /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write tables at once.
+        pub head_size: Size = Size::mib(128),
+        /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges send again, until tables are
+        /// written.
+        pub log_size: Size = Size::gib(4),
+        /// Reads all stored data from time to time, to find damage.
+        pub scrub: Scrub = Scrub::default(),
+        /// How long data is retained, by resolution, unless its tenant says otherwise. `tributary core` reads this only for a new
+        /// cluster; `tributary ctl settings set` changes it afterwards.
+        pub retention: Retention = Retention::default(),
+    }
+}
+
+section! {
+    /// Reads all stored data from time to time, to find damage.
+    pub struct Scrub {
+        /// Interval between two rounds, each of which is spread over hours. 0s: only on request.
+        pub every: Duration = Duration::days(7),
+    }
+}
+
+/// A batch has to fit in one of its segments.
+const LEAST_LOG: Size = Size::gib(1);
+
+impl Store {
+    pub(crate) fn check(&self, checks: &mut Checks) {
+        checks.within("shards", self.shards, 0..=1024);
+        checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(1));
+        checks.within("log_size", self.log_size, LEAST_LOG..=Size::gib(1 << 10));
+        if self.scrub.every != Duration::ZERO {
+            checks.within(
+                "scrub.every",
+                self.scrub.every,
+                Duration::minutes(60)..=Duration::days(366),
+            );
+        }
+        self.retention.check("retention", checks);
+    }
+}

@@ -1,0 +1,239 @@
+//! The file of a tenant, as `tributary ctl tenant` reads and prints it. `docs/guides/tenants.md` describes its fields.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
+use tributary_model::{Duration, Rename, SpanFilter, SpanProcessing, Tenant};
+
+use crate::checks::{Checks, InvalidValue};
+use crate::sections::edge::check_dimensions;
+use crate::yaml::quoted;
+use crate::{Error, Histogram, Retention, TenantRetention, parse_checked};
+
+/// The most renamings of a tenant, and the most filters.
+const MAX_RULES: usize = 100;
+/// The most different attributes that the filters of a tenant look at.
+const MAX_FILTER_ATTRIBUTES: usize = 6;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TenantFile {
+    name: String,
+    /// The revision that the tenant had when it was read. Without it, the file replaces whatever the tenant is now.
+    #[serde(skip_serializing_if = "is_default")]
+    revision: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub retention: TenantRetention,
+    #[serde(skip_serializing_if = "is_default")]
+    limits: Limits,
+    #[serde(skip_serializing_if = "is_default")]
+    metrics: Metrics,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Metrics {
+    #[serde(skip_serializing_if = "is_default")]
+    dimensions: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "is_default")]
+    histogram: Option<Buckets>,
+    #[serde(skip_serializing_if = "is_default")]
+    name_by_conventions: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    rename: Vec<Rename>,
+    #[serde(skip_serializing_if = "is_default")]
+    leave_out: Vec<SpanFilter>,
+}
+
+/// A tenant gives one of the two fields of `edge.histogram`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Buckets {
+    #[serde(skip_serializing_if = "is_default")]
+    bounds: Vec<Duration>,
+    #[serde(skip_serializing_if = "is_default")]
+    buckets_per_doubling: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl TenantFile {
+    /// `file` is the file's name in errors, and `usual` the retention of the cluster.
+    pub fn parse(file: &Path, text: &str, usual: &Retention) -> Result<Self, Error> {
+        parse_checked(file, text, |tenant: &mut TenantFile| tenant.invalid_values(usual))
+    }
+
+    pub fn new(name: &Tenant, spec: TenantSpec) -> Self {
+        let MetricRules { dimensions, histogram, spans } = spec.metrics;
+        let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
+        let histogram = histogram.map(|histogram| match histogram {
+            access::Histogram::BoundsNs(bounds) => Buckets {
+                bounds: bounds.into_iter().map(Duration::ns).collect(),
+                ..Buckets::default()
+            },
+            access::Histogram::BucketsPerDoubling(buckets_per_doubling) => {
+                Buckets { buckets_per_doubling, ..Buckets::default() }
+            }
+        });
+        TenantFile {
+            name: name.to_string(),
+            revision: Some(spec.revision),
+            retention: spec.retention.into(),
+            limits: spec.limits,
+            metrics: Metrics { dimensions, histogram, name_by_conventions, rename, leave_out },
+        }
+    }
+
+    pub fn name(&self) -> Tenant {
+        Tenant::new(&self.name).expect("checked: a name")
+    }
+
+    /// `current_revision` stands in for a revision that the file leaves out.
+    pub fn into_spec(self, current_revision: u64) -> TenantSpec {
+        let Metrics { dimensions, histogram, name_by_conventions, rename, leave_out } =
+            self.metrics;
+        let histogram = histogram.map(|buckets| match buckets.buckets_per_doubling {
+            0 => access::Histogram::BoundsNs(
+                buckets.bounds.into_iter().map(Duration::as_ns).collect(),
+            ),
+            per_doubling => access::Histogram::BucketsPerDoubling(per_doubling),
+        });
+        TenantSpec {
+            revision: self.revision.unwrap_or(current_revision),
+            retention: self.retention.into(),
+            limits: self.limits,
+            metrics: MetricRules {
+                dimensions,
+                histogram,
+                spans: SpanProcessing { name_by_conventions, rename, leave_out },
+            },
+        }
+    }
+
+    pub fn to_yaml(&self) -> String {
+        serde_saphyr::to_string(self).expect("text and numbers can be encoded")
+    }
+
+    fn invalid_values(&self, usual: &Retention) -> Vec<InvalidValue> {
+        let mut checks = Checks::default();
+        if Tenant::new(&self.name).is_err() {
+            let wanted =
+                format!("a tenant's name: 1 to {} of a-z, 0-9, - and _", Tenant::MAX_BYTES);
+            checks.invalid("name", quoted(&self.name), wanted);
+        }
+        usual.with(&self.retention).check("retention", &mut checks);
+        for (name, limit) in self.limits.by_name() {
+            checks.within(&format!("limits.{name}"), limit, 1..=1_000_000_000);
+        }
+        checks.section("metrics", |checks| self.metrics.check(checks));
+        checks.into_invalid_values()
+    }
+}
+
+impl Metrics {
+    fn check(&self, checks: &mut Checks) {
+        check_dimensions(self.dimensions.as_deref().unwrap_or_default(), checks);
+        if let Some(Buckets { bounds, buckets_per_doubling }) = self.histogram.clone() {
+            if bounds.is_empty() == (buckets_per_doubling == 0) {
+                checks.invalid(
+                    "histogram",
+                    "this section",
+                    "either bounds or buckets_per_doubling",
+                );
+            }
+            let bounds = if bounds.is_empty() { Histogram::default().bounds } else { bounds };
+            checks.section("histogram", |checks| {
+                Histogram { bounds, buckets_per_doubling }.check(checks);
+            });
+        }
+        checks.count("rename", self.rename.len(), 0..=MAX_RULES);
+        for (at, Rename { from, to }) in self.rename.iter().enumerate() {
+            check_pattern(&format!("rename[{at}].from"), from, checks);
+            if to.is_empty() {
+                checks.invalid(&format!("rename[{at}].to"), quoted(to), "the new name");
+            }
+        }
+        checks.count("leave_out", self.leave_out.len(), 0..=MAX_RULES);
+        for (at, filter) in self.leave_out.iter().enumerate() {
+            if is_default(filter) {
+                checks.invalid(
+                    &format!("leave_out[{at}]"),
+                    "a filter for all spans",
+                    "service, span_name or attributes",
+                );
+            }
+            for (field, pattern) in [("service", &filter.service), ("span_name", &filter.span_name)]
+            {
+                check_pattern(
+                    &format!("leave_out[{at}].{field}"),
+                    pattern.as_deref().unwrap_or_default(),
+                    checks,
+                );
+            }
+            for (name, pattern) in &filter.attributes {
+                check_pattern(&format!("leave_out[{at}].attributes.{name}"), pattern, checks);
+            }
+        }
+        let attributes: BTreeSet<_> =
+            self.leave_out.iter().flat_map(|filter| filter.attributes.keys()).collect();
+        if attributes.len() > MAX_FILTER_ATTRIBUTES {
+            let found = format!("a list with {} different attributes", attributes.len());
+            checks.invalid("leave_out", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
+        }
+    }
+}
+
+fn check_pattern(field: &str, pattern: &str, checks: &mut Checks) {
+    if let Err(error) = SpanProcessing::compile(pattern) {
+        // The lines before the last one mark the position of the error.
+        let error = error.to_string();
+        let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        checks.invalid(field, quoted(pattern), format!("a regular expression ({reason})"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<TenantFile, String> {
+        TenantFile::parse("t.yaml".as_ref(), text, &Retention::default())
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_documented_example_survives_the_way_through_the_cluster() {
+        let page = include_str!("../../../docs/guides/tenants.md");
+        let example = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
+        let file = parse(example.expect("the page has an example")).unwrap();
+        assert!(!file.metrics.rename.is_empty() && !file.metrics.leave_out.is_empty());
+        let printed = TenantFile::new(&file.name(), file.clone().into_spec(7)).to_yaml();
+        assert_eq!(parse(&printed), Ok(TenantFile { revision: Some(7), ..file }), "{printed}");
+    }
+
+    #[test]
+    fn all_mistakes_are_named_by_line_and_field() {
+        let text = "name: Shop\nretention: {raw: 1h}\nlimits: {groups: 0}\nmetrics:\n  histogram: {}\n  rename:\n    - {from: '(', to: x}\n  \
+                    leave_out:\n    - {}\n";
+        let error = parse(text).unwrap_err();
+        for expected in [
+            "line 1: name",
+            "line 2: retention.raw",
+            "line 3: limits.groups",
+            "line 5: metrics.histogram",
+            "line 7: metrics.rename[0].from: \"(\" is not accepted; give a regular expression (unclosed group)",
+            "line 9: metrics.leave_out[0]",
+        ] {
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
+        assert!(
+            parse("name: a\nlimit: {}")
+                .unwrap_err()
+                .contains("line 2: limit: there is no such field")
+        );
+    }
+}

@@ -1,0 +1,187 @@
+//! Calls the admin API of a core.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+use clap::{Args, ValueEnum};
+use tokio::time::timeout;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
+use tributary_access::Fingerprint;
+use tributary_client::{CA_FILE, OPERATOR_KEY_FILE, connect, is_on_loopback, read_secret};
+use tributary_link::pki::fingerprint_of;
+use tributary_proto::admin::admin_client::AdminClient;
+use tributary_proto::admin::{RegistryChanged, StatusAnswer, StatusRequest};
+
+/// How long a core may take. It gives up earlier on a change that finds no majority.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
+
+type Client = AdminClient<InterceptedService<Channel, SendKey>>;
+
+/// How to reach a core, and what to print.
+#[derive(Args)]
+pub struct AdminArgs {
+    /// Admin port of a core
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        env = "TRIBUTARY_ADDRESS",
+        default_value = "localhost:7444"
+    )]
+    address: String,
+    /// Data folder of a core on this machine, which contains the CA certificate and an operator key
+    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
+    pub(crate) data: PathBuf,
+    /// File with the CA certificate, instead of the one in the data folder
+    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
+    ca: Option<PathBuf>,
+    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or else the key in the data folder
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Output format
+    #[arg(long, short, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+    /// Standard input can be read only once.
+    #[arg(skip)]
+    key: OnceLock<Option<String>>,
+}
+
+/// The folder of a core that was started in this one, or else that of a core which `install.sh` has installed.
+fn default_data() -> PathBuf {
+    let [here, installed] = ["./data", "/var/lib/tributary"].map(PathBuf::from);
+    if !here.exists() && installed.exists() { installed } else { here }
+}
+
+/// Adds the operator key to each call.
+pub(crate) struct SendKey(Option<AsciiMetadataValue>);
+
+impl Interceptor for SendKey {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        Ok(request)
+    }
+}
+
+impl AdminArgs {
+    pub(crate) async fn status(&self) -> Result<StatusAnswer> {
+        self.call(async |core| core.status(StatusRequest {}).await).await
+    }
+
+    /// Connects to the core and makes one call. Errors say what to do.
+    pub(crate) async fn call<A>(
+        &self,
+        call: impl AsyncFnOnce(&mut Client) -> Result<Response<A>, Status>,
+    ) -> Result<A> {
+        let key = self.key()?.map(|key| format!("Bearer {key}").parse()).transpose();
+        let key = SendKey(
+            key.context("the operator key contains characters that are not allowed in an API key")?,
+        );
+        self.answer(Box::pin(call(&mut AdminClient::with_interceptor(self.connect().await?, key))))
+            .await
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Channel> {
+        let (address, ca) = (self.address(), self.ca()?);
+        if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
+            bail!(
+                "a core on another machine needs TLS: give --ca a file with the CA certificate, which 'tributary ctl ca show' prints"
+            );
+        }
+        Box::pin(connect(address, ca)).await
+    }
+
+    pub(crate) async fn answer<A>(
+        &self,
+        call: impl Future<Output = Result<Response<A>, Status>>,
+    ) -> Result<A> {
+        let address = self.address();
+        let answer = timeout(ANSWER_TIMEOUT, call).await;
+        let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may still be waiting for its cluster, as its log would say"))?;
+        answer.map(Response::into_inner).map_err(|status| match status.code() {
+            Code::Cancelled | Code::Unknown | Code::Internal if status.metadata().is_empty() => anyhow!(
+                "{address} needs TLS, is not an admin port, or its core has just exited: --data names the data folder of a core on this \
+                 machine, and a core prints its admin port at startup"
+            ),
+            Code::Unauthenticated => Denied(status.message().into()).into(),
+            _ => anyhow!("{}", status.message()),
+        })
+    }
+
+    fn address(&self) -> &str {
+        self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
+    }
+
+    fn ca(&self) -> Result<Option<Fingerprint>> {
+        let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(CA_FILE)) else {
+            return Ok(None);
+        };
+        let text = std::fs::read_to_string(&file)
+            .with_context(|| format!("cannot read {}", file.display()))?;
+        fingerprint_of(&text)
+            .map(Some)
+            .with_context(|| format!("{} contains no certificate", file.display()))
+    }
+
+    fn key(&self) -> Result<Option<String>> {
+        if let Some(key) = self.key.get() {
+            return Ok(key.clone());
+        }
+        let given = read_secret(self.key_file.as_deref(), KEY_VARIABLE)?;
+        if given.is_some() {
+            return Ok(self.key.get_or_init(|| given).clone());
+        }
+        read_secret(self.in_data_folder(OPERATOR_KEY_FILE).as_deref(), KEY_VARIABLE)
+    }
+
+    /// A file that exists, or that this user may not look at.
+    fn in_data_folder(&self, name: &str) -> Option<PathBuf> {
+        Some(self.data.join(name)).filter(|file| file.try_exists().unwrap_or(true))
+    }
+}
+
+/// The core does not accept the operator key, so asking again does not help.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}. 'tributary ctl' takes its API key from --key-file, from {KEY_VARIABLE}, or from the data folder that --data names. On the \
+     machine of a core, 'tributary ctl key recover' replaces a lost one"
+)]
+pub(crate) struct Denied(String);
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Output {
+    Table,
+    Json,
+}
+
+pub(crate) fn print_json(value: &serde_json::Value) {
+    println!("{value:#}");
+}
+
+/// Says which nodes have not confirmed a change of tenants or API keys. `consequence` continues the sentence "they …".
+pub(crate) fn warn_of_lagging_nodes(changed: &RegistryChanged, consequence: &str) {
+    if !changed.behind.is_empty() {
+        eprintln!(
+            "Warning: these nodes are unreachable or slow, and {consequence} until they receive the change: {}.",
+            changed.behind.join(", ")
+        );
+    }
+}
+
+/// Writes a file that only its owner can read.
+pub(crate) fn write_secret(file: &Path, secret: &str) -> Result<()> {
+    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file);
+    opened
+        .and_then(|mut file| writeln!(file, "{secret}"))
+        .with_context(|| format!("cannot write {}", file.display()))
+}

@@ -1,0 +1,93 @@
+//! `tributary ctl node`.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use tokio::time::timeout;
+use tributary_client::Role;
+use tributary_proto::admin::json::{cores_to_json, is_healthy};
+use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
+
+use super::status::{print_status, table_of_cores};
+use super::tokens::TokenArgs;
+use crate::client::{AdminArgs, Output, print_json};
+use crate::progress::wait_until;
+
+/// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Subcommand)]
+pub enum NodeCommand {
+    /// Prints the command that joins a new core to the cluster
+    Token {
+        /// Failure domain of the core, such as its availability zone. The replicas of a shard are placed in different zones
+        #[arg(long, default_value = "")]
+        zone: String,
+        #[command(flatten)]
+        token: TokenArgs,
+    },
+    /// Lists the cores of the cluster
+    List(AdminArgs),
+    /// Moves all data off a running core, which then leaves the cluster and exits
+    Drain {
+        /// Drains the core even if fewer than three cores remain
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        leave: LeaveArgs,
+    },
+    /// Removes a permanently lost core and its node registration. The other cores take over its shards
+    Remove(LeaveArgs),
+}
+
+#[derive(Args)]
+pub struct LeaveArgs {
+    /// Name or id
+    core: String,
+    /// Returns without waiting. The operation continues in the cluster, as it does after Ctrl+C
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(command: NodeCommand) -> Result<()> {
+    match command {
+        NodeCommand::Token { zone, token } => token.create(Role::Core, zone).await,
+        NodeCommand::List(admin) => {
+            let status = admin.status().await?;
+            match admin.output {
+                Output::Json => print_json(&cores_to_json(&status)),
+                Output::Table => print!("{}", table_of_cores(&status)),
+            }
+            Ok(())
+        }
+        NodeCommand::Drain { force, leave } => {
+            let request = DrainCoreRequest { core: leave.core.clone(), force };
+            let leaving = leave.admin.call(async |core| core.drain_core(request).await).await?;
+            follow(&leave, &leaving.node).await
+        }
+        NodeCommand::Remove(leave) => {
+            let request = RemoveCoreRequest { core: leave.core.clone() };
+            let leaving = leave.admin.call(async |core| core.remove_core(request).await).await?;
+            follow(&leave, &leaving.node).await
+        }
+    }
+}
+
+/// Shows the progress until the core with this id has left.
+async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Result<()> {
+    if *no_wait {
+        eprintln!(
+            "{core} is leaving the cluster. 'tributary ctl status --wait' shows the progress."
+        );
+        return Ok(());
+    }
+    let status =
+        wait_until(admin, |status| status.cores.iter().all(|core| core.node != id)).await?;
+    eprintln!("{core} has left the cluster, and may be switched off.");
+    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_healthy)).await;
+    print_status(&settled.ok().and_then(Result::ok).unwrap_or(status), admin.output);
+    Ok(())
+}

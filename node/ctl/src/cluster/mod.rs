@@ -1,0 +1,9 @@
+//! The commands that concern the cluster and its nodes.
+
+pub(crate) mod cores;
+pub(crate) mod edges;
+pub(crate) mod settings;
+pub(crate) mod shards;
+pub(crate) mod status;
+pub(crate) mod tokens;
+pub(crate) mod upgrade;

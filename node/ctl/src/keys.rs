@@ -1,0 +1,177 @@
+//! `tributary ctl key`. An API key is generated here, and only its hash is sent to the cluster.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tributary_access::{Fingerprint, new_key};
+use tributary_client::{IdentityRecord, OPERATOR_KEY_FILE, read_secret};
+use tributary_model::Duration;
+use tributary_proto::admin::registration_client::RegistrationClient;
+use tributary_proto::admin::{
+    CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
+};
+
+use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
+use crate::table::{after, age, expiry, table};
+
+/// Every edge has the hashes of the keys, from which a short key could be guessed.
+const MIN_KEY_BYTES: usize = 16;
+/// The receivers keep only short headers.
+const MAX_KEY_BYTES: usize = 256;
+
+#[derive(Subcommand)]
+pub enum KeyCommand {
+    /// Creates an API key and prints it. It cannot be shown again
+    Create(Box<CreateArgs>),
+    /// Lists the API keys, without their secrets
+    List(AdminArgs),
+    /// Revokes an API key, and names the nodes that may still accept it
+    Revoke {
+        name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Replaces the API key named `operator` and writes the new one to the data folder. Needs only the data folder of a running core
+    Recover(AdminArgs),
+}
+
+#[derive(Args)]
+pub struct CreateArgs {
+    /// Name by which the key is listed and revoked
+    name: String,
+    /// Tenants whose data the API key can access. With several, each request names one in the header X-Scope-OrgID
+    #[arg(
+        long = "tenant",
+        value_name = "TENANT",
+        value_delimiter = ',',
+        required_unless_present = "operator",
+        requires = "scopes"
+    )]
+    tenants: Vec<String>,
+    /// What the key may do with that data
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', value_parser = ["write", "read", "delete"])]
+    scopes: Vec<String>,
+    /// Creates an operator key: an API key that administers the cluster and belongs to no tenant
+    #[arg(long, conflicts_with_all = ["tenants", "scopes"])]
+    operator: bool,
+    /// Makes the operator key read-only, for scrapers and browsers. Edges accept only read-only operator keys
+    #[arg(long, requires = "operator", conflicts_with = "tenants")]
+    read_only: bool,
+    /// Time after which the key expires, such as 90d. The default is never
+    #[arg(long, value_name = "DURATION")]
+    ttl: Option<Duration>,
+    /// Imports an API key that clients already have, from this file or - for standard input
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn run(command: KeyCommand) -> Result<()> {
+    match command {
+        KeyCommand::Create(args) => create(*args).await,
+        KeyCommand::List(admin) => list(admin).await,
+        KeyCommand::Revoke { name, admin } => {
+            let request = RevokeKeyRequest { name: name.clone() };
+            let changed = admin.call(async |core| core.revoke_key(request).await).await?;
+            match admin.output {
+                Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
+                Output::Table => println!("revoked {name}"),
+            }
+            warn_of_lagging_nodes(&changed, "may still accept the API key");
+            Ok(())
+        }
+        KeyCommand::Recover(admin) => recover(admin).await,
+    }
+}
+
+async fn create(args: CreateArgs) -> Result<()> {
+    let CreateArgs { name, tenants, scopes, operator, read_only, ttl, from_file, admin } = args;
+    let secret = from_file.as_deref().map_or_else(|| Ok(new_key()), read_existing)?;
+    let info = KeyInfo {
+        name: name.clone(),
+        tenants,
+        scopes,
+        is_operator: operator,
+        is_read_only: read_only,
+        expires_ms: ttl.map(after),
+        ..KeyInfo::default()
+    };
+    let request =
+        CreateKeyRequest { sha256: Fingerprint::of(&secret).to_string(), key: Some(info) };
+    let changed = admin.call(async |core| core.create_key(request).await).await?;
+    let shown = Some(secret).filter(|_| from_file.is_none());
+    match (admin.output, shown) {
+        (Output::Json, key) => {
+            print_json(&json!({ "name": name, "key": key, "behind": changed.behind }));
+        }
+        (Output::Table, Some(key)) => println!("{key}"),
+        (Output::Table, None) => println!("created {name}"),
+    }
+    warn_of_lagging_nodes(&changed, "refuse the API key");
+    Ok(())
+}
+
+fn read_existing(file: &Path) -> Result<String> {
+    let key = read_secret(Some(file), "")?.unwrap_or_default();
+    let is_valid = (MIN_KEY_BYTES..=MAX_KEY_BYTES).contains(&key.len())
+        && key.bytes().all(|byte| byte.is_ascii_graphic());
+    ensure!(
+        is_valid,
+        "{} must contain one API key of {MIN_KEY_BYTES} to {MAX_KEY_BYTES} visible ASCII characters",
+        file.display()
+    );
+    Ok(key)
+}
+
+async fn list(admin: AdminArgs) -> Result<()> {
+    let keys = admin.call(async |core| core.list_keys(ListKeysRequest {}).await).await?.keys;
+    if admin.output == Output::Json {
+        let to_json = |KeyInfo {
+                           name,
+                           tenants,
+                           scopes,
+                           is_operator,
+                           is_read_only,
+                           created_ms,
+                           expires_ms,
+                       }| {
+            json!({
+                "name": name, "tenants": tenants, "scopes": scopes, "operator": is_operator, "read_only": is_read_only,
+                "created_ms": created_ms, "expires_ms": expires_ms,
+            })
+        };
+        print_json(&keys.into_iter().map(to_json).collect());
+        return Ok(());
+    }
+    let header = ["NAME", "TENANTS", "PERMISSIONS", "CREATED", "EXPIRES"].map(str::to_owned);
+    let row = |key: KeyInfo| {
+        let may = match (key.is_operator, key.is_read_only) {
+            (true, true) => "observe the cluster".into(),
+            (true, false) => "operate the cluster".into(),
+            (false, _) => key.scopes.join(","),
+        };
+        [key.name, key.tenants.join(","), may, age(Some(key.created_ms)), expiry(key.expires_ms)]
+    };
+    print!("{}", table([header].into_iter().chain(keys.into_iter().map(row)).collect()));
+    Ok(())
+}
+
+async fn recover(admin: AdminArgs) -> Result<()> {
+    let (key, file) = (new_key(), admin.data.join(OPERATOR_KEY_FILE));
+    let sha256 = Fingerprint::of(&key).to_string();
+    let proof = Some(IdentityRecord::read(&admin.data)?.0.prove("RecoverKey", &sha256)?);
+    let mut core = RegistrationClient::new(admin.connect().await?);
+    let changed = admin.answer(core.recover_key(RecoverKeyRequest { proof, sha256 })).await?;
+    write_secret(&file, &key)?;
+    match admin.output {
+        Output::Json => print_json(&json!({ "file": file, "behind": changed.behind })),
+        Output::Table => println!(
+            "The new operator key is in {}, and the earlier one is revoked.",
+            file.display()
+        ),
+    }
+    Ok(())
+}

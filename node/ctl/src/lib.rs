@@ -1,0 +1,75 @@
+//! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
+
+mod client;
+mod cluster;
+mod explain;
+mod keys;
+mod progress;
+mod rule_checks;
+mod rules;
+mod slos;
+mod table;
+mod tenants;
+
+use anyhow::Result;
+use clap::Subcommand;
+use cluster::{cores, edges, settings, shards, status, tokens, upgrade};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Shows the cluster status, and what needs attention
+    Status(status::StatusArgs),
+    /// Adds, lists, drains and removes cores
+    #[command(subcommand, visible_alias = "core")]
+    Node(cores::NodeCommand),
+    /// Lists shards, with their leaders and replicas
+    #[command(subcommand)]
+    Shard(shards::ShardCommand),
+    /// Adds, lists and removes edges
+    #[command(subcommand)]
+    Edge(edges::EdgeCommand),
+    /// Creates, shows and deletes tenants
+    #[command(subcommand)]
+    Tenant(tenants::TenantCommand),
+    /// Creates, lists and revokes API keys
+    #[command(subcommand)]
+    Key(keys::KeyCommand),
+    /// Applies, lists and tests recording and alerting rules
+    #[command(subcommand)]
+    Rule(rules::RuleCommand),
+    /// Shows and changes service level objectives (SLOs)
+    #[command(subcommand)]
+    Slo(slos::SloCommand),
+    /// Shows which labels account for a change in the failures, slow requests or traffic of a service
+    Explain(explain::ExplainArgs),
+    /// Lists and revokes join tokens
+    #[command(subcommand)]
+    Token(tokens::TokenCommand),
+    /// Shows the certificate authority that clients have to trust
+    #[command(subcommand)]
+    Ca(tokens::CaCommand),
+    /// Shows and changes the settings that all cores share, such as retention
+    #[command(subcommand)]
+    Settings(settings::SettingsCommand),
+    /// Monitors and finishes a rolling upgrade
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
+}
+
+pub async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Ca(command) => tokens::show_ca(command).await,
+        Command::Tenant(command) => tenants::run(command).await,
+        Command::Key(command) => keys::run(command).await,
+        Command::Rule(command) => rules::run(command).await,
+        Command::Slo(command) => slos::run(command).await,
+        Command::Explain(args) => explain::run(args).await,
+        Command::Token(command) => tokens::run(command).await,
+        Command::Status(args) => status::run(args).await,
+        Command::Node(command) => cores::run(command).await,
+        Command::Shard(command) => shards::run(command).await,
+        Command::Edge(command) => edges::run(command).await,
+        Command::Settings(command) => settings::run(command).await,
+        Command::Upgrade(command) => upgrade::run(command).await,
+    }
+}

@@ -1,0 +1,96 @@
+//! Follows a change of the cluster: what is left, and how long that will take.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::time::{Instant, sleep};
+use tributary_proto::admin::StatusAnswer;
+use tributary_proto::admin::json::{given, is_settled};
+
+use crate::client::{AdminArgs, Denied};
+use crate::table::{size, time};
+
+const ASK_EVERY: Duration = Duration::from_millis(500);
+const PRINT_EVERY: Duration = Duration::from_secs(2);
+/// After this time without progress, the warnings of the status are printed, since they usually name the reason.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// How long the core may be out of reach, as it is while it starts.
+pub(crate) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The work that a cluster has left.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Backlog {
+    pub(crate) shards: usize,
+    pub(crate) bytes: u64,
+}
+
+impl Backlog {
+    pub(crate) fn of(status: &StatusAnswer) -> Self {
+        Backlog {
+            shards: status.shards.iter().filter(|shard| !is_settled(shard)).count(),
+            bytes: status.shards.iter().map(|shard| shard.bytes_to_copy).sum(),
+        }
+    }
+
+    /// How long the rest takes at the pace since `earlier`. Shards are of about the same size.
+    fn time_left(self, earlier: Backlog, elapsed: Duration) -> Option<Duration> {
+        let done = earlier.shards.checked_sub(self.shards).filter(|done| *done > 0)?;
+        Some(elapsed.mul_f64(self.shards as f64 / done as f64))
+    }
+}
+
+/// Prints the progress to standard error until the status meets a condition, and returns that status.
+pub(crate) async fn wait_until(
+    admin: &AdminArgs,
+    is_done: impl Fn(&StatusAnswer) -> bool,
+) -> Result<StatusAnswer> {
+    let (mut most, mut most_at) = (Backlog::default(), Instant::now());
+    let (mut printed, mut print_next) = (String::new(), Instant::now());
+    loop {
+        let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;
+        if is_done(&status) {
+            return Ok(status);
+        }
+        let backlog = Backlog::of(&status);
+        if backlog.shards > most.shards {
+            (most, most_at) = (backlog, Instant::now());
+        }
+        let mut line = format!(
+            "shards left: {} of {}, {} to copy",
+            backlog.shards,
+            status.shards.len(),
+            size(backlog.bytes)
+        );
+        for core in &status.cores {
+            let state = given(&core.leaving).or(given(&core.problem).map(|_| "unreachable"));
+            line.extend(state.map(|state| format!("; {} is {state}", core.name)));
+        }
+        if line != printed && Instant::now() >= print_next {
+            match backlog.time_left(most, most_at.elapsed()) {
+                Some(left) => eprintln!("{line}; about {} more", time(left.as_secs() + 1)),
+                None => eprintln!("{line}"),
+            }
+            (printed, print_next) = (line, Instant::now() + PRINT_EVERY);
+        } else if Instant::now() >= print_next + STUCK_AFTER {
+            status.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
+            print_next = Instant::now();
+        }
+        sleep(ASK_EVERY).await;
+    }
+}
+
+/// Repeats a call while the core is out of reach, as it is while it restarts.
+pub(crate) async fn once_reachable<A, F: Future<Output = Result<A>>>(
+    timeout: Duration,
+    call: impl Fn() -> F,
+) -> Result<A> {
+    let began = Instant::now();
+    loop {
+        match call().await {
+            Err(error) if began.elapsed() < timeout && !error.is::<Denied>() => {
+                sleep(ASK_EVERY).await;
+            }
+            answer => return answer,
+        }
+    }
+}

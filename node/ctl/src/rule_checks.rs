@@ -1,0 +1,50 @@
+//! `tributary ctl rule check` and `test`, which need no cluster.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use tributary_config::{read_file, read_matching};
+use tributary_rules::unit_test::{TestFile, TestOutcome};
+use tributary_rules::{FileChange, parse_file};
+
+/// Reads and checks rule files. Returns each with its number of rules, or prints all mistakes.
+pub(crate) fn check(paths: &[PathBuf]) -> Result<Vec<(FileChange, usize)>> {
+    let mut valid = Vec::new();
+    for path in paths {
+        let file = read_file(path)?;
+        match parse_file(&file.name, &file.text) {
+            Ok(groups) => valid.push((file, groups.iter().map(|group| group.rules.len()).sum())),
+            Err(invalid) => eprintln!("{invalid}"),
+        }
+    }
+    ensure!(
+        valid.len() == paths.len(),
+        "files with errors: {} of {}",
+        paths.len() - valid.len(),
+        paths.len()
+    );
+    Ok(valid)
+}
+
+pub(crate) async fn test(paths: &[PathBuf]) -> Result<()> {
+    let (mut all, mut failed) = (0, 0);
+    for path in paths {
+        let outcomes = run_tests(path).await.with_context(|| path.display().to_string())?;
+        for TestOutcome { name, failures } in outcomes {
+            (all, failed) = (all + 1, failed + usize::from(!failures.is_empty()));
+            failures.iter().for_each(|failure| eprintln!("{}, {name}: {failure}", path.display()));
+        }
+    }
+    ensure!(failed == 0, "tests that failed: {failed} of {all}");
+    println!("tests that passed: {all} of {all}");
+    Ok(())
+}
+
+async fn run_tests(path: &Path) -> Result<Vec<TestOutcome>> {
+    let tests = TestFile::parse(&read_file(path)?.text).map_err(|mistake| anyhow!(mistake))?;
+    let mut groups = Vec::new();
+    for file in read_matching(path.parent().unwrap_or(path), &tests.rule_files)? {
+        groups.extend(parse_file(&file.name, &file.text)?);
+    }
+    Ok(Box::pin(tests.run(groups)).await)
+}

@@ -1,0 +1,294 @@
+//! `tributary ctl rule`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use tributary_model::rfc3339;
+use tributary_proto::admin::{
+    ApplyRulesRequest, BackfillRequest, BackfillStatus, DeleteRulesRequest, GetRuleFileRequest,
+    ListRulesAnswer, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
+};
+use tributary_proto::{Clock, SystemClock};
+use tributary_rules::{format_duration, parse_duration};
+
+use crate::client::{AdminArgs, Denied, Output, print_json};
+use crate::rule_checks::{check, test};
+use crate::table::{age, table};
+
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+pub struct TenantArgs {
+    #[arg(long, default_value = "default")]
+    pub(crate) tenant: String,
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Subcommand)]
+pub enum RuleCommand {
+    /// Uploads Prometheus rule files to the cluster. Each replaces the file with the same path
+    Apply {
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
+    /// Lists the rule groups, their errors, and the periods that need a backfill
+    List(TenantArgs),
+    /// Prints a rule file of the cluster
+    Show {
+        file: String,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
+    /// Deletes rule files. The series that they have recorded are kept
+    Delete {
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<String>,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
+    /// Evaluates recording rules over a past time range in the background, and replaces recorded values that differ
+    Backfill(BackfillArgs),
+    /// Checks rule files, without a cluster
+    Check {
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+    /// Runs unit tests in the format of `promtool test rules`, without a cluster
+    Test {
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+}
+
+#[derive(Args)]
+pub struct BackfillArgs {
+    /// Start of the range: a duration before now, such as 30d, or a time such as 2026-01-02T15:04:05Z
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    from: i64,
+    /// End of the range [default: now]
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    to: Option<i64>,
+    /// Only the rules of this file
+    #[arg(long)]
+    file: Option<String>,
+    /// Only the rules of this rule group
+    #[arg(long)]
+    group: Option<String>,
+    /// Only the rules that record this metric
+    #[arg(long)]
+    rule: Option<String>,
+    /// Waits until the backfill has finished
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    of: TenantArgs,
+}
+
+pub(crate) async fn run(command: RuleCommand) -> Result<()> {
+    match command {
+        RuleCommand::Apply { files, of: TenantArgs { tenant, admin } } => {
+            let files = check(&files).context("no file was applied")?;
+            let lines = String::from_iter(
+                files
+                    .iter()
+                    .map(|(file, rules)| format!("applied {} (rules: {rules})\n", file.name)),
+            );
+            let files = files
+                .into_iter()
+                .map(|(file, _)| RuleFile { name: file.name, yaml: file.text })
+                .collect();
+            admin
+                .call(async |core| core.apply_rules(ApplyRulesRequest { tenant, files }).await)
+                .await?;
+            print!("{lines}");
+        }
+        RuleCommand::List(of) => match (list(&of).await?, of.admin.output) {
+            (ListRulesAnswer { groups, backfills, unreadable }, Output::Json) => {
+                print_json(&json!({
+                    "unreadable": unreadable,
+                    "groups": Vec::from_iter(groups.iter().map(group_to_json)),
+                    "backfills": Vec::from_iter(backfills.iter().map(backfill_to_json)),
+                }));
+            }
+            (answer, Output::Table) => print_list(&answer),
+        },
+        RuleCommand::Show { file, of: TenantArgs { tenant, admin } } => {
+            let request = GetRuleFileRequest { tenant, name: file };
+            print!("{}", admin.call(async |core| core.get_rule_file(request).await).await?.yaml);
+        }
+        RuleCommand::Delete { files, of: TenantArgs { tenant, admin } } => {
+            let names = files.iter().map(|file| file.trim_start_matches("./").into()).collect();
+            admin
+                .call(async |core| core.delete_rules(DeleteRulesRequest { tenant, names }).await)
+                .await?;
+            files.iter().for_each(|file| println!("deleted {file}"));
+        }
+        RuleCommand::Backfill(args) => backfill(args).await?,
+        RuleCommand::Check { files } => {
+            check(&files)?
+                .iter()
+                .for_each(|(file, rules)| println!("{} is valid (rules: {rules})", file.name));
+        }
+        RuleCommand::Test { files } => test(&files).await?,
+    }
+    Ok(())
+}
+
+async fn list(TenantArgs { tenant, admin }: &TenantArgs) -> Result<ListRulesAnswer> {
+    admin.call(async |core| core.list_rules(RulesOfTenant { tenant: tenant.clone() }).await).await
+}
+
+async fn backfill(
+    BackfillArgs { from, to, file, group, rule, wait, of }: BackfillArgs,
+) -> Result<()> {
+    let [file, group, rule] = [file, group, rule].map(Option::unwrap_or_default);
+    let request = BackfillRequest {
+        tenant: of.tenant.clone(),
+        file,
+        group,
+        rule,
+        from_ms: from,
+        to_ms: to.unwrap_or(i64::MAX),
+    };
+    let mut status = of.admin.call(async |core| core.start_backfill(request).await).await?;
+    while wait && !status.is_finished {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        let all = match list(&of).await {
+            Err(error) if error.is::<Denied>() => return Err(error),
+            // The core may be restarting.
+            answer => answer.unwrap_or_default().backfills,
+        };
+        let is_same = |other: &BackfillStatus| {
+            (other.ordered_ms, &other.request) == (status.ordered_ms, &status.request)
+        };
+        let Some(latest) = all.into_iter().find(is_same) else { continue };
+        if latest.permille / 100 > status.permille / 100 && !latest.is_finished {
+            eprintln!("{} % done", latest.permille / 10);
+        }
+        status = latest;
+    }
+    match of.admin.output {
+        Output::Json => print_json(&backfill_to_json(&status)),
+        Output::Table if wait => print_backfill(&status),
+        Output::Table => println!(
+            "The backfill runs in the background. 'tributary ctl rule list' shows its progress."
+        ),
+    }
+    ensure!(status.errors.is_empty(), "some rules were skipped");
+    Ok(())
+}
+
+fn print_list(ListRulesAnswer { groups, backfills, unreadable }: &ListRulesAnswer) {
+    let header = ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "TOOK", "FIRING", "PENDING"]
+        .map(str::to_owned);
+    let row = |group: &RuleGroupStatus| {
+        let RuleGroupStatus {
+            file,
+            name,
+            rules,
+            interval_ms,
+            evaluated_ms,
+            seconds,
+            firing,
+            pending,
+            ..
+        } = group.clone();
+        let took = format!("{:.0} ms", seconds * 1000.0);
+        [
+            file,
+            name,
+            rules.to_string(),
+            format_duration(interval_ms),
+            age(evaluated_ms),
+            took,
+            firing.to_string(),
+            pending.to_string(),
+        ]
+    };
+    print!("{}", table([header].into_iter().chain(groups.iter().map(row)).collect()));
+    unreadable.iter().for_each(|error| println!("Error: {error}"));
+    let mut gaps = BTreeMap::<_, Vec<&str>>::new();
+    for group in groups {
+        group.errors.iter().for_each(|error| {
+            println!("Error in the rule group {} of {}: {error}", group.name, group.file);
+        });
+        for RuleGap { from_ms, to_ms, reason } in &group.gaps {
+            gaps.entry((*from_ms, *to_ms, reason)).or_default().push(&group.name);
+        }
+    }
+    for ((from_ms, to_ms, reason), groups) in &gaps {
+        let [from, to] = [*from_ms, *to_ms].map(rfc3339::format);
+        println!(
+            "From {from} to {to}, recorded values are incomplete, because {reason}. Rule groups: {}.",
+            groups.join(", ")
+        );
+    }
+    if let Some((from_ms, ..)) = gaps.keys().next() {
+        println!(
+            "'tributary ctl rule backfill --from {}' replaces them.",
+            rfc3339::format(*from_ms)
+        );
+    }
+    backfills
+        .iter()
+        .filter(|backfill| !backfill.is_finished || !backfill.errors.is_empty())
+        .for_each(print_backfill);
+}
+
+fn print_backfill(BackfillStatus { request, permille, is_finished, errors, .. }: &BackfillStatus) {
+    let [from, to] = request
+        .as_ref()
+        .map_or([0, 0], |request| [request.from_ms, request.to_ms])
+        .map(rfc3339::format);
+    let progress =
+        if *is_finished { "has finished".into() } else { format!("is {} % done", permille / 10) };
+    println!("The backfill from {from} to {to} {progress}.");
+    errors.iter().for_each(|error| println!("  It skipped {error}"));
+}
+
+fn group_to_json(group: &RuleGroupStatus) -> Value {
+    let gap =
+        |gap: &RuleGap| json!({ "from_ms": gap.from_ms, "to_ms": gap.to_ms, "reason": gap.reason });
+    json!({
+        "file": group.file,
+        "name": group.name,
+        "rules": group.rules,
+        "interval_ms": group.interval_ms,
+        "evaluated_ms": group.evaluated_ms,
+        "seconds": group.seconds,
+        "firing": group.firing,
+        "pending": group.pending,
+        "errors": group.errors,
+        "gaps": Vec::from_iter(group.gaps.iter().map(gap)),
+    })
+}
+
+fn backfill_to_json(status: &BackfillStatus) -> Value {
+    let BackfillRequest { file, group, rule, from_ms, to_ms, .. } =
+        status.request.clone().unwrap_or_default();
+    json!({
+        "file": file,
+        "group": group,
+        "rule": rule,
+        "from_ms": from_ms,
+        "to_ms": to_ms,
+        "ordered_ms": status.ordered_ms,
+        "percent": f64::from(status.permille) / 10.0,
+        "finished": status.is_finished,
+        "errors": status.errors,
+    })
+}
+
+pub(crate) fn time_ms(text: &str) -> Result<i64, String> {
+    let time_ms =
+        rfc3339::parse(text).or_else(|| Some(SystemClock.now_ms() - parse_duration(text).ok()?));
+    time_ms
+        .ok_or_else(|| "give a duration such as 30d, or a time such as 2026-01-02T15:04:05Z".into())
+}

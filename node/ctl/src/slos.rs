@@ -1,0 +1,44 @@
+//! `tributary ctl slo`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::Subcommand;
+use tributary_config::read_file;
+use tributary_proto::admin::{ObjectivesFile, RulesOfTenant};
+
+use crate::rules::TenantArgs;
+
+/// What holds until a file is applied.
+const DEFAULTS: &str = "availability: 99.9\nlatency: 99\nwithin: 1s\nnotify: false\nservices: {}\n";
+
+#[derive(Subcommand)]
+pub enum SloCommand {
+    /// Replaces the objectives of a tenant's services. docs/guides/rules.md describes the file
+    Apply {
+        file: PathBuf,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
+    /// Prints the objectives as a file that `apply` reads. The web UI and /api/v1/slos show the budgets
+    Show(TenantArgs),
+}
+
+pub(crate) async fn run(command: SloCommand) -> Result<()> {
+    match command {
+        SloCommand::Apply { file, of: TenantArgs { tenant, admin } } => {
+            let request = ObjectivesFile { tenant, yaml: read_file(&file)?.text };
+            let applied = admin.call(async |core| core.apply_objectives(request).await).await;
+            applied.with_context(|| format!("{} was not applied", file.display()))?;
+            println!("applied {}", file.display());
+        }
+        SloCommand::Show(TenantArgs { tenant, admin }) => {
+            let yaml = admin
+                .call(async |core| core.get_objectives(RulesOfTenant { tenant }).await)
+                .await?
+                .yaml;
+            print!("{}", if yaml.is_empty() { DEFAULTS } else { &yaml });
+        }
+    }
+    Ok(())
+}

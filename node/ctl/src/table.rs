@@ -1,0 +1,69 @@
+//! Text for people: tables, ages and sizes.
+
+use tributary_model::Duration;
+use tributary_proto::{Clock, SystemClock};
+
+pub(crate) fn age(at_ms: Option<i64>) -> String {
+    at_ms.map_or("never".into(), |at_ms| {
+        format!("{} ago", time((SystemClock.now_ms() - at_ms).max(0) as u64 / 1000))
+    })
+}
+
+pub(crate) fn expiry(at_ms: Option<i64>) -> String {
+    match at_ms.map(|at_ms| at_ms - SystemClock.now_ms()) {
+        None => "never".into(),
+        Some(..=0) => format!("expired {}", age(at_ms)),
+        Some(left_ms) => format!("in {}", time(left_ms as u64 / 1000)),
+    }
+}
+
+/// The time at which something expires that lives for `ttl` from now on.
+pub(crate) fn after(ttl: Duration) -> i64 {
+    SystemClock.now_ms() + ttl.as_ms() as i64
+}
+
+pub(crate) fn time(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} d", seconds / 86_400),
+    }
+}
+
+pub(crate) fn size(bytes: u64) -> String {
+    let (shift, unit) = [(30, "GiB"), (20, "MiB")]
+        .into_iter()
+        .find(|(shift, _)| bytes >> shift > 0)
+        .unwrap_or((10, "KiB"));
+    format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
+}
+
+/// Aligns columns to the left.
+pub(crate) fn table<const N: usize>(rows: Vec<[String; N]>) -> String {
+    let mut widths = [0; N];
+    for row in &rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_aligned() {
+        let rows = [["NAME", "REGION"], ["edge/é", "eu"], ["a", ""]];
+        let rows = rows.map(|row| row.map(str::to_owned)).to_vec();
+        assert_eq!(table(rows), "NAME    REGION\nedge/é  eu\na\n");
+    }
+}

@@ -1,0 +1,172 @@
+//! `tributary ctl tenant`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Subcommand;
+use serde_json::json;
+use tributary_config::{Config, TenantFile};
+use tributary_proto::admin::{
+    ApplyTenantRequest, DeleteTenantRequest, GetTenantRequest, ListTenantsRequest, TenantStatus,
+    TenantUse,
+};
+use tributary_raft::Settings;
+
+use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes};
+use crate::table::table;
+
+#[derive(Subcommand)]
+pub enum TenantCommand {
+    /// Lists the tenants, with their usage next to each limit
+    List(AdminArgs),
+    /// Prints a tenant as a file that `apply` reads
+    Get {
+        name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Creates or changes tenants. docs/guides/tenants.md describes their files
+    Apply {
+        /// One file for each tenant, or - for standard input
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        /// Confirms a shorter retention, which deletes older data permanently
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Deletes a tenant with its API keys and all its data
+    Delete {
+        name: String,
+        /// Confirms that the data is deleted permanently
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+pub(crate) async fn run(command: TenantCommand) -> Result<()> {
+    match command {
+        TenantCommand::List(admin) => {
+            let tenants = admin
+                .call(async |core| core.list_tenants(ListTenantsRequest {}).await)
+                .await?
+                .tenants;
+            match admin.output {
+                Output::Json => print_json(&tenants.iter().map(to_json).collect()),
+                Output::Table => print_table(&tenants),
+            }
+        }
+        TenantCommand::Get { name, admin } => {
+            let yaml = admin
+                .call(async |core| core.get_tenant(GetTenantRequest { name }).await)
+                .await?
+                .yaml;
+            match admin.output {
+                Output::Json => print_json(&file_to_json(&yaml)?),
+                Output::Table => print!("{yaml}"),
+            }
+        }
+        TenantCommand::Apply { files, force, admin } => apply(&files, force, &admin).await?,
+        TenantCommand::Delete { name, force, admin } => {
+            ensure!(
+                force,
+                "this deletes the API keys and all data of {name}, immediately and permanently: --force confirms it"
+            );
+            let request = DeleteTenantRequest { name: name.clone() };
+            let changed = admin.call(async |core| core.delete_tenant(request).await).await?;
+            match admin.output {
+                Output::Json => print_json(&json!({ "name": name, "behind": changed.behind })),
+                Output::Table => println!("deleted {name}"),
+            }
+            warn_of_lagging_nodes(&changed, "may still accept its API keys");
+        }
+    }
+    Ok(())
+}
+
+/// Checks all files before it applies the first one.
+async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> {
+    let usual = Config::from_settings(&Settings(admin.status().await?.settings)).store.retention;
+    let mut checked = Vec::new();
+    for file in files {
+        let yaml = read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        TenantFile::parse(file, &yaml, &usual)?;
+        checked.push(yaml);
+    }
+    let mut applied = Vec::new();
+    for (file, yaml) in files.iter().zip(checked) {
+        let answer = admin
+            .call(async |core| core.apply_tenant(ApplyTenantRequest { yaml, force }).await)
+            .await;
+        let tenant = file_to_json(
+            &answer.with_context(|| format!("{} is not applied", file.display()))?.yaml,
+        )?;
+        if admin.output == Output::Table {
+            println!(
+                "{} has revision {}",
+                tenant["name"].as_str().unwrap_or_default(),
+                tenant["revision"]
+            );
+        }
+        applied.push(tenant);
+    }
+    if admin.output == Output::Json {
+        print_json(&applied.into());
+    }
+    Ok(())
+}
+
+fn read(file: &Path) -> std::io::Result<String> {
+    if file == "-" {
+        std::io::read_to_string(std::io::stdin())
+    } else {
+        std::fs::read_to_string(file)
+    }
+}
+
+fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
+    Ok(serde_json::to_value(serde_saphyr::from_str::<TenantFile>(yaml)?)?)
+}
+
+fn to_json(tenant: &TenantStatus) -> serde_json::Value {
+    let (total, highest) =
+        (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
+    let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| json!({ "total": field(&total), "highest": field(&highest), "limit": limit });
+    json!({
+        "name": tenant.name,
+        "revision": tenant.revision,
+        "keys": tenant.keys,
+        "spans_per_second": of(|used| used.spans_per_second, tenant.spans_per_second_limit),
+        "samples_per_second": of(|used| used.samples_per_second, tenant.samples_per_second_limit),
+        "running_queries": of(|used| used.running_queries as f64, tenant.running_queries_limit),
+        "groups": { "total": tenant.groups, "limit": tenant.groups_limit, "full": tenant.is_full },
+    })
+}
+
+fn print_table(tenants: &[TenantStatus]) {
+    let header = ["NAME", "API KEYS", "SPANS/S", "SAMPLES/S", "LABEL SETS TODAY", "QUERIES"]
+        .map(str::to_owned);
+    let row = |tenant: &TenantStatus| {
+        let (total, highest) =
+            (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
+        let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
+            Some(limit) => {
+                format!("{:.0} (busiest node: {:.0} of {limit})", field(&total), field(&highest))
+            }
+            None => format!("{:.0}", field(&total)),
+        };
+        let limit = tenant.groups_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
+        [
+            tenant.name.clone(),
+            tenant.keys.to_string(),
+            of(|used| used.spans_per_second, tenant.spans_per_second_limit),
+            of(|used| used.samples_per_second, tenant.samples_per_second_limit),
+            format!("{}{limit}{}", tenant.groups, if tenant.is_full { ", full" } else { "" }),
+            of(|used| used.running_queries as f64, tenant.running_queries_limit),
+        ]
+    };
+    print!("{}", table([header].into_iter().chain(tenants.iter().map(row)).collect()));
+}

@@ -1,0 +1,328 @@
+//! Converts the configuration into the options of the edge, the receivers, the store and the retention task.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_access::TenantRegistry;
+use tributary_config::{Config, Edge, Query, Receivers, Retention, Store};
+use tributary_journal::disk::real;
+use tributary_journal::log::streams;
+use tributary_memory as memory;
+use tributary_model::codec::Writer;
+use tributary_model::{Labels, Layout, SpanProcessing};
+use tributary_otlp::{Config as Rules, ConfigVersion};
+use tributary_query::MemoryCheck;
+use tributary_raft::CoreOptions;
+use tributary_receivers::serving::{Limits, Timeouts};
+use tributary_receivers::{MemoryLimits, serving as receivers};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::retention::{self, Policy};
+
+/// Minimum number of segments of a journal. Small journals have smaller segments.
+const MIN_SEGMENTS: u64 = 4;
+
+/// `labels` are added to the configured ones and win over them.
+pub(crate) fn edge(edge: &Edge, dir: &str, labels: &Labels) -> tributary_edge::Options {
+    let usual = tributary_edge::Options::default();
+    tributary_edge::Options {
+        dir: dir.to_owned(),
+        config: counting(edge, labels),
+        grace: edge.grace.get(),
+        journal_limit_bytes: edge.journal.limit.get(),
+        outbox_limit_bytes: edge.outbox.limit.get(),
+        // Only whole segments can be deleted, so a small journal needs smaller ones.
+        segment_bytes: usual.segment_bytes.min(edge.journal.limit.get() / MIN_SEGMENTS),
+        groups: usize::try_from(edge.groups.limit).unwrap_or(usize::MAX),
+        group_bytes: edge.groups.memory.in_memory(),
+        group_idle: edge.groups.idle.get(),
+        dedup_window: edge.dedup.window.get(),
+        dedup_bytes: edge.dedup.memory.in_memory(),
+        memory_limits: MemoryLimits {
+            soft_bytes: edge.memory.soft.in_memory(),
+            hard_bytes: edge.memory.hard.in_memory(),
+            used_bytes: Arc::new(memory::used_without_queries_bytes),
+        },
+        ..usual
+    }
+}
+
+/// RocksDB's cache and write buffers together get at most an eighth of the hard memory limit.
+pub(crate) fn disk(edge: &Edge) -> real::Options {
+    let usual = real::Options::default();
+    let share_bytes = edge.memory.hard.in_memory() / 16;
+    real::Options {
+        cache_bytes: usual.cache_bytes.min(share_bytes),
+        write_buffer_bytes: usual.write_buffer_bytes.min(share_bytes),
+        wrap_read: memory::count_read,
+        ..usual
+    }
+}
+
+/// The span processing configuration, which decides how spans are counted.
+fn counting(edge: &Edge, labels: &Labels) -> Rules {
+    let configured = edge.external_labels.iter().map(|(n, v)| (n.as_str(), v.as_str()));
+    let mut rules = Rules {
+        version: ConfigVersion(0),
+        layout: layout(edge),
+        dimensions: edge.dimensions.clone(),
+        rules: SpanProcessing::default(),
+        external: Labels::from_pairs(configured.chain(labels.iter())),
+        max_span_age: edge.max_span_age.get(),
+        max_span_ahead: edge.max_span_ahead.get(),
+        exemplars: edge.exemplars,
+    };
+    rules.version = version(&rules);
+    rules
+}
+
+fn layout(edge: &Edge) -> Layout {
+    let window_ms = u32::try_from(edge.window.as_ms()).expect("checked: divides a day");
+    if let Some(layout) = Layout::exponential(window_ms, edge.histogram.buckets_per_doubling) {
+        return layout;
+    }
+    let bounds_ns = edge.histogram.bounds.iter().map(|bound| bound.as_ns()).collect();
+    Layout::explicit(window_ms, bounds_ns).expect("checked: bounds ascend")
+}
+
+pub(crate) fn memory_check(query: &Query) -> MemoryCheck {
+    let limit_bytes = query.memory.in_memory();
+    MemoryCheck::new(move || memory::is_short_for_query(limit_bytes))
+}
+
+/// `usual_shards` is the number of shards of a new cluster, unless the file has one.
+pub(crate) fn core(config: &Config, name: &str, usual_shards: u16) -> CoreOptions {
+    CoreOptions {
+        name: name.into(),
+        zone: config.link.zone.clone(),
+        address: config.link.address.clone(),
+        peers: config.link.cores.clone(),
+        shards: if config.store.shards == 0 { usual_shards } else { config.store.shards as u16 },
+        settings: config.settings(),
+        levels: crate::LEVELS,
+        ..CoreOptions::default()
+    }
+}
+
+/// The number of shards is not set here, since a store has that of its cluster.
+pub(crate) fn store(store: &Store) -> tributary_store::Options {
+    let usual = tributary_store::Options::default();
+    let max_bytes = store.log_size.get();
+    // Only whole segments can be deleted, so a small log needs smaller ones.
+    let segment_bytes = usual.log.segment_bytes.min(max_bytes / streams::MIN_SEGMENTS);
+    tributary_store::Options {
+        head_bytes: store.head_size.in_memory(),
+        log: streams::Options { segment_bytes, max_bytes, ..usual.log },
+        ..usual
+    }
+}
+
+pub(crate) fn retention(store: &Store, tenant_registry: &TenantRegistry) -> retention::Options {
+    let own = tenant_registry.tenants.iter().map(|(tenant, spec)| {
+        (tenant.clone(), policy(&store.retention.with(&spec.retention.into())))
+    });
+    retention::Options {
+        policy: policy(&store.retention),
+        tenants: own.collect(),
+        interval: Duration::from_secs(3600),
+        retry: Duration::from_secs(60),
+    }
+}
+
+fn policy(retention: &Retention) -> Policy {
+    let raw = retention.raw.get();
+    let minutes = retention.minutes.get().max(raw);
+    let (hours, exemplars) = (retention.hours.get().max(minutes), retention.exemplars.get());
+    Policy { raw, minutes, hours, exemplars }
+}
+
+pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
+    let usual = receivers::Options::default();
+    let cors = (!receivers.cors.allowed_origins.is_empty()).then(|| receivers::Cors {
+        allowed_origins: receivers.cors.allowed_origins.clone(),
+        allowed_headers: receivers.cors.allowed_headers.clone(),
+        max_age: Some(receivers.cors.max_age.get()),
+    });
+    receivers::Options {
+        keys: usual.keys,
+        tls: usual.tls,
+        limits: Limits {
+            request_bytes: receivers.max_request.in_memory(),
+            max_buffered_bytes: receivers.max_buffered.in_memory(),
+            flow_control_bytes: receivers.flow_control.in_memory(),
+            connections: usize::try_from(receivers.max_connections).unwrap_or(usize::MAX),
+            streams: u32::try_from(receivers.max_streams).unwrap_or(u32::MAX),
+            ..usual.limits
+        },
+        timeouts: Timeouts {
+            read: receivers.read_timeout.get(),
+            header: receivers.header_timeout.get(),
+            idle: receivers.idle_timeout.get(),
+            age: receivers.max_connection_age.get(),
+            ..usual.timeouts
+        },
+        cors,
+    }
+}
+
+/// A hash of the span processing configuration, so that it has the same version in every edge and after every restart.
+fn version(rules: &Rules) -> ConfigVersion {
+    let mut w = Writer::new();
+    rules.layout.encode(&mut w);
+    for name in &rules.dimensions {
+        w.str(name);
+    }
+    // An empty name marks the end of the dimensions, since no attribute has an empty name.
+    w.str("");
+    rules.external.encode(&mut w);
+    for limit in [rules.max_span_age, rules.max_span_ahead] {
+        w.varint(limit.as_millis() as u64);
+    }
+    ConfigVersion(xxh3_64(&w.into_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use tributary_config::{Config, TenantRetention};
+    use tributary_model::Tenant;
+
+    use super::*;
+
+    fn parsed(text: &str) -> Config {
+        Config::parse(Path::new("test.yaml"), text).expect(text)
+    }
+
+    #[test]
+    fn defaults_are_those_of_the_walker() {
+        let rules = edge(&Edge::default(), "edge", &Labels::default()).config;
+        let version = rules.version;
+        assert_eq!(rules, Rules { version, ..Rules::default() });
+    }
+
+    #[test]
+    fn options_have_the_configured_values() {
+        let config = parsed(
+            "
+edge:
+  window: 5s
+  grace: 1s
+  histogram: { bounds: [1ms, 1s] }
+  dimensions: [http.route]
+  external_labels: { region: here, zone: a }
+  max_span_age: 1h
+  max_span_ahead: 0s
+  exemplars: false
+  journal: { limit: 16MiB }
+  groups: { limit: 5, idle: 1m }
+  dedup: { window: 2m, memory: 8MiB }
+  memory: { soft: 100MiB, hard: 200MiB }
+receivers:
+  max_request: 1MiB
+  max_connections: 7
+  max_buffered: 2MiB
+  flow_control: 32MiB
+  max_streams: 9
+  read_timeout: 1s
+  header_timeout: 2s
+  idle_timeout: 3s
+  max_connection_age: 4s
+  cors: { allowed_origins: ['https://*.example.com'] }
+",
+        );
+        let region = Labels::from_pairs([("region", "there")]);
+        let edge = edge(&config.edge, "edges/x", &region);
+        assert_eq!((edge.dir.as_str(), edge.grace.as_secs()), ("edges/x", 1));
+        assert_eq!((edge.journal_limit_bytes, edge.segment_bytes), (16 << 20, 4 << 20));
+        let rules = edge.config;
+        assert_eq!(rules.layout.window_ms(), 5_000);
+        assert_eq!(rules.layout.bounds_ns(), [1_000_000, 1_000_000_000]);
+        assert_eq!(rules.dimensions, ["http.route"]);
+        assert_eq!(rules.external, Labels::from_pairs([("region", "there"), ("zone", "a")]));
+        assert_eq!((rules.max_span_age.as_secs(), rules.max_span_ahead.as_secs()), (3600, 0));
+        assert!(!rules.exemplars);
+        let options = receivers(&config.receivers);
+        let (limits, timeouts) = (options.limits, options.timeouts);
+        assert_eq!((limits.request_bytes, limits.max_buffered_bytes), (1 << 20, 2 << 20));
+        assert_eq!((limits.flow_control_bytes, limits.streams), (32 << 20, 9));
+        assert_eq!((timeouts.read.as_secs(), timeouts.header.as_secs()), (1, 2));
+        assert_eq!((timeouts.idle.as_secs(), timeouts.age.as_secs()), (3, 4));
+        assert_eq!(limits.connections, 7);
+        let cors = options.cors.expect("configured");
+        assert_eq!(cors.allowed_origins, ["https://*.example.com"]);
+        assert_eq!((edge.groups, edge.group_idle.as_secs()), (5, 60));
+        assert_eq!((edge.dedup_window.as_secs(), edge.dedup_bytes), (120, 8 << 20));
+        assert_eq!(edge.memory_limits.soft_bytes, 100 << 20);
+    }
+
+    #[test]
+    fn rocksdb_gets_less_memory_with_a_low_limit() {
+        let engine = |text: &str| {
+            let real::Options { cache_bytes, write_buffer_bytes, .. } = disk(&parsed(text).edge);
+            (cache_bytes >> 20, write_buffer_bytes >> 20)
+        };
+        assert_eq!(engine("{}"), (64, 32));
+        assert_eq!(engine("edge: { memory: { soft: 192MiB, hard: 256MiB } }"), (16, 16));
+    }
+
+    #[test]
+    fn retention_of_a_tenant_overrides_the_general_one() {
+        let days = |policy: &Policy| {
+            [policy.raw, policy.minutes, policy.hours].map(|kept| kept.as_secs() / 86_400)
+        };
+        assert_eq!(
+            days(&retention(&parsed("{}").store, &TenantRegistry::first()).policy),
+            [366, 366, 366]
+        );
+        let (shop, mut tenant_registry) =
+            (Tenant::new("shop").expect("valid"), TenantRegistry::first());
+        let own = TenantRetention {
+            minutes: Some(tributary_model::Duration::days(40)),
+            ..TenantRetention::default()
+        };
+        tenant_registry.tenants.entry(shop.clone()).or_default().retention = own.into();
+        let options = retention(
+            &parsed("store: { retention: { raw: 30d, hours: 90d } }").store,
+            &tenant_registry,
+        );
+        assert_eq!(days(&options.policy), [30, 30, 90]);
+        assert_eq!(days(&options.tenants[&shop]), [30, 40, 90]);
+    }
+
+    #[test]
+    fn version_changes_with_the_rules() {
+        let version = |text: &str| edge(&parsed(text).edge, "", &Labels::default()).config.version;
+        let usual = version("{}");
+        assert_eq!(
+            usual,
+            version("edge: { window: 10000ms, grace: 1s, journal: { limit: 2GiB } }")
+        );
+        for text in [
+            "edge: { window: 5s }",
+            "edge: { histogram: { bounds: [1ms] } }",
+            "edge: { histogram: { buckets_per_doubling: 8 } }",
+            "edge: { dimensions: [a] }",
+            "edge: { dimensions: [a, b] }",
+            "edge: { external_labels: { a: b } }",
+            "edge: { max_span_age: 1h }",
+            "edge: { max_span_ahead: 1h }",
+        ] {
+            assert_ne!(usual, version(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_log_of_any_size_that_is_accepted_can_be_opened() {
+        for size in ["1GiB", "1100MiB", "4GiB", "1TiB"] {
+            let text = format!("store: {{ log_size: {size} }}");
+            let config = parsed(&text);
+            let log = store(&config.store).log;
+            assert!(
+                log.max_bytes / log.segment_bytes >= tributary_journal::log::streams::MIN_SEGMENTS,
+                "{size}"
+            );
+            assert!(log.segment_bytes >= 16 << 20, "{size}: a commit has to fit in a segment");
+        }
+    }
+}
