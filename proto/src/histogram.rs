@@ -1,8 +1,10 @@
 //! A histogram that a component updates concurrently.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use super::metric::Distribution;
 use crate::metric::{Metric, MetricValue};
 
 /// Upper bounds in seconds for disk latencies, with more buckets where most syncs end.
@@ -21,15 +23,6 @@ pub struct Histogram {
     buckets: Vec<AtomicU64>,
     /// The sum, stored as the bits of an `f64`.
     sum: AtomicU64,
-}
-
-/// A snapshot of a [`Histogram`].
-#[derive(Clone, Debug, PartialEq)]
-pub struct Distribution {
-    /// Upper bounds with the cumulative count of observations at or below each; the last bound is
-    /// infinite.
-    pub buckets: Vec<(f64, u64)>,
-    pub sum: f64,
 }
 
 impl Histogram {
@@ -70,12 +63,6 @@ impl Histogram {
 impl Default for Histogram {
     fn default() -> Self {
         Histogram::new(LATENCY_SECONDS)
-    }
-}
-
-impl Distribution {
-    pub fn count(&self) -> u64 {
-        self.buckets.last().map_or(0, |(_, count)| *count)
     }
 }
 

@@ -33,10 +33,10 @@ mod shutdown;
 pub mod testing;
 
 pub use clock::{Clock, DAY_MS, SystemClock};
-pub use histogram::{Distribution, Histogram};
+pub use histogram::Histogram;
 pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};
 pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};
-pub use metric::{Counter, Gauge, Metric, MetricSample, MetricValue};
+pub use metric::{Counter, Distribution, Gauge, Metric, MetricSample, MetricValue};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use other_nodes::{FoundNodes, NodeAnswer, OtherNodes};
 pub use shards::Shards;

@@ -3,8 +3,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::histogram::Distribution;
-
 /// A metric's value with one set of labels.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
@@ -123,6 +121,21 @@ impl Gauge {
     ) -> Metric {
         let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         Metric { name, help, labels, value: MetricValue::Gauge(self.get() as f64) }
+    }
+}
+
+/// A snapshot of a [`Histogram`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Distribution {
+    /// Upper bounds with the cumulative count of observations at or below each; the last bound is
+    /// infinite.
+    pub buckets: Vec<(f64, u64)>,
+    pub sum: f64,
+}
+
+impl Distribution {
+    pub fn count(&self) -> u64 {
+        self.buckets.last().map_or(0, |(_, count)| *count)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::extensions::{admin, changes, cluster, regions, rejections, slos};
 use crate::prometheus::{
     delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
 };
-use crate::request::admission::admit;
+use crate::request::admit::admit;
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::origin::reject_cross_origin;
 use crate::request::shared_answers::{SharedAnswers, share};

@@ -1,10 +1,11 @@
 //! The state that all handlers share.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 
 use tributary_access::Access;
 use tributary_journal::disk::real::RealDisk;
-use tributary_model::Naming;
+use tributary_model::{Naming, Tenant};
 use tributary_proto::Clock;
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
@@ -14,7 +15,6 @@ use tributary_rules::Rules;
 use tributary_store::ScrubHandle;
 
 use crate::edge_registry::EdgeRegistry;
-use crate::extensions::regions::KnownRegions;
 use crate::metrics::ApiMetrics;
 use crate::options::Options;
 use crate::request::admission::Admission;
@@ -110,3 +110,6 @@ impl Api {
         self.0.clock.now_ms()
     }
 }
+
+/// When each tenant was last found to have spans in a region.
+pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;

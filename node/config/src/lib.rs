@@ -103,7 +103,8 @@ impl Config {
     fn parse_for(file: &Path, text: &str, machine: Option<Machine>) -> Result<Config, Error> {
         parse_checked(file, text, |config: &mut Config| {
             if let Some(machine) = machine {
-                machine.fit(config, &read::read(text).unwrap_or_default());
+                let Config { edge, store, query, .. } = config;
+                machine.fit(edge, store, query, &read::read(text).unwrap_or_default());
             }
             config.invalid_values()
         })

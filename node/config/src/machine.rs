@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::{Config, Size};
+use crate::{Edge, Query, Size, Store};
 
 /// The limits of a machine with less memory are those of one with this much.
 const LEAST_MEMORY: Size = Size::mib(512);
@@ -29,7 +29,7 @@ impl Machine {
     }
 
     /// Sets the limits that `file` does not have.
-    pub(crate) fn fit(self, config: &mut Config, file: &Value) {
+    pub(crate) fn fit(self, edge: &mut Edge, store: &mut Store, query: &mut Query, file: &Value) {
         let is_set = |path: &str| file.pointer(path).is_some();
         let fit = |path, limit: &mut Size, mib: u64| {
             if !is_set(path) {
@@ -37,7 +37,6 @@ impl Machine {
             }
             limit.get() >> 20
         };
-        let Config { edge, store, query, .. } = config;
         let least_hard =
             if is_set("/edge/memory/soft") { (edge.memory.soft.get() >> 20) * 3 / 2 } else { 0 };
         let hard = fit(
@@ -58,6 +57,7 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Config;
 
     fn limits(machine: Machine, text: &str) -> [u64; 4] {
         let Config { edge, query, .. } =

@@ -1,6 +1,5 @@
 //! The first start of a node: it bootstraps a cluster, or joins one with a token.
 
-use std::io::Read;
 use std::path::PathBuf;
 use std::time::Duration;
 

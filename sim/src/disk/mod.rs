@@ -20,15 +20,12 @@ mod trap;
 mod trouble;
 
 pub(crate) use trap::Trap;
-pub(crate) use trouble::Trouble;
+pub(crate) use trouble::{FINGERPRINTS, Trouble};
 
 use crate::bug::InjectedBug;
 
 /// The folder of an edge's journal.
 pub(crate) const JOURNAL: &str = "edge/journal";
-/// The folder in which an edge keeps the fingerprints of requests after its journal is trimmed.
-pub(crate) const FINGERPRINTS: &str = "edge/fingerprints";
-
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     memory: MemoryDisk,

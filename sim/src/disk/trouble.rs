@@ -6,8 +6,6 @@ use madsim::rand::{Rng, thread_rng};
 use tributary_journal::disk::ErrorKind;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 
-use super::FINGERPRINTS;
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trouble {
     kind: Kind,
@@ -67,3 +65,6 @@ impl Trouble {
         disk.set_capacity(None);
     }
 }
+
+/// The folder in which an edge keeps the fingerprints of requests after its journal is trimmed.
+pub(crate) const FINGERPRINTS: &str = "edge/fingerprints";

@@ -15,17 +15,12 @@ mod request;
 mod span;
 mod tally;
 
-pub(crate) use request::Fate;
-pub(crate) use span::{Limits, SentSpan, group_of};
+use request::{Expected, Outcome, Request};
+pub(crate) use request::{Fate, Moment};
+pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, SentSpan, group_of};
 pub(crate) use tally::{Tally, tally_of};
 
 use crate::traffic::Sent;
-use request::{Expected, Outcome, Request};
-
-/// A span that ended longer ago is dropped.
-pub(crate) const LATENESS_S: u64 = 45 * 60;
-/// A span that ends further ahead is dropped.
-pub(crate) const FUTURE_S: u64 = 900;
 
 #[derive(Default)]
 pub(crate) struct Oracle {
@@ -38,10 +33,6 @@ pub(crate) struct Oracle {
     /// For a producer, the last moment after which it is known to have written to its journal.
     written: BTreeMap<ProducerId, Moment>,
 }
-
-/// A logical time that orders the observations of the clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(u64);
 
 /// One time that a request is sent.
 #[derive(Clone, Copy, Debug)]

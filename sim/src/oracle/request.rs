@@ -7,7 +7,7 @@ use tributary_edge::TraceAnswer;
 use tributary_oracle::Series;
 use tributary_proto::{ProducerId, ShardId};
 
-use super::{Limits, Moment};
+use super::Limits;
 use crate::traffic::Sent;
 
 pub(crate) struct Request {
@@ -114,3 +114,7 @@ impl Request {
         self.answer.map(|answer| answer.accepted > within)
     }
 }
+
+/// A logical time that orders the observations of the clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(pub(super) u64);

@@ -58,3 +58,9 @@ pub(crate) fn group_of(span: &SentSpan, region: &str) -> GroupId {
     };
     group.id(&span.tenant)
 }
+
+/// A span that ended longer ago is dropped.
+pub(crate) const LATENESS_S: u64 = 45 * 60;
+
+/// A span that ends further ahead is dropped.
+pub(crate) const FUTURE_S: u64 = 900;

@@ -1,12 +1,11 @@
 //! `status/regions`: up to when the data of each of a tenant's regions is complete.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
 use serde_json::json;
-use tributary_model::{METRIC_NAME, Tenant};
+use tributary_model::METRIC_NAME;
 use tributary_proto::DAY_MS;
 use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
 use tributary_store::{MatchOp, Matcher};
@@ -19,9 +18,6 @@ use crate::request::tenant_api::TenantApi;
 const LOOKBACK_MS: i64 = DAY_MS;
 /// How long that is remembered. It takes long to find all groups of a region, but not to find none.
 const REMEMBERED_MS: i64 = 3_600_000;
-
-/// When each tenant was last found to have spans in a region.
-pub(crate) type KnownRegions = Mutex<HashMap<(Tenant, String), i64>>;
 
 pub(crate) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
     let mut own = own_regions(&api, |_| true).await?;

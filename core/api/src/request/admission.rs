@@ -13,22 +13,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::{Bytes, HttpBody, to_bytes};
-use axum::extract::{Request, State};
 use axum::http::header;
-use axum::middleware::Next;
 use axum::response::Response;
 use futures::stream;
-use tokio::time::{Instant, timeout};
-use tributary_access::{Access, Account, Caller, FairSlots, Share, Slot};
+use tokio::time::Instant;
+use tributary_access::Access;
+use tributary_access::Account;
+use tributary_access::FairSlots;
+use tributary_access::Share;
+use tributary_access::Slot;
 use tributary_http::{CHUNK_BYTES, timed_body};
 use tributary_memory::CountedQuery;
 use tributary_model::Tenant;
-use tributary_query::Error as QueryError;
 
 use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
-use super::params::{asked_timeout, read_form};
 use crate::options::Options;
-use crate::state::Api;
 
 pub(crate) struct Admission {
     /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while
@@ -43,7 +42,7 @@ pub(crate) struct Admission {
 /// What a request holds until its answer is sent.
 pub(crate) struct QueueSlot {
     tenant: Tenant,
-    memory: CountedQuery<()>,
+    pub(super) memory: CountedQuery<()>,
     _held: Slot,
 }
 
@@ -63,8 +62,8 @@ impl Admitted {
 }
 
 /// Held by the work itself, which may outlast its request until it next yields.
-struct Running {
-    admitted: Admitted,
+pub(super) struct Running {
+    pub(super) admitted: Admitted,
     account: Arc<Account>,
     _of_tenant: Slot,
 }
@@ -107,7 +106,7 @@ impl Admission {
     }
 
     /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be waiting for the lock.
-    async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
+    pub(super) async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
         let tenant = &slot.tenant;
         let acquire = async |slots: &FairSlots, share| {
             if slot.memory.has_lock() {
@@ -128,71 +127,9 @@ impl Admission {
     }
 }
 
-impl Api {
-    /// Runs a request on the workers once it has a running slot. If it was refused memory, it runs once more when it may have all of it. The
-    /// timeout includes all waiting.
-    pub(crate) async fn run_admitted<F>(
-        &self,
-        slot: &QueueSlot,
-        limit: Duration,
-        mut work: impl FnMut(Admitted) -> F,
-    ) -> Result<F::Output, ApiError>
-    where
-        F: Future<Output: Send> + Send + 'static,
-    {
-        let began = Instant::now();
-        let attempts = async {
-            loop {
-                let running = self.admission().wait_to_run(slot, began).await;
-                let (work, started) =
-                    (slot.memory.with(work(running.admitted.clone())), Instant::now());
-                let holding = async move {
-                    let _running = running;
-                    work.await
-                };
-                let outcome = self.options().workers.run(holding).await;
-                self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
-                if !slot.memory.needs_lock() {
-                    self.metrics().queries.add(1);
-                    return outcome;
-                }
-                drop(outcome);
-                slot.memory.wait_for_lock().await;
-            }
-        };
-        timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
-    }
-}
-
-/// The middleware of the routes that parse a query or read the data of a tenant.
-pub(crate) async fn admit(
-    State(api): State<Api>,
-    request: Request,
-    next: Next,
-) -> Result<Response, ApiError> {
-    let Some(caller) = request.extensions().get::<Caller>() else {
-        return Err(ApiError::new(
-            ApiErrorKind::Internal,
-            "the API key of the request was not checked",
-        ));
-    };
-    let slot = api.admission().take_queue_slot(&caller.tenant)?;
-    let (head, body) = request.into_parts();
-    let form = read_form(&head, body, api.options().form_timeout).await?;
-    let longest = api.engine().options().timeout;
-    let limit = asked_timeout(&head, &form).map_or(longest, |asked| asked.min(longest));
-    let handle = move |admitted| {
-        let mut request = Request::from_parts(head.clone(), form.clone().into());
-        request.extensions_mut().insert(admitted);
-        next.clone().run(request)
-    };
-    let response = api.run_admitted(&slot, limit, handle).await?;
-    send_holding(slot, response, longest).await
-}
-
 /// The server takes a whole body at once, and keeps it for as long as the client does not read. So a large one is given to it in copies
 /// of its parts.
-async fn send_holding(
+pub(super) async fn send_holding(
     slot: QueueSlot,
     response: Response,
     limit: Duration,

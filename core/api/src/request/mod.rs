@@ -1,6 +1,7 @@
 //! What all handlers share: admission, parameters, and the forms of answers and errors.
 
 pub(crate) mod admission;
+pub(crate) mod admit;
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod origin;

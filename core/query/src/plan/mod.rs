@@ -10,7 +10,6 @@ use tributary_store::Matcher;
 
 use crate::error::Error;
 use crate::parse::parse;
-use crate::source::Grouping;
 use crate::steps::Steps;
 
 mod compile;
@@ -25,24 +24,10 @@ pub(crate) use compile::compile;
 pub use function::function_names;
 pub(crate) use function::{RangeFunction, ValueFunction};
 pub(crate) use op::{
-    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, ScalarFunction, SetOp,
+    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, ScalarFunction,
+    SelectorId, SetOp,
 };
-pub(crate) use selector::{RangeLength, Selector};
-
-/// The index of a selector in its plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SelectorId(pub(crate) usize);
-
-#[derive(Debug, Default)]
-pub(crate) struct Plan {
-    pub(crate) root: Root,
-    /// All distinct selectors of the query.
-    pub(crate) selectors: Vec<Selector>,
-    /// The order of an instant query's result: by group, and in each by value. `None`: by labels.
-    pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
-    /// Whether the query sorts anything.
-    pub(crate) sorts: bool,
-}
+pub(crate) use selector::{Plan, RangeLength, Root, Selector};
 
 /// The matchers of each distinct selector in a query and its subqueries.
 pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
@@ -56,19 +41,4 @@ pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
         }
     }
     Ok(found)
-}
-
-impl Default for Root {
-    fn default() -> Self {
-        Root::Text(String::new())
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum Root {
-    /// A program that leaves one scalar or vector on the stack.
-    Program(Vec<Op>),
-    /// The query is only a range selector: its result is the stored samples.
-    Samples(SelectorId),
-    Text(String),
 }

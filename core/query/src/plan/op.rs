@@ -2,8 +2,8 @@
 
 use tributary_model::Labels;
 
+use super::ValueFunction;
 use super::relabel::Relabel;
-use super::{SelectorId, ValueFunction};
 use crate::source::{Aggregation, Grouping};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -129,3 +129,7 @@ pub(crate) enum Matching {
     On(Vec<String>),
     Ignoring(Vec<String>),
 }
+
+/// The index of a selector in its plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SelectorId(pub(crate) usize);

@@ -3,8 +3,9 @@
 use tributary_model::Tenant;
 use tributary_store::Matcher;
 
-use super::{Plan, RangeFunction};
-use crate::source::{AggregateRequest, Aggregation, SampleFunction, Selection, TimeMs};
+use super::RangeFunction;
+use super::op::{KeptFirst, Op, SelectorId};
+use crate::source::{AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, TimeMs};
 use crate::steps::Steps;
 
 #[derive(Debug)]
@@ -130,4 +131,30 @@ impl Selector {
             && self.matchers.len() == other.matchers.len()
             && self.matchers.iter().zip(&other.matchers).all(|(a, b)| alike(a, b))
     }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) root: Root,
+    /// All distinct selectors of the query.
+    pub(crate) selectors: Vec<Selector>,
+    /// The order of an instant query's result: by group, and in each by value. `None`: by labels.
+    pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
+    /// Whether the query sorts anything.
+    pub(crate) sorts: bool,
+}
+
+impl Default for Root {
+    fn default() -> Self {
+        Root::Text(String::new())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Root {
+    /// A program that leaves one scalar or vector on the stack.
+    Program(Vec<Op>),
+    /// The query is only a range selector: its result is the stored samples.
+    Samples(SelectorId),
+    Text(String),
 }

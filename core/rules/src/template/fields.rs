@@ -5,15 +5,10 @@
 //! that count the work of a template.
 
 use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos};
-use gotmpl::{Result, Value};
 use tributary_model::Limit;
 
-use super::functions::{self, fail, text};
-use super::{times, work};
-
-/// The names of the functions that the rewritten templates call.
-pub(super) const FIELD: &str = "_field";
-pub(super) const PRINT: &str = "_print";
+use super::functions::{FIELD, PRINT};
+use super::{functions, work};
 
 /// The functions of Go that write their arguments into a new text.
 const PRINTING: [&str; 6] = ["print", "printf", "println", "html", "js", "urlquery"];
@@ -28,26 +23,6 @@ pub(super) fn rewrite(
         template = template.add_parse_tree(&name, tree);
     }
     Ok(template)
-}
-
-/// Returns the field of a value, or calls its method with the further arguments.
-pub(super) fn field(arguments: &[Value]) -> Result<Value> {
-    match arguments {
-        [Value::Map(map), Value::String(name)] => match map.get(name) {
-            Some(value) => Ok(value.clone()),
-            None if matches!(map.get("Labels"), Some(Value::Map(_))) => {
-                Err(fail(format!("there is no field {name}")))
-            }
-            None => Ok(text("")),
-        },
-        [Value::String(receiver), Value::String(name), rest @ ..] => {
-            times::method(receiver, name, rest)
-        }
-        [other, name, ..] => {
-            Err(fail(format!("a value of the type {} has no field {name}", other.type_name())))
-        }
-        _ => Err(fail("a field has no name")),
-    }
 }
 
 struct Rewriter {

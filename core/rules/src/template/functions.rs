@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use gotmpl::{Result, TemplateError, Value};
+use gotmpl::{Result, Value};
 use regex::Regex;
 
-use super::fields::{FIELD, PRINT, field};
+use super::values::{fail, text};
 use super::{humanize, query_link, times, work};
 use crate::duration::parse_duration;
 
@@ -101,14 +101,6 @@ pub(super) fn exists(name: &str) -> bool {
         || FUNCTIONS.iter().any(|(known, _)| *known == name)
 }
 
-pub(super) fn text(content: impl AsRef<str>) -> Value {
-    Value::String(content.as_ref().into())
-}
-
-pub(super) fn fail(reason: impl ToString) -> TemplateError {
-    TemplateError::Exec(reason.to_string())
-}
-
 /// The arguments of a function that takes only text.
 pub(super) fn texts<'a, const N: usize>(
     name: &str,
@@ -189,4 +181,29 @@ fn strip_domain(address: &str) -> String {
     }
     let name = host.split('.').next().unwrap_or_default();
     if port.is_empty() { name.into() } else { format!("{name}:{port}") }
+}
+
+/// The names of the functions that the rewritten templates call.
+pub(super) const FIELD: &str = "_field";
+
+pub(super) const PRINT: &str = "_print";
+
+/// Returns the field of a value, or calls its method with the further arguments.
+pub(super) fn field(arguments: &[Value]) -> Result<Value> {
+    match arguments {
+        [Value::Map(map), Value::String(name)] => match map.get(name) {
+            Some(value) => Ok(value.clone()),
+            None if matches!(map.get("Labels"), Some(Value::Map(_))) => {
+                Err(fail(format!("there is no field {name}")))
+            }
+            None => Ok(text("")),
+        },
+        [Value::String(receiver), Value::String(name), rest @ ..] => {
+            times::method(receiver, name, rest)
+        }
+        [other, name, ..] => {
+            Err(fail(format!("a value of the type {} has no field {name}", other.type_name())))
+        }
+        _ => Err(fail("a field has no name")),
+    }
 }

@@ -7,11 +7,13 @@ mod fields;
 mod functions;
 mod humanize;
 mod times;
+mod values;
 mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use gotmpl::Value;
@@ -19,8 +21,8 @@ use gotmpl::parse::Node;
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
 
-use self::functions::{fail, text};
 pub(crate) use self::humanize::scientific;
+use self::values::{fail, text};
 
 /// The variables that each template can use.
 const PRELUDE: &str = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}\

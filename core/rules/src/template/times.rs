@@ -4,7 +4,7 @@ use gotmpl::{Result, Value};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::functions::{fail, text};
+use super::values::{fail, text};
 
 const ZONE: &str = " +0000 UTC";
 

@@ -10,7 +10,7 @@ use regex::Regex;
 use tributary_model::Limit;
 use tributary_query::RegexBudget;
 
-use super::functions::{fail, text};
+use super::values::{fail, text};
 
 /// The names of the functions of this module in rewritten templates.
 pub(super) const STEP: &str = "_step";

@@ -19,14 +19,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use prost::DecodeError;
-use thiserror::Error;
-
 mod admission;
 mod attribute_keys;
 mod grouping;
 mod json;
 mod known;
+mod outcome;
 mod padded;
 mod pending;
 mod processing;
@@ -41,75 +39,16 @@ mod walk;
 pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
 use grouping::Grouping;
 use known::KnownGroups;
+use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
+pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
-use resources::Resources;
-use tributary_model::{Encoding, Exemplar, LayoutId, Tenant};
-use walk::Walk;
+use resources::{Resources, SERVICE_NAME};
+use tributary_model::{Encoding, LayoutId, Tenant};
+use walk::{Walk, WalkerCache};
 
 use crate::config::Config;
-use crate::group_table::{Generation, GroupTable, PastGeneration};
-use crate::json::JsonError;
+use crate::group_table::GroupTable;
 use crate::request_deltas::RequestDeltas;
-use crate::wire::BrokenWire;
-
-/// Why a request was rejected. None of its spans are counted, and sending it again does not help.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum WalkError {
-    #[error("not an OTLP trace request: {0}")]
-    BadSpans(String),
-    #[error("the request has more than {limit} {what}: send it in parts")]
-    TooMany { what: &'static str, limit: usize },
-}
-
-#[derive(Debug, Error)]
-enum Broken {
-    #[error(transparent)]
-    Wire(#[from] BrokenWire),
-    #[error(transparent)]
-    Field(#[from] DecodeError),
-    #[error("a text is not UTF-8")]
-    Text,
-    #[error("attribute {key:?} is larger than {limit_bytes} bytes, and only plain texts may be")]
-    LargeAttribute { key: String, limit_bytes: usize },
-    #[error(transparent)]
-    Json(#[from] JsonError),
-    #[error("too many cells")]
-    TooMany,
-    #[error("too many bytes of groups")]
-    TooManyBytes,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct Walked {
-    pub partial: RequestDeltas,
-    pub accepted: u64,
-    /// Dropped spans that ended too long ago.
-    pub late: u64,
-    /// Dropped spans whose end is too far in the future.
-    pub future: u64,
-    /// Accepted spans whose service, name or a dimension was shortened.
-    pub shortened: u64,
-    /// Accepted spans whose end is before their start. They are counted with a duration of zero.
-    pub clamped: u64,
-    /// Accepted spans that were counted in an overflow group.
-    pub overflowed: u64,
-    /// Accepted spans that span processing drops.
-    pub left_out: u64,
-    /// Spans in an unusual protobuf encoding, which took the slow path.
-    pub slow: u64,
-    /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero means that
-    /// the cell has none.
-    pub exemplars: Vec<Exemplar>,
-}
-
-/// The maximum number of cells (pairs of group and window) in one request.
-const MAX_CELLS: usize = 128 << 10;
-/// The maximum size of the encoded groups of all cells in one request, in bytes.
-const MAX_GROUP_BYTES: usize = 32 << 20;
-/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared before the next
-/// request.
-const MAX_CACHE_BYTES: usize = 16 << 20;
-const SERVICE_NAME: &str = "service.name";
 
 /// Reads one request at a time. An edge has several walkers.
 #[derive(Debug)]
@@ -119,20 +58,6 @@ pub struct Walker {
     grouping: Grouping,
     cache: WalkerCache,
     layout: LayoutId,
-}
-
-/// The cache that a walker keeps between requests.
-#[derive(Debug)]
-struct WalkerCache {
-    /// A number for each tenant, which is part of the keys of the two caches.
-    tenants: HashMap<Tenant, u32>,
-    resources: Resources,
-    known: KnownGroups,
-    pending: PendingSpans,
-    /// The generation for which the cached group indexes are valid.
-    generation: PastGeneration,
-    /// The number of the current request. Cached groups use it to recognise cells of earlier requests.
-    request: u32,
 }
 
 impl Walker {
@@ -180,37 +105,6 @@ impl Walker {
                 Err(walk_error(error))
             }
         }
-    }
-}
-
-fn walk_error(broken: Broken) -> WalkError {
-    match broken {
-        Broken::TooMany => WalkError::TooMany { what: "groups and windows", limit: MAX_CELLS },
-        Broken::TooManyBytes => {
-            WalkError::TooMany { what: "bytes of groups", limit: MAX_GROUP_BYTES }
-        }
-        broken => WalkError::BadSpans(broken.to_string()),
-    }
-}
-
-impl WalkerCache {
-    fn begin(&mut self, generation: &Generation) {
-        let held = self.known.bytes() + self.resources.bytes();
-        let is_past = self.generation != *generation;
-        if is_past || held > MAX_CACHE_BYTES || self.request == u32::MAX {
-            self.known.clear();
-            self.resources.clear();
-            self.tenants.clear();
-            self.generation = generation.past();
-            self.request = 0;
-        }
-        self.request += 1;
-        self.pending.clear();
-    }
-
-    fn tenant(&mut self, tenant: &Tenant) -> u32 {
-        let next = self.tenants.len() as u32;
-        *self.tenants.entry(tenant.clone()).or_insert(next)
     }
 }
 

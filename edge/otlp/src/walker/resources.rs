@@ -5,7 +5,6 @@ use hashbrown::HashTable;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::SERVICE_NAME;
 use super::attribute_keys::AttributeKeys;
 use super::text_limit::TextLimit;
 use crate::text::text;
@@ -105,3 +104,5 @@ impl Resources {
         xxh3_64_with_seed(bytes, self.seed)
     }
 }
+
+pub(super) const SERVICE_NAME: &str = "service.name";

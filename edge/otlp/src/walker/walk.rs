@@ -10,17 +10,17 @@ use tributary_model::{GroupId, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd}
 
 use super::admission::{AcceptedTimes, Admission};
 use super::grouping::{DecodedGroup, Grouping};
-use super::known::SignatureEntry;
+use super::known::{KnownGroups, SignatureEntry};
 use super::padded::{PaddedBytes, WINDOW_BYTES};
-use super::pending::{MAX_PENDING, PendingSpan};
-use super::resources::Resource;
+use super::pending::{MAX_PENDING, PendingSpan, PendingSpans};
+use super::resources::{Resource, Resources};
 use super::signature::{READ_BEHIND, Signature};
 use super::slow_path::SpanView;
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
-use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, WalkerCache, slow_path};
+use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, slow_path};
 use crate::config::Config;
-use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable};
+use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable, PastGeneration};
 use crate::request_deltas::RequestDeltas;
 use crate::wire::{each_message, each_message_range};
 
@@ -515,3 +515,42 @@ fn sign(
     signature.end();
     is_signed
 }
+
+/// The cache that a walker keeps between requests.
+#[derive(Debug)]
+pub(super) struct WalkerCache {
+    /// A number for each tenant, which is part of the keys of the two caches.
+    pub(super) tenants: HashMap<Tenant, u32>,
+    pub(super) resources: Resources,
+    pub(super) known: KnownGroups,
+    pub(super) pending: PendingSpans,
+    /// The generation for which the cached group indexes are valid.
+    pub(super) generation: PastGeneration,
+    /// The number of the current request. Cached groups use it to recognise cells of earlier requests.
+    pub(super) request: u32,
+}
+
+impl WalkerCache {
+    pub(super) fn begin(&mut self, generation: &Generation) {
+        let held = self.known.bytes() + self.resources.bytes();
+        let is_past = self.generation != *generation;
+        if is_past || held > MAX_CACHE_BYTES || self.request == u32::MAX {
+            self.known.clear();
+            self.resources.clear();
+            self.tenants.clear();
+            self.generation = generation.past();
+            self.request = 0;
+        }
+        self.request += 1;
+        self.pending.clear();
+    }
+
+    pub(super) fn tenant(&mut self, tenant: &Tenant) -> u32 {
+        let next = self.tenants.len() as u32;
+        *self.tenants.entry(tenant.clone()).or_insert(next)
+    }
+}
+
+/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared before the next
+/// request.
+pub(super) const MAX_CACHE_BYTES: usize = 16 << 20;

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::crowd::{MOST_OPEN, shortfalls};
+use super::crowd::{Counted, MOST_OPEN, shortfalls};
 use super::healthy::Seen;
 use super::latency::{Latency, median};
 use super::options::{Kind, Options};
 use super::process::Memory;
-use super::rounds::Half;
 use crate::oracle::Verdict;
 
 /// The latency of the healthy client that is always acceptable under abuse.
@@ -239,6 +238,20 @@ impl fmt::Display for Report {
         }
         Ok(())
     }
+}
+
+/// One half of a round, with or without abuse.
+#[derive(Debug)]
+pub(super) struct Half {
+    pub(super) number: u32,
+    pub(super) is_abuse: bool,
+    pub(super) latency: Latency,
+    /// Tries of the healthy client that were refused or not answered.
+    pub(super) in_vain: u64,
+    pub(super) memory: Memory,
+    pub(super) edge_cpu: Duration,
+    pub(super) crowd_cpu: Duration,
+    pub(super) answers: Counted,
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::healthy::{Acked, Healthy};
 use super::latency::Latency;
 use super::options::{Kind, Options};
 use super::process::{Memory, Process, Watch, allow_open_files};
-use super::report::Report;
+use super::report::{Half, Report};
 use crate::load::Groups;
 use crate::oracle::{Bounds, Oracle};
 use crate::server::Server;
@@ -19,20 +19,6 @@ use crate::server::Server;
 const WARM_UP: Duration = Duration::from_secs(12);
 /// Pause after abuse, in which what it left is flushed and stored. It does not count as a quiet half.
 const CALM: Duration = Duration::from_secs(12);
-
-/// One half of a round, with or without abuse.
-#[derive(Debug)]
-pub(super) struct Half {
-    pub(super) number: u32,
-    pub(super) is_abuse: bool,
-    pub(super) latency: Latency,
-    /// Tries of the healthy client that were refused or not answered.
-    pub(super) in_vain: u64,
-    pub(super) memory: Memory,
-    pub(super) edge_cpu: Duration,
-    pub(super) crowd_cpu: Duration,
-    pub(super) answers: Counted,
-}
 
 /// Runs all rounds, and then compares what was counted.
 pub async fn run(options: &Options, dir: &Path) -> anyhow::Result<Report> {

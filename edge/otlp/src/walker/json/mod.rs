@@ -14,18 +14,15 @@ mod reader;
 mod scalar;
 mod value;
 
-use object::{AttributeValue, Piece};
-use opentelemetry_proto::tonic::common::v1::AnyValue;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use reader::{JsonSpan, JsonTraceReader};
-use serde::Deserialize;
+use object::AttributeValue;
+use reader::{JsonSpan, JsonTraceReader, decoded};
 use tributary_model::SpanIds;
 
 use super::Broken;
 use super::resources::Resource;
-use super::slow_path::{MAX_ATTRIBUTE_BYTES, SpanView};
+use super::slow_path::SpanView;
 use super::walk::Walk;
-use crate::json::{JsonError, json_text};
+use crate::json::json_text;
 
 impl Walk<'_> {
     pub(super) fn json(&mut self, bytes: &[u8]) -> Result<(), Broken> {
@@ -69,40 +66,6 @@ impl Walk<'_> {
 fn ids(span: &JsonSpan<'_>) -> Option<SpanIds> {
     let [trace, id] = [span.trace_id, span.span_id].map(|id| scalar::text(id?.get()));
     SpanIds::new(scalar::hexadecimal(&trace?)?, scalar::hexadecimal(&id?)?)
-}
-
-/// Decodes the attribute values. `key` returns an attribute's key, for the error message about one that is
-/// too large.
-fn decoded<'k>(
-    text: &str,
-    values: &[AttributeValue<'_>],
-    key: impl Fn(usize) -> &'k str,
-) -> Result<Vec<Option<AnyValue>>, Broken> {
-    let decode = |(at, found): (usize, &AttributeValue<'_>)| {
-        let Some(value) = found.flatten() else { return Ok(None) };
-        if value.get().len() > MAX_ATTRIBUTE_BYTES {
-            let (key, limit_bytes) = (key(at).to_owned(), MAX_ATTRIBUTE_BYTES);
-            let text = large_text(value).ok_or(Broken::LargeAttribute { key, limit_bytes })?;
-            return Ok(Some(AnyValue { value: Some(Value::StringValue(text)) }));
-        }
-        let fault = |error| JsonError::of(&error).within(text, value.get());
-        Ok(Some(value::any(value).map_err(fault)?))
-    };
-    values.iter().enumerate().map(decode).collect()
-}
-
-/// If a value holds nothing but one text, returns the beginning of the text, which is longer than the part
-/// that is kept.
-fn large_text(value: Piece<'_>) -> Option<String> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase", deny_unknown_fields)]
-    struct OneText<'a> {
-        #[serde(borrow)]
-        string_value: Piece<'a>,
-    }
-    let OneText { string_value } = serde_json::from_str(value.get()).ok()?;
-    let text = scalar::beginning(string_value.get())?;
-    Some(text[..text.floor_char_boundary(MAX_ATTRIBUTE_BYTES)].to_owned())
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 //! A resource may follow its spans in the text. The spans are then skipped at first, and read once the
 //! resource is known.
 
+use opentelemetry_proto::tonic::common::v1::AnyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use serde::Deserialize;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess};
 use serde_json::Deserializer;
 
@@ -10,8 +13,9 @@ use super::super::attribute_keys::AttributeKeys;
 use super::super::resources::Resource;
 use super::super::{Broken, SERVICE_NAME};
 use super::object::{AttributeValue, Fields, Items, List, Object, Piece, object};
-use super::{decoded, scalar};
+use super::{scalar, value};
 use crate::json::JsonError;
+use crate::walker::slow_path::MAX_ATTRIBUTE_BYTES;
 
 /// Reads a request and passes each span to `take`, with its resource and its attribute values.
 pub(super) struct JsonTraceReader<'de, F> {
@@ -301,4 +305,38 @@ impl<'de> Fields<'de> for Attribute<'de> {
         }
         Ok(())
     }
+}
+
+/// Decodes the attribute values. `key` returns an attribute's key, for the error message about one that is
+/// too large.
+pub(super) fn decoded<'k>(
+    text: &str,
+    values: &[AttributeValue<'_>],
+    key: impl Fn(usize) -> &'k str,
+) -> Result<Vec<Option<AnyValue>>, Broken> {
+    let decode = |(at, found): (usize, &AttributeValue<'_>)| {
+        let Some(value) = found.flatten() else { return Ok(None) };
+        if value.get().len() > MAX_ATTRIBUTE_BYTES {
+            let (key, limit_bytes) = (key(at).to_owned(), MAX_ATTRIBUTE_BYTES);
+            let text = large_text(value).ok_or(Broken::LargeAttribute { key, limit_bytes })?;
+            return Ok(Some(AnyValue { value: Some(Value::StringValue(text)) }));
+        }
+        let fault = |error| JsonError::of(&error).within(text, value.get());
+        Ok(Some(value::any(value).map_err(fault)?))
+    };
+    values.iter().enumerate().map(decode).collect()
+}
+
+/// If a value holds nothing but one text, returns the beginning of the text, which is longer than the part
+/// that is kept.
+pub(super) fn large_text(value: Piece<'_>) -> Option<String> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase", deny_unknown_fields)]
+    struct OneText<'a> {
+        #[serde(borrow)]
+        string_value: Piece<'a>,
+    }
+    let OneText { string_value } = serde_json::from_str(value.get()).ok()?;
+    let text = scalar::beginning(string_value.get())?;
+    Some(text[..text.floor_char_boundary(MAX_ATTRIBUTE_BYTES)].to_owned())
 }

@@ -19,16 +19,16 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
-use tokio::task::yield_now;
-
-use super::{Disk, DiskError, ErrorKind, Families, Result};
 use faults::Faults;
 use rng::SeededRng;
 use tables::Tables;
+use tokio::task::yield_now;
 use tree::Tree;
+
+use super::{Disk, DiskError, ErrorKind, Families, Result};
 
 mod contents;
 mod damage;
@@ -41,6 +41,7 @@ mod tables;
 mod tree;
 
 pub use faults::{Fault, Operation};
+use tree::locked;
 
 #[derive(Clone)]
 pub struct MemoryDisk {
@@ -183,11 +184,6 @@ impl Disk for MemoryDisk {
     ) -> Result<Arc<dyn Families>> {
         Ok(Arc::new(families::MemoryFamilies::open(self, dir, names).await?))
     }
-}
-
-/// Locks a mutex, even a poisoned one: no change under a lock can panic half way.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn gone(path: &str) -> DiskError {

@@ -5,12 +5,11 @@
 //! keep both the old and the new name, but never loses both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::contents::FileContents;
 use super::rng::SeededRng;
 use super::tables::Tables;
-use crate::disk::memory::locked;
 use crate::disk::{DiskError, ErrorKind, Result};
 
 #[derive(Clone)]
@@ -250,4 +249,9 @@ fn parts(path: &str) -> Result<Vec<&str>> {
 
 pub(super) fn fault(path: &str, doing: &'static str, reason: &str) -> DiskError {
     DiskError::new(ErrorKind::Io, path, doing, reason)
+}
+
+/// Locks a mutex, even a poisoned one: no change under a lock can panic half way.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,33 +5,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{
-    ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DEFAULT_COLUMN_FAMILY_NAME,
-    FlushOptions, WriteBatch, WriteOptions,
-};
+use rocksdb::{ColumnFamilyDescriptor, CompactOptions, DB, DEFAULT_COLUMN_FAMILY_NAME};
 
 use super::engine::Engine;
-use super::manifest;
 use super::open_snapshots::{OpenSnapshots, key_before};
-use super::snapshot::RealSnapshot;
-use super::{Reads, resolve, run_blocking};
-use crate::disk::{
-    Batch, DeletedRange, DiskError, ErrorKind, Families, FamilyId, Op, Result, Snapshot,
-};
+use super::snapshot::{DatabaseInfo, RealSnapshot};
+use super::{manifest, resolve, run_blocking};
+use crate::disk::{Batch, DeletedRange, DiskError, ErrorKind, Families, Op, Result, Snapshot};
 
 pub(super) struct RealFamilies {
     db: Arc<DB>,
     info: Arc<DatabaseInfo>,
     /// The root folder of the disk.
     root: Arc<Path>,
-}
-
-/// Identifies the database in lookups and errors.
-pub(super) struct DatabaseInfo {
-    dir: String,
-    names: &'static [&'static str],
-    pub(super) open_snapshots: OpenSnapshots,
-    pub(super) reads: Reads,
 }
 
 pub(super) fn open(
@@ -141,59 +127,5 @@ impl Families for RealFamilies {
             exported.map_err(|error| info.error("export", &error))
         })
         .await
-    }
-}
-
-impl DatabaseInfo {
-    pub(super) fn family<'a>(&self, db: &'a DB, family: FamilyId) -> Result<&'a ColumnFamily> {
-        self.names.get(family).and_then(|name| db.cf_handle(name)).ok_or_else(|| {
-            let reason = format!("family {family} of {}", self.names.len());
-            DiskError::new(ErrorKind::Io, &self.dir, "find family", reason)
-        })
-    }
-
-    fn encode(&self, db: &DB, batch: &Batch) -> Result<WriteBatch> {
-        let mut out = WriteBatch::default();
-        for op in &batch.ops {
-            match op {
-                Op::Put(family, key, value) => out.put_cf(self.family(db, *family)?, key, value),
-                Op::Delete(family, key) => out.delete_cf(self.family(db, *family)?, key),
-                Op::DeleteRange(family, from, to) => {
-                    let family = self.family(db, *family)?;
-                    // RocksDB rejects a range that ends before it starts.
-                    if from < to {
-                        out.delete_range_cf(family, from, to);
-                    }
-                }
-            }
-        }
-        Ok(out)
-    }
-
-    fn put(&self, db: &DB, batch: &Batch) -> Result<()> {
-        let mut options = WriteOptions::default();
-        options.disable_wal(true);
-        db.write_opt(self.encode(db, batch)?, &options)
-            .map_err(|error| self.error("write batch", &error))
-    }
-
-    fn flush(&self, db: &DB) -> Result<()> {
-        let families: Vec<&ColumnFamily> =
-            (0..self.names.len()).map(|family| self.family(db, family)).collect::<Result<_>>()?;
-        db.flush_cfs_opt(&families, &FlushOptions::default())
-            .map_err(|error| self.error("flush", &error))
-    }
-
-    pub(super) fn error(&self, doing: &'static str, error: &rocksdb::Error) -> DiskError {
-        let reason = error.to_string();
-        let kind = match error.kind() {
-            rocksdb::ErrorKind::Corruption => ErrorKind::Corrupt,
-            _ if reason.contains("No space left") => ErrorKind::Full,
-            _ if reason.contains("lock hold by") || reason.contains("While lock file") => {
-                ErrorKind::Locked
-            }
-            _ => ErrorKind::Io,
-        };
-        DiskError::new(kind, &self.dir, doing, reason)
     }
 }

@@ -4,12 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use rocksdb::{DB, DBRawIterator, Range, ReadOptions};
+use rocksdb::{
+    ColumnFamily, DB, DBRawIterator, FlushOptions, Range, ReadOptions, WriteBatch, WriteOptions,
+};
 
-use super::families::DatabaseInfo;
+use super::open_snapshots::OpenSnapshots;
 use super::sys::OwnedSnapshot;
-use super::{run_blocking, run_read};
-use crate::disk::{FamilyId, KeyRange, KeyValue, Result, Snapshot};
+use super::{Reads, run_blocking, run_read};
+use crate::disk::{
+    Batch, DiskError, ErrorKind, FamilyId, KeyRange, KeyValue, Op, Result, Snapshot,
+};
 
 pub(super) struct RealSnapshot {
     version: Arc<Version>,
@@ -143,5 +147,67 @@ impl RowBuffer {
             row
         };
         self.ends.into_iter().map(row).collect()
+    }
+}
+
+/// Identifies the database in lookups and errors.
+pub(super) struct DatabaseInfo {
+    pub(super) dir: String,
+    pub(super) names: &'static [&'static str],
+    pub(super) open_snapshots: OpenSnapshots,
+    pub(super) reads: Reads,
+}
+
+impl DatabaseInfo {
+    pub(super) fn family<'a>(&self, db: &'a DB, family: FamilyId) -> Result<&'a ColumnFamily> {
+        self.names.get(family).and_then(|name| db.cf_handle(name)).ok_or_else(|| {
+            let reason = format!("family {family} of {}", self.names.len());
+            DiskError::new(ErrorKind::Io, &self.dir, "find family", reason)
+        })
+    }
+
+    pub(super) fn encode(&self, db: &DB, batch: &Batch) -> Result<WriteBatch> {
+        let mut out = WriteBatch::default();
+        for op in &batch.ops {
+            match op {
+                Op::Put(family, key, value) => out.put_cf(self.family(db, *family)?, key, value),
+                Op::Delete(family, key) => out.delete_cf(self.family(db, *family)?, key),
+                Op::DeleteRange(family, from, to) => {
+                    let family = self.family(db, *family)?;
+                    // RocksDB rejects a range that ends before it starts.
+                    if from < to {
+                        out.delete_range_cf(family, from, to);
+                    }
+                }
+            }
+        }
+        Ok(out)
+    }
+
+    pub(super) fn put(&self, db: &DB, batch: &Batch) -> Result<()> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        db.write_opt(self.encode(db, batch)?, &options)
+            .map_err(|error| self.error("write batch", &error))
+    }
+
+    pub(super) fn flush(&self, db: &DB) -> Result<()> {
+        let families: Vec<&ColumnFamily> =
+            (0..self.names.len()).map(|family| self.family(db, family)).collect::<Result<_>>()?;
+        db.flush_cfs_opt(&families, &FlushOptions::default())
+            .map_err(|error| self.error("flush", &error))
+    }
+
+    pub(super) fn error(&self, doing: &'static str, error: &rocksdb::Error) -> DiskError {
+        let reason = error.to_string();
+        let kind = match error.kind() {
+            rocksdb::ErrorKind::Corruption => ErrorKind::Corrupt,
+            _ if reason.contains("No space left") => ErrorKind::Full,
+            _ if reason.contains("lock hold by") || reason.contains("While lock file") => {
+                ErrorKind::Locked
+            }
+            _ => ErrorKind::Io,
+        };
+        DiskError::new(kind, &self.dir, doing, reason)
     }
 }

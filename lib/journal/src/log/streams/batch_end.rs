@@ -8,7 +8,7 @@
 //! The runs cover the positions from `from` up to this record. These are the batch itself, and what
 //! is left of an earlier batch whose end was torn off.
 
-use super::item::{Item, RecordKind};
+use super::record_kind::RecordKind;
 use super::wire::{Put, Take};
 use super::{Index, Position, StreamId};
 
@@ -26,23 +26,6 @@ pub(super) struct Run {
 }
 
 impl Run {
-    fn of(item: &Item) -> Run {
-        let none = StreamId(0);
-        let (stream, index) = match item {
-            Item::Data { stream, index, .. } | Item::Copied { stream, index, .. } => {
-                (*stream, *index)
-            }
-            Item::Truncate { stream, from: index } | Item::Purge { stream, before: index } => {
-                (*stream, *index)
-            }
-            Item::Metadata { stream, key, .. } => (*stream, Index(key.0.into())),
-            Item::Drop { stream } => (*stream, Index(0)),
-            Item::Table(table) => (none, Index(table.rows.len() as u64)),
-            Item::BatchEnd(_) => (none, Index(0)),
-        };
-        Run { kind: item.kind(), stream, index, records: 1 }
-    }
-
     fn goes_on_with(&self, next: &Run) -> bool {
         matches!(self.kind, RecordKind::Data | RecordKind::Copied)
             && (self.kind, self.stream) == (next.kind, next.stream)
@@ -61,8 +44,7 @@ impl BatchEnd {
         BatchEnd { from, runs: Vec::new() }
     }
 
-    pub(super) fn note(&mut self, item: &Item) {
-        let run = Run::of(item);
+    pub(super) fn note(&mut self, run: Run) {
         match self.runs.last_mut() {
             Some(last) if last.goes_on_with(&run) && last.records < u32::MAX => last.records += 1,
             _ => self.runs.push(run),
@@ -99,6 +81,7 @@ impl BatchEnd {
 
 #[cfg(test)]
 mod tests {
+    use super::super::item::Item;
     use super::*;
 
     #[test]
@@ -106,9 +89,9 @@ mod tests {
         let (stream, epoch) = (StreamId(5), Position(0));
         let mut end = BatchEnd::new(Position(8));
         for index in [3, 4, 5, 7].map(Index) {
-            end.note(&Item::Data { stream, index, epoch });
+            end.note(Item::Data { stream, index, epoch }.run());
         }
-        end.note(&Item::Drop { stream });
+        end.note(Item::Drop { stream }.run());
         assert_eq!(end.records(), 5);
         let mut out = Vec::new();
         end.encode(&mut out);

@@ -13,32 +13,11 @@
 
 use bytes::Bytes;
 
-use super::batch_end::BatchEnd;
+use super::batch_end::{BatchEnd, Run};
+use super::record_kind::RecordKind;
 use super::table::Table;
 use super::wire::{Put, Take};
 use super::{Index, MetadataKey, Position, StreamId};
-
-/// The kind of a record, as it is stored. The number of a removed kind is never used again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum RecordKind {
-    Data = 1,
-    Copied = 2,
-    Truncate = 3,
-    Purge = 4,
-    Metadata = 5,
-    Drop = 6,
-    Table = 7,
-    BatchEnd = 8,
-}
-
-impl RecordKind {
-    pub(super) fn parse(byte: u8) -> Option<Self> {
-        use RecordKind::{BatchEnd, Copied, Data, Drop, Metadata, Purge, Table, Truncate};
-        let all = [Data, Copied, Truncate, Purge, Metadata, Drop, Table, BatchEnd];
-        all.into_iter().find(|kind| *kind as u8 == byte)
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Item {
@@ -81,6 +60,24 @@ pub(super) enum Item {
 pub(super) const HEAD_BYTES: usize = 21;
 
 impl Item {
+    /// How the end of a batch lists this record.
+    pub(super) fn run(&self) -> Run {
+        let none = StreamId(0);
+        let (stream, index) = match self {
+            Item::Data { stream, index, .. } | Item::Copied { stream, index, .. } => {
+                (*stream, *index)
+            }
+            Item::Truncate { stream, from: index } | Item::Purge { stream, before: index } => {
+                (*stream, *index)
+            }
+            Item::Metadata { stream, key, .. } => (*stream, Index(key.0.into())),
+            Item::Drop { stream } => (*stream, Index(0)),
+            Item::Table(table) => (none, Index(table.rows.len() as u64)),
+            Item::BatchEnd(_) => (none, Index(0)),
+        };
+        Run { kind: self.kind(), stream, index, records: 1 }
+    }
+
     pub(super) fn kind(&self) -> RecordKind {
         match self {
             Item::Data { .. } => RecordKind::Data,

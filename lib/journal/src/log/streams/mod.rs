@@ -61,6 +61,7 @@ mod location;
 mod op;
 mod options;
 mod reader;
+mod record_kind;
 mod replay;
 mod segments;
 mod service;
@@ -91,8 +92,9 @@ pub use error::{Result, StreamError};
 pub use handle::{Ack, StreamsHandle};
 pub use op::{MAX_METADATA_BYTES, StreamOp};
 pub use options::{MIN_SEGMENTS, Options};
-pub use reader::{StreamReader, Usage};
+pub use reader::StreamReader;
 pub use service::StreamsService;
+pub use state::Usage;
 pub use writer::Streams;
 
 use super::Index;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::item::{HEAD_BYTES, Item};
 use super::location::RecordLocation;
-use super::state::StreamsState;
+use super::state::{StreamsState, Usage};
 use super::{Index, MetadataKey, Position, Result, StreamError, StreamId};
 use crate::disk::{self, File};
 use crate::log::record;
@@ -22,36 +22,6 @@ const READ_BYTES: u64 = 1 << 20;
 #[derive(Clone)]
 pub struct StreamReader {
     state: Shared,
-}
-
-/// Statistics of the log. The first three fields are current values, the others count since the
-/// start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
-    pub bytes: u64,
-    pub live_bytes: u64,
-    pub streams: usize,
-    pub syncs: u64,
-    pub ops: u64,
-    /// Appended records, without copies.
-    pub records: u64,
-    pub copied_records: u64,
-    pub copied_bytes: u64,
-    /// Records that were found damaged when they were to be copied.
-    pub lost_records: u64,
-}
-
-impl Usage {
-    pub(super) fn count(&mut self, item: &Item, bytes: u64) {
-        match item {
-            Item::Data { .. } => self.records += 1,
-            Item::Copied { .. } => {
-                self.copied_records += 1;
-                self.copied_bytes += bytes;
-            }
-            _ => {}
-        }
-    }
 }
 
 /// The state that the writer shares with all readers. The lock is never held across an `await`.

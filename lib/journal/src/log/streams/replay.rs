@@ -20,8 +20,9 @@
 use std::ops::Range;
 
 use super::batch_end::{BatchEnd, Run};
-use super::item::{Item, RecordKind};
+use super::item::Item;
 use super::location::RecordLocation;
+use super::record_kind::RecordKind;
 use super::state::StreamsState;
 use super::{Index, MetadataKey, Position, Result, StreamError};
 use crate::log::SegmentLog;
@@ -93,7 +94,7 @@ impl Replay {
             if pending.from.0 + pending.records() != location.position.0 {
                 pending = BatchEnd::new(location.position);
             }
-            pending.note(item);
+            pending.note(item.run());
         }
         if pending.from.0 + pending.records() != next.0 {
             pending = BatchEnd::new(next);

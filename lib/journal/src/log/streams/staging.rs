@@ -255,7 +255,7 @@ impl<'a> Staging<'a> {
         let begin = self.heads.len();
         item.encode(&mut self.heads);
         self.bytes += (HEAD_BYTES + self.heads.len() - begin + body.len()) as u64;
-        self.end.note(&item);
+        self.end.note(item.run());
         self.pieces.push((self.heads.len(), body));
         self.items.push(item);
         self.next = Position(self.next.0 + 1);

@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use super::item::Item;
 use super::location::RecordLocation;
-use super::reader::Usage;
 use super::segments::Segments;
 use super::stream::{Freed, Stream};
 use super::table::{Table, TableRow, row_bytes};
@@ -245,5 +244,35 @@ impl StreamsState {
             damaged.push(Damage::AnyStream { records: self.losses.unknown });
         }
         damaged
+    }
+}
+
+/// Statistics of the log. The first three fields are current values, the others count since the
+/// start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub bytes: u64,
+    pub live_bytes: u64,
+    pub streams: usize,
+    pub syncs: u64,
+    pub ops: u64,
+    /// Appended records, without copies.
+    pub records: u64,
+    pub copied_records: u64,
+    pub copied_bytes: u64,
+    /// Records that were found damaged when they were to be copied.
+    pub lost_records: u64,
+}
+
+impl Usage {
+    pub(super) fn count(&mut self, item: &Item, bytes: u64) {
+        match item {
+            Item::Data { .. } => self.records += 1,
+            Item::Copied { .. } => {
+                self.copied_records += 1;
+                self.copied_bytes += bytes;
+            }
+            _ => {}
+        }
     }
 }

@@ -16,7 +16,8 @@ use tributary_proto::{ProposeError, Shutdown};
 
 use crate::export::ExportError;
 use crate::log_position::EntryId;
-use crate::shard::task::context::{Context, ShardFailure};
+use crate::shard::task::context::Context;
+use crate::shard::task::published_view::ShardFailure;
 use crate::shard::task::request::{NOT_HERE, ReplaceMode, ReplaceShard, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 

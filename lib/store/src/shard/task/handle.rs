@@ -14,7 +14,7 @@ use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::model::view::View;
-use crate::shard::task::context::{PublishedView, ShardFailure};
+use crate::shard::task::published_view::{PublishedView, ShardFailure};
 use crate::shard::task::request::{
     ExportRequest, ImportSource, MAX_REQUESTS, Proposal, ProposerRequest, ReplaceMode,
     ReplaceShard, ShardRequest, ask, payload_bytes, stopped,

@@ -5,6 +5,7 @@ pub(crate) mod context;
 pub(crate) mod handle;
 pub(crate) mod open;
 pub(crate) mod proposer;
+pub(super) mod published_view;
 mod replace;
 pub(crate) mod replica;
 pub(crate) mod request;

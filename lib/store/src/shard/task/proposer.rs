@@ -27,7 +27,7 @@ use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, is_alone, push_command};
 use crate::shard::model::view::View;
 use crate::shard::read::find::DeleteCandidates;
-use crate::shard::task::context::PublishedView;
+use crate::shard::task::published_view::PublishedView;
 use crate::shard::task::request::{
     NOT_HERE, Proposal, ProposerRequest, ShardRequest, payload_bytes,
 };

@@ -10,7 +10,7 @@ use tributary_proto::{ProposeError, ShardId};
 use crate::export::{ExportError, Part, ReadExported};
 use crate::log_position::LogPosition;
 use crate::shard::apply::log_entry::Answer;
-use crate::shard::task::context::PublishedView;
+use crate::shard::task::published_view::PublishedView;
 use crate::shard::task::request::{
     ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest, ask,
 };

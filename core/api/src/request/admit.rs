@@ -1,0 +1,77 @@
+//! The middleware that takes a request through admission, and runs it on the workers.
+
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use tokio::time::{Instant, timeout};
+use tributary_access::Caller;
+use tributary_query::Error as QueryError;
+
+use super::error::{ApiError, ApiErrorKind};
+use super::params::{asked_timeout, read_form};
+use crate::request::admission::{Admitted, QueueSlot, send_holding};
+use crate::state::Api;
+
+impl Api {
+    /// Runs a request on the workers once it has a running slot. If it was refused memory, it runs once more when it may have all of it. The
+    /// timeout includes all waiting.
+    pub(crate) async fn run_admitted<F>(
+        &self,
+        slot: &QueueSlot,
+        limit: Duration,
+        mut work: impl FnMut(Admitted) -> F,
+    ) -> Result<F::Output, ApiError>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let began = Instant::now();
+        let attempts = async {
+            loop {
+                let running = self.admission().wait_to_run(slot, began).await;
+                let (work, started) =
+                    (slot.memory.with(work(running.admitted.clone())), Instant::now());
+                let holding = async move {
+                    let _running = running;
+                    work.await
+                };
+                let outcome = self.options().workers.run(holding).await;
+                self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
+                if !slot.memory.needs_lock() {
+                    self.metrics().queries.add(1);
+                    return outcome;
+                }
+                drop(outcome);
+                slot.memory.wait_for_lock().await;
+            }
+        };
+        timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
+    }
+}
+
+/// The middleware of the routes that parse a query or read the data of a tenant.
+pub(crate) async fn admit(
+    State(api): State<Api>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let Some(caller) = request.extensions().get::<Caller>() else {
+        return Err(ApiError::new(
+            ApiErrorKind::Internal,
+            "the API key of the request was not checked",
+        ));
+    };
+    let slot = api.admission().take_queue_slot(&caller.tenant)?;
+    let (head, body) = request.into_parts();
+    let form = read_form(&head, body, api.options().form_timeout).await?;
+    let longest = api.engine().options().timeout;
+    let limit = asked_timeout(&head, &form).map_or(longest, |asked| asked.min(longest));
+    let handle = move |admitted| {
+        let mut request = Request::from_parts(head.clone(), form.clone().into());
+        request.extensions_mut().insert(admitted);
+        next.clone().run(request)
+    };
+    let response = api.run_admitted(&slot, limit, handle).await?;
+    send_holding(slot, response, longest).await
+}

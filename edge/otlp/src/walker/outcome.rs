@@ -1,0 +1,75 @@
+//! What the walk of a request returns, and the limits at which it gives up.
+
+use prost::DecodeError;
+use thiserror::Error;
+use tributary_model::Exemplar;
+
+use crate::json::JsonError;
+use crate::request_deltas::RequestDeltas;
+use crate::wire::BrokenWire;
+
+/// Why a request was rejected. None of its spans are counted, and sending it again does not help.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum WalkError {
+    #[error("not an OTLP trace request: {0}")]
+    BadSpans(String),
+    #[error("the request has more than {limit} {what}: send it in parts")]
+    TooMany { what: &'static str, limit: usize },
+}
+
+#[derive(Debug, Error)]
+pub(super) enum Broken {
+    #[error(transparent)]
+    Wire(#[from] BrokenWire),
+    #[error(transparent)]
+    Field(#[from] DecodeError),
+    #[error("a text is not UTF-8")]
+    Text,
+    #[error("attribute {key:?} is larger than {limit_bytes} bytes, and only plain texts may be")]
+    LargeAttribute { key: String, limit_bytes: usize },
+    #[error(transparent)]
+    Json(#[from] JsonError),
+    #[error("too many cells")]
+    TooMany,
+    #[error("too many bytes of groups")]
+    TooManyBytes,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Walked {
+    pub partial: RequestDeltas,
+    pub accepted: u64,
+    /// Dropped spans that ended too long ago.
+    pub late: u64,
+    /// Dropped spans whose end is too far in the future.
+    pub future: u64,
+    /// Accepted spans whose service, name or a dimension was shortened.
+    pub shortened: u64,
+    /// Accepted spans whose end is before their start. They are counted with a duration of zero.
+    pub clamped: u64,
+    /// Accepted spans that were counted in an overflow group.
+    pub overflowed: u64,
+    /// Accepted spans that span processing drops.
+    pub left_out: u64,
+    /// Spans in an unusual protobuf encoding, which took the slow path.
+    pub slow: u64,
+    /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero means that
+    /// the cell has none.
+    pub exemplars: Vec<Exemplar>,
+}
+
+/// The maximum number of cells (pairs of group and window) in one request.
+pub(super) const MAX_CELLS: usize = 128 << 10;
+
+/// The maximum size of the encoded groups of all cells in one request, in bytes.
+pub(super) const MAX_GROUP_BYTES: usize = 32 << 20;
+
+pub(super) fn walk_error(broken: Broken) -> WalkError {
+    match broken {
+        Broken::TooMany => WalkError::TooMany { what: "groups and windows", limit: MAX_CELLS },
+        Broken::TooManyBytes => {
+            WalkError::TooMany { what: "bytes of groups", limit: MAX_GROUP_BYTES }
+        }
+        broken => WalkError::BadSpans(broken.to_string()),
+    }
+}
