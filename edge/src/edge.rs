@@ -12,19 +12,19 @@ use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
+use crate::delivery::outbox::Outbox;
+use crate::delivery::shard_sender::{Latest, ShardSender};
 use crate::edge_id;
 use crate::error::EdgeError;
-use crate::ingest::EdgeHandle;
-use crate::journal_state::JournalState;
-use crate::journal_trimmer::JournalTrimmer;
+use crate::input::ingest::EdgeHandle;
+use crate::input::tenants::Tenants;
+use crate::journal::journal_state::JournalState;
+use crate::journal::journal_trimmer::JournalTrimmer;
+use crate::journal::record::Record;
+use crate::journal::replay::replay;
 use crate::metrics::EdgeMetrics;
 use crate::options::Options;
-use crate::outbox::Outbox;
-use crate::record::Record;
-use crate::replay::replay;
 use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs};
-use crate::shard_sender::{Latest, ShardSender};
-use crate::tenants::Tenants;
 use crate::totals::{MAX_WAITING, TotalsHandle};
 
 /// The random values of a new process, which the node generates.

@@ -5,7 +5,7 @@ use tributary_model::Layout;
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_otlp::{GroupIndex, RequestDeltas};
 
-use crate::record::Record;
+use crate::journal::record::Record;
 
 /// Decodes a journal record as a replay does, as if all groups and layouts were defined. Returns its encoding.
 pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {

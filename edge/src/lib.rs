@@ -19,42 +19,28 @@
 //! - [`TotalsHandle`] returns the totals since the start, for a Prometheus server that scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 
-mod answer;
-mod counting;
 mod dedup;
+mod delivery;
 mod edge;
 mod edge_id;
 mod error;
 mod exemplars;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod ingest;
-mod joined_cluster;
-mod journal_state;
-mod journal_trimmer;
+mod input;
+mod journal;
 mod metrics;
 mod options;
-mod outbox;
-mod record;
-mod registry_file;
-mod remote_shards;
 pub mod remote_write;
-mod replay;
-mod segment_definitions;
 mod sequencer;
-mod shard_sender;
-mod tenants;
 mod totals;
-mod walker_pool;
-mod watermark_bundles;
-mod windows;
 
-pub use answer::TraceAnswer;
+pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
+pub use delivery::remote_shards::{RemoteShards, Removed};
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
-pub use ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
-pub use joined_cluster::{ClusterId, JoinedCluster};
+pub use input::answer::TraceAnswer;
+pub use input::ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
 pub use metrics::EdgeMetrics;
 pub use options::Options;
-pub use remote_shards::{RemoteShards, Removed};
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};

@@ -7,7 +7,7 @@ use tributary_journal::log::Damage;
 use tributary_proto::{Counter, Gauge, Histogram, Metric, ShardId};
 use tributary_receivers::ReceiverMetrics;
 
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 #[derive(Debug, Default)]
 pub struct EdgeMetrics {

@@ -23,7 +23,7 @@ use tributary_model::{Delta, Group, GroupId, Layout, LayoutId, Tenant};
 use tributary_otlp::{Definition, GroupIndex, GroupNumber, GroupTable};
 use tributary_proto::ProducerId;
 
-use crate::journal_state::JournalState;
+use crate::journal::journal_state::JournalState;
 
 /// Maximum number of waiting requests for pages. Further ones wait until there is room in the queue.
 pub(crate) const MAX_WAITING: usize = 4;

@@ -10,7 +10,7 @@ use tributary_otlp::{Interned, RequestDeltas};
 use tributary_proto::{BootId, EdgeId};
 
 use super::*;
-use crate::record::{FlushScope, Record};
+use crate::journal::record::{FlushScope, Record};
 
 const PRODUCER: ProducerId = ProducerId { edge: EdgeId([7; 16]), boot: BootId([1; 8]) };
 const ENDED: FlushScope = FlushScope::Ended { ahead_ms: 30_000 };

@@ -1,7 +1,7 @@
 //! The fingerprint of a request, and what is kept of an answered one.
 
 use super::Uptime;
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 /// A 128-bit hash of a request's tenant and decompressed body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use super::pages::PagedQueue;
 use super::{AnsweredRequest, Fingerprint, Uptime};
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 /// The sequence number of an entry in the history. Numbers are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -22,7 +22,7 @@ use tributary_journal::log::{self, Index, LogError, SegmentLog};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::{AnsweredRequest, Dedup, Fingerprint, Uptime};
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 const PRODUCTION_SEGMENT_BYTES: u64 = 4 << 20;
 /// Size of a segment in bytes. It is small in the simulator, so that segments are deleted during a run.

@@ -17,7 +17,7 @@ use tributary_receivers::IngestError;
 
 use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 /// Maximum number of requests that wait for another one with the same content. Further ones must try again.
 const MAX_WAITERS: usize = 16 << 10;

@@ -19,7 +19,7 @@ use hashbrown::HashTable;
 
 use super::history::{ENTRY_BYTES, History, MAX_BYTES};
 use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::answer::TraceAnswer;
+use crate::input::answer::TraceAnswer;
 
 /// Maximum number of expired entries that a call removes. A call adds at most one entry, so they do not accumulate.
 const EXPIRED_PER_CALL: usize = 8;

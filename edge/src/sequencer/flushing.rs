@@ -10,10 +10,10 @@ use tributary_journal::log::Index;
 use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
 
 use super::Sequencer;
+use crate::delivery::shard_sender::Watermark;
 use crate::error::EdgeError;
-use crate::journal_state::FlushedBatches;
-use crate::record::{FlushScope, Record};
-use crate::shard_sender::Watermark;
+use crate::journal::journal_state::FlushedBatches;
+use crate::journal::record::{FlushScope, Record};
 
 /// Windows that end more than this many widths after the watermark are flushed at once, not when they are over.
 const AHEAD_WINDOWS: i64 = 3;

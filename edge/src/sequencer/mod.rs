@@ -26,16 +26,16 @@ use tributary_receivers::IngestError;
 use self::flushing::{ByShard, by_shard};
 use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
+use crate::delivery::outbox::Outbox;
+use crate::delivery::shard_sender::Latest;
 use crate::exemplars::OpenExemplars;
-use crate::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
-use crate::journal_state::{FlushedBatches, JournalState};
-use crate::journal_trimmer::JournalTrimmer;
+use crate::input::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
+use crate::journal::journal_state::{FlushedBatches, JournalState};
+use crate::journal::journal_trimmer::JournalTrimmer;
+use crate::journal::record::Record;
+use crate::journal::segment_definitions::{PendingDefinitions, SegmentDefinitions};
 use crate::metrics::EdgeMetrics;
 use crate::options::Options;
-use crate::outbox::Outbox;
-use crate::record::Record;
-use crate::segment_definitions::{PendingDefinitions, SegmentDefinitions};
-use crate::shard_sender::Latest;
 use crate::totals::TotalsRequest;
 
 /// Maximum number of requests in one sync.
@@ -97,7 +97,7 @@ pub(crate) struct SequencerInputs {
     pub(crate) totals_requests: mpsc::Receiver<TotalsRequest>,
 }
 
-/// The sequencer's ends of the channels to the [`ShardSender`](crate::shard_sender::ShardSender)s.
+/// The sequencer's ends of the channels to the [`ShardSender`](crate::delivery::shard_sender::ShardSender)s.
 pub(crate) type SenderChannels = Vec<watch::Sender<Latest>>;
 
 /// The state that an edge recovered from its disk.

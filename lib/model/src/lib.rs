@@ -8,48 +8,38 @@
 //! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is stored.
 //! - [`Limit`] is the table of limits on what clients send.
 
-mod batch_writer;
+mod batches;
 pub mod codec;
-mod delta;
-mod delta_set;
 mod encoding;
-mod exemplar;
-mod field;
-mod group;
 mod id_hasher;
 mod labels;
-mod layout;
 mod limits;
 mod metadata;
-mod naming;
-mod request_samples;
 mod sample;
-mod section;
-mod span_processing;
+mod spans;
 mod tenant;
 mod text;
-mod window;
 
-pub use batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
-pub use delta::{Delta, DeltaSink, SPAN_WEIGHT};
-pub use delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
+pub use batches::batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
+pub use batches::delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
+pub use batches::request_samples::{RequestSamples, RequestSamplesBuilder, SampleRow};
+pub use batches::section::{Deltas, Section, sections};
 pub use encoding::Encoding;
-pub use exemplar::{
-    Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
-};
-pub use field::Field;
-pub use group::{Group, GroupId, SpanKind, StatusCode};
 pub use labels::{Labels, METRIC_NAME};
-pub use layout::{Layout, LayoutId};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;
-pub use naming::Naming;
-pub use request_samples::{RequestSamples, RequestSamplesBuilder, SampleRow};
 pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
-pub use section::{Deltas, Section, sections};
-pub use span_processing::{Rename, SpanFilter, SpanProcessing};
+pub use spans::delta::{Delta, DeltaSink, SPAN_WEIGHT};
+pub use spans::exemplar::{
+    Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
+};
+pub use spans::field::Field;
+pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
+pub use spans::layout::{Layout, LayoutId};
+pub use spans::naming::Naming;
+pub use spans::span_processing::{Rename, SpanFilter, SpanProcessing};
+pub use spans::window::{WindowEnd, day_of};
 pub use tenant::{InvalidTenant, Tenant};
 pub use text::duration::{Duration, InvalidDuration};
 pub use text::escape::{escape_help, escape_value};
 pub use text::rfc3339;
-pub use window::{WindowEnd, day_of};

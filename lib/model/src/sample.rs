@@ -3,9 +3,9 @@
 use std::fmt;
 
 use crate::codec::Writer;
-use crate::group::shard_of;
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
+use crate::spans::group::shard_of;
 use crate::tenant::Tenant;
 
 /// A sample series' id: a 128-bit hash over tenant and labels.

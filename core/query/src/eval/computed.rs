@@ -3,10 +3,10 @@
 use tributary_model::Labels;
 
 use super::frame::{Columns, Frame};
-use super::histograms::Histograms;
+use super::histogram::histograms::Histograms;
 use super::meter::Meter;
 use super::operator::Operand;
-use super::rate::COUNTER_ENDINGS;
+use super::ranges::rate::COUNTER_ENDINGS;
 use crate::annotations::Annotations;
 use crate::error::Error;
 use crate::source::AggregatedSeries;

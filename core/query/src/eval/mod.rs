@@ -18,40 +18,28 @@
 //! marker ends a series, and the metric name is dropped when a value is no longer that metric's.
 
 mod aggregate;
-mod bucket_quantile;
+mod binary;
 mod by_step;
 mod computed;
 mod elementwise;
 mod evaluation;
-mod extrapolation;
 mod frame;
-mod histogram_quantile;
-mod histograms;
+mod histogram;
 mod key;
-mod lookup;
-mod many_to_one;
 mod map;
-mod matches;
 mod meter;
 mod negate;
 mod operator;
-mod over_time;
-mod rate;
-mod resets;
-mod samples;
-mod set;
+mod ranges;
 mod statistics;
 mod top;
-mod vector_match;
-mod windows;
-mod with_scalar;
 
 pub(crate) use computed::Computed;
 pub(crate) use evaluation::{Evaluation, Outcome, Progress, Selected};
-pub(crate) use extrapolation::{Coverage, Extrapolation, RangeCoverage};
 pub(crate) use frame::Frame;
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
-pub(crate) use samples::{Samples, is_stale, prepare};
+pub(crate) use ranges::extrapolation::{Coverage, Extrapolation, RangeCoverage};
+pub(crate) use ranges::samples::{Samples, is_stale, prepare};
+pub(crate) use ranges::windows::SelectorRanges;
 pub(crate) use top::order;
-pub(crate) use windows::SelectorRanges;

@@ -1,7 +1,7 @@
 //! Running operations and their operands.
 
 use super::frame::Frame;
-use super::histograms::Histograms;
+use super::histogram::histograms::Histograms;
 use super::meter::Meter;
 use crate::annotations::Annotations;
 use crate::error::Error;

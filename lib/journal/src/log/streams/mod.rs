@@ -51,41 +51,23 @@
 
 use std::fmt;
 
-mod batch_end;
 mod copying;
 mod damage;
 mod error;
 mod handle;
-mod item;
-mod location;
 mod op;
 mod options;
 mod reader;
-mod record_kind;
+mod records;
 mod replay;
 mod segments;
 mod service;
 mod staging;
 mod state;
 mod stream;
-mod table;
-mod wire;
+#[cfg(test)]
+mod tests;
 mod writer;
-
-#[cfg(test)]
-mod crash_test;
-#[cfg(test)]
-mod damage_test;
-#[cfg(test)]
-mod history_test;
-#[cfg(test)]
-mod model;
-#[cfg(test)]
-mod ops_test;
-#[cfg(test)]
-mod service_test;
-#[cfg(test)]
-mod space_test;
 
 pub use damage::{Damage, Recovered};
 pub use error::{Result, StreamError};

@@ -5,8 +5,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
-use super::item::{HEAD_BYTES, Item};
-use super::location::RecordLocation;
+use super::records::item::{HEAD_BYTES, Item};
+use super::records::location::RecordLocation;
 use super::state::{StreamsState, Usage};
 use super::{Index, MetadataKey, Position, Result, StreamError, StreamId};
 use crate::disk::{self, File};

@@ -19,10 +19,10 @@
 
 use std::ops::Range;
 
-use super::batch_end::{BatchEnd, Run};
-use super::item::Item;
-use super::location::RecordLocation;
-use super::record_kind::RecordKind;
+use super::records::batch_end::{BatchEnd, Run};
+use super::records::item::Item;
+use super::records::location::RecordLocation;
+use super::records::record_kind::RecordKind;
 use super::state::StreamsState;
 use super::{Index, MetadataKey, Position, Result, StreamError};
 use crate::log::SegmentLog;

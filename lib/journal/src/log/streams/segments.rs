@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::location::RecordLocation;
+use super::records::location::RecordLocation;
 use super::{Index, Position, StreamId};
 use crate::disk::File;
 use crate::log::segment::Segment;

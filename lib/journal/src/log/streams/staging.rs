@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::batch_end::BatchEnd;
-use super::item::{self, Item};
 use super::reader::RecordRead;
+use super::records::batch_end::BatchEnd;
+use super::records::item;
+use super::records::item::Item;
+use super::records::table::{metadata_bytes, row_bytes};
 use super::state::StreamsState;
-use super::table::{metadata_bytes, row_bytes};
 use super::{
     Index, MAX_METADATA_BYTES, MetadataKey, Options, Position, Result, StreamError, StreamId,
     StreamOp,

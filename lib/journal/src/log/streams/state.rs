@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::item::Item;
-use super::location::RecordLocation;
+use super::records::item::Item;
+use super::records::location::RecordLocation;
+use super::records::table::{Table, TableRow, row_bytes};
 use super::segments::Segments;
 use super::stream::{Freed, Stream};
-use super::table::{Table, TableRow, row_bytes};
 use super::{Damage, Index, MetadataKey, Position, StreamId};
 
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::location::RecordLocation;
-use super::table::Metadata;
+use super::records::location::RecordLocation;
+use super::records::table::Metadata;
 use super::{Index, Position};
 
 /// The number of locations for which an empty stream may keep memory.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tracing::{error, warn};
 
-use super::batch_end::BatchEnd;
 use super::copying::{self, CopyBatch};
-use super::location::RecordLocation;
 use super::reader::{RecordRead, Shared, StreamReader, fetch};
+use super::records::batch_end::BatchEnd;
+use super::records::location::RecordLocation;
 use super::replay::replay;
 use super::staging::{StagedBatch, Staging};
 use super::state::StreamsState;

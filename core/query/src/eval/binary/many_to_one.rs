@@ -1,0 +1,135 @@
+//! Binary operators between two vectors with `group_left` or `group_right`: several series of one side match one of the
+//! other.
+
+use super::matches::{MatchGroup, match_groups};
+use super::vector_match::duplicates;
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::eval::elementwise::Elementwise;
+use crate::eval::frame::{Columns, Frame, drop_metadata};
+use crate::eval::meter::Meter;
+use crate::eval::operator::{Operand, Operator};
+use crate::plan::{GroupSide, Matching};
+
+pub(crate) struct ManyToOne {
+    many: Frame,
+    one: Frame,
+    op: Elementwise,
+    matching: Matching,
+    /// The labels that the result gets from the side with one series.
+    included: Vec<String>,
+    /// Whether the side with many series is the left operand.
+    many_is_left: bool,
+    groups: Vec<MatchGroup>,
+    /// Whether the side with many series has any value, for each step. Without one, Prometheus does not look at the other
+    /// side. This is computed only if several series there may match.
+    many_has_value: Vec<bool>,
+    out: Frame,
+    meter: Meter,
+}
+
+impl ManyToOne {
+    pub(crate) fn new(
+        left: Frame,
+        right: Frame,
+        op: Elementwise,
+        matching: Matching,
+        side: GroupSide,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        let many_is_left = matches!(side, GroupSide::Left(_));
+        let (many, one) = if many_is_left { (left, right) } else { (right, left) };
+        let (GroupSide::Left(included) | GroupSide::Right(included)) = side;
+        let groups = match_groups(&many.labels, &one.labels, &matching);
+        let mut many_has_value = Vec::new();
+        if groups.iter().any(|group| group.right.len() > 1) {
+            many_has_value = many.columns.steps_with_values();
+        }
+        let columns = Columns::absent(0, many.columns.width(), meter)?;
+        let (out, meter) = (Frame { labels: Vec::new(), columns }, meter.clone());
+        Ok(ManyToOne {
+            many,
+            one,
+            op,
+            matching,
+            included,
+            many_is_left,
+            groups,
+            many_has_value,
+            out,
+            meter,
+        })
+    }
+
+    /// Adds the results of two series, unless they have no values at the same time.
+    fn pair(&mut self, many: usize, one: usize) -> Result<(), Error> {
+        let (_, many_present) = self.many.columns.row(many);
+        let (_, one_present) = self.one.columns.row(one);
+        if !many_present.iter().zip(one_present).any(|(many, one)| *many && *one) {
+            return Ok(());
+        }
+        let mut row = Columns::absent(1, self.many.columns.width(), &self.meter)?;
+        let (results, present) = row.row_mut(0);
+        for (step, (result, present)) in results.iter_mut().zip(present).enumerate() {
+            let cells = (self.many.columns.cell(many, step), self.one.columns.cell(one, step));
+            let (Some(many), Some(one)) = cells else { continue };
+            let (left, right) = if self.many_is_left { (many, one) } else { (one, many) };
+            if let Some(value) = self.op.apply(left, right, left) {
+                (*result, *present) = (value, true);
+            }
+        }
+        let mut labels = self.many.labels[many].clone();
+        if !self.op.keeps_name() {
+            drop_metadata(&mut labels);
+        }
+        for name in &self.included {
+            match self.one.labels[one].get(name).filter(|value| !value.is_empty()) {
+                Some(value) => labels.set(name.as_str(), value),
+                None => drop(labels.remove(name)),
+            }
+        }
+        self.out.labels.push(labels);
+        self.out.columns.append(row);
+        Ok(())
+    }
+
+    /// Several series of the side with one must not have values at the same time.
+    fn check(&self, group: &MatchGroup) -> Result<(), Error> {
+        let steps = self.many_has_value.iter().enumerate();
+        for step in steps.filter(|(_, has_value)| **has_value).map(|(step, _)| step) {
+            let mut found =
+                group.right.iter().filter(|row| self.one.columns.cell(**row, step).is_some());
+            if let (Some(first), Some(second)) = (found.next(), found.next()) {
+                let side = if self.many_is_left { "right" } else { "left" };
+                let labels = &self.one.labels;
+                return Err(duplicates(&self.matching, side, &labels[*first], &labels[*second]));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Operator for ManyToOne {
+    fn units(&self) -> usize {
+        self.groups.len()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let group = std::mem::take(&mut self.groups[unit]);
+        if group.right.len() > 1 {
+            self.check(&group)?;
+        }
+        for many in &group.left {
+            for one in &group.right {
+                self.pair(*many, *one)?;
+            }
+        }
+        Ok(group.left.len() * group.right.len() * self.many.columns.width())
+    }
+
+    fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
+        let merged = self.out.merge_equal_rows();
+        let ambiguous = |_| Error::Ambiguous;
+        Ok(Operand::Vector(merged.map_err(ambiguous)?))
+    }
+}

@@ -1,0 +1,179 @@
+//! Functions of range vectors that need no extrapolation, such as `avg_over_time`.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::samples::Samples;
+use super::windows::SelectorRanges;
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::eval::frame::{Columns, Frame};
+use crate::eval::meter::Meter;
+use crate::eval::operator::{Operand, Operator, PORTION};
+use crate::eval::statistics::{RunningMean, compensated_add, quantile, regression, variance};
+use crate::plan::RangeFunction;
+use crate::source::TimeMs;
+
+pub(crate) struct OverTime {
+    series: Arc<[Samples]>,
+    ranges: SelectorRanges,
+    function: RangeFunction,
+    /// The number that the function takes, for each evaluation time.
+    scalars: Option<Vec<f64>>,
+    sorted: Vec<f64>,
+    units: Vec<Unit>,
+    /// The current series, if stale markers had to be removed from it.
+    cleaned: Option<Samples>,
+    /// The last range of the current series, with its result: at many evaluation times the range has the same samples.
+    last: Option<(usize, usize, Option<f64>)>,
+    out: Columns,
+}
+
+/// Some evaluation times of one series. The ranges of a few may have as many samples as those of many others.
+struct Unit {
+    series: usize,
+    steps: Range<usize>,
+}
+
+impl OverTime {
+    pub(crate) fn new(
+        series: Arc<[Samples]>,
+        ranges: SelectorRanges,
+        function: RangeFunction,
+        scalars: Option<Vec<f64>>,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
+        let steps = ranges.steps.count();
+        let units_of = |(index, series): (usize, &Samples)| {
+            let at_once = (PORTION / series.values.len().max(1)).max(1);
+            let unit = move |from| Unit { series: index, steps: from..steps.min(from + at_once) };
+            (0..steps).step_by(at_once).map(unit).collect::<Vec<_>>()
+        };
+        let units = series.iter().enumerate().flat_map(units_of).collect();
+        Ok(OverTime {
+            series,
+            ranges,
+            function,
+            scalars,
+            sorted: Vec::new(),
+            units,
+            cleaned: None,
+            last: None,
+            out,
+        })
+    }
+}
+
+impl Operator for OverTime {
+    fn units(&self) -> usize {
+        self.units.len()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let Unit { series: index, steps } = &self.units[unit];
+        let all = Arc::clone(&self.series);
+        let series = &all[*index];
+        if steps.start == 0 {
+            self.last = None;
+            let is_clean = !series.has_stale_markers();
+            self.cleaned = (!is_clean).then(|| series.without_stale_markers());
+        }
+        let series = self.cleaned.as_ref().unwrap_or(series);
+        let (values, present) = self.out.row_mut(*index);
+        let mut cells = 0;
+        let windows = self.ranges.over_steps(steps.clone(), &series.times, series.complete_to);
+        for (step, window) in steps.clone().zip(windows) {
+            if window.from >= window.until {
+                continue;
+            }
+            let scalar = self.scalars.as_ref().map(|scalars| scalars[step]);
+            let result = match self.last {
+                Some((from, until, result))
+                    if scalar.is_none() && (from, until) == (window.from, window.until) =>
+                {
+                    result
+                }
+                _ => {
+                    cells += window.until - window.from;
+                    let samples = &series.values[window.from..window.until];
+                    let times = &series.times[window.from..window.until];
+                    let time = self.ranges.steps.at(step);
+                    compute(self.function, samples, times, time, scalar, &mut self.sorted)
+                }
+            };
+            self.last = Some((window.from, window.until, result));
+            (values[step], present[step]) = (result.unwrap_or_default(), result.is_some());
+        }
+        Ok(cells + steps.len())
+    }
+
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
+        if self.function == RangeFunction::Quantile && !self.series.is_empty() {
+            let scalars = self.scalars.iter().flatten();
+            scalars.filter(|q| !(0.0..=1.0).contains(*q)).for_each(|q| notes.invalid_quantile(*q));
+        }
+        let labels = self.series.iter().map(|series| series.labels.clone()).collect();
+        let frame = Frame { labels, columns: self.out };
+        Ok(Operand::Vector(if self.function.keeps_name() {
+            frame
+        } else {
+            frame.without_names_strict()?
+        }))
+    }
+}
+
+/// Computes a function of at least one sample. `time` is the evaluation time.
+fn compute(
+    function: RangeFunction,
+    values: &[f64],
+    times: &[TimeMs],
+    time: TimeMs,
+    scalar: Option<f64>,
+    sorted: &mut Vec<f64>,
+) -> Option<f64> {
+    let pairs = || values.windows(2).map(|pair| (pair[0], pair[1]));
+    let last = values[values.len() - 1];
+    Some(match function {
+        RangeFunction::Average => {
+            let mut mean = RunningMean::default();
+            values.iter().for_each(|value| mean.add(*value));
+            mean.mean()
+        }
+        RangeFunction::Sum => {
+            let add = |(sum, rest), value: &f64| compensated_add(*value, sum, rest);
+            let (sum, rest) = values.iter().fold((0.0, 0.0), add);
+            sum + rest
+        }
+        // Any number replaces NaN.
+        RangeFunction::Min => values.iter().copied().fold(f64::NAN, f64::min),
+        RangeFunction::Max => values.iter().copied().fold(f64::NAN, f64::max),
+        RangeFunction::Count => values.len() as f64,
+        RangeFunction::Last => last,
+        RangeFunction::Present => 1.0,
+        RangeFunction::Variance => variance(values),
+        RangeFunction::StandardDeviation => variance(values).sqrt(),
+        RangeFunction::Quantile => {
+            sorted.clear();
+            sorted.extend_from_slice(values);
+            quantile(scalar?, sorted)
+        }
+        RangeFunction::Changes => {
+            pairs().filter(|(a, b)| a != b && !(a.is_nan() && b.is_nan())).count() as f64
+        }
+        RangeFunction::Resets => pairs().filter(|(a, b)| b < a).count() as f64,
+        RangeFunction::InstantDelta => last - values[values.len().checked_sub(2)?],
+        RangeFunction::InstantRate => {
+            let before = values.len().checked_sub(2)?;
+            let seconds = (times[times.len() - 1] - times[before]) as f64 / 1000.0;
+            let change = if last < values[before] { last } else { last - values[before] };
+            return (seconds > 0.0).then_some(change / seconds);
+        }
+        RangeFunction::Derivative if values.len() > 1 => regression(values, times, times[0]).0,
+        RangeFunction::PredictLinear if values.len() > 1 => {
+            let (slope, now) = regression(values, times, time);
+            slope * scalar? + now
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,91 @@
+//! `rate`, `increase` and `delta` of series. `extrapolation` has their arithmetic.
+
+use std::sync::Arc;
+
+use tributary_model::METRIC_NAME;
+
+use super::extrapolation::{Extrapolation, RangeCoverage};
+use super::samples::{Samples, by_shared_times, shares_times};
+use super::windows::SelectorRanges;
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::eval::frame::{Columns, Frame};
+use crate::eval::meter::Meter;
+use crate::eval::operator::{Operand, Operator};
+use crate::plan::RangeFunction;
+
+/// The endings of counter names.
+pub(crate) const COUNTER_ENDINGS: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
+
+pub(crate) struct Rate {
+    series: Arc<[Samples]>,
+    ranges: SelectorRanges,
+    function: RangeFunction,
+    order: Vec<usize>,
+    /// The time ranges of the current series. Series with the same timestamps share them.
+    windows: Vec<Option<RangeCoverage>>,
+    /// Whether `windows` can be used for the next series.
+    reusable: bool,
+    kernel: Extrapolation,
+    out: Columns,
+}
+
+impl Rate {
+    pub(crate) fn new(
+        series: Arc<[Samples]>,
+        ranges: SelectorRanges,
+        function: RangeFunction,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
+        let order = by_shared_times(&series);
+        let kernel = Extrapolation::new(function, ranges.length);
+        let windows = Vec::new();
+        Ok(Rate { series, ranges, function, order, windows, reusable: false, kernel, out })
+    }
+
+    fn look(&mut self, series: &Samples) {
+        let windows = self.ranges.over(&series.times, series.complete_to);
+        self.windows.clear();
+        self.windows.extend(windows.map(|window| RangeCoverage::of(window, &series.times)));
+    }
+}
+
+impl Operator for Rate {
+    fn units(&self) -> usize {
+        self.order.len()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let all = Arc::clone(&self.series);
+        let row = self.order[unit];
+        let series = &all[row];
+        let cleaned = series.has_stale_markers().then(|| series.without_stale_markers());
+        let shared = unit > 0 && shares_times(&all[self.order[unit - 1]], series);
+        let series = cleaned.as_ref().unwrap_or(series);
+        if cleaned.is_some() || !shared || !self.reusable {
+            self.look(series);
+            self.reusable = cleaned.is_none();
+        }
+        let (values, present) = self.out.row_mut(row);
+        self.kernel.fill(&series.values, &self.windows, values, present);
+        Ok(self.windows.len() + series.values.len())
+    }
+
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
+        for (row, series) in self.series.iter().enumerate() {
+            let name = series.labels.get(METRIC_NAME).unwrap_or_default();
+            let counter = COUNTER_ENDINGS.iter().any(|ending| name.ends_with(ending));
+            if self.function.of_counter()
+                && !name.is_empty()
+                && !counter
+                && !self.out.is_empty_row(row)
+            {
+                notes.possible_non_counter(name);
+            }
+        }
+        let labels = self.series.iter().map(|s| s.labels.clone()).collect();
+        let frame = Frame { labels, columns: self.out };
+        Ok(Operand::Vector(frame.without_names_strict()?))
+    }
+}

@@ -1,0 +1,223 @@
+//! What the shards have not acknowledged yet: a log on disk with one stream of messages for each shard.
+//!
+//! ```text
+//! sequencer: journal ── flushed batches ──▶ outbox ──▶ shard sender ── propose ──▶ shard
+//!                                             ◀── purge ──┘ ◀────── ack ──────────┘
+//! ```
+//!
+//! A message leaves the journal once it is here. So a shard that does not answer holds up its own stream alone.
+//!
+//! A crash between the two logs leads to a message that is here twice. A shard counts the first copy, and recognizes
+//! the second by its number as long as it is one of the last 128 of its producer. So purges must be durable at
+//! intervals ([`Outbox::acked`]).
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tracing::error;
+use tributary_journal::disk::Files;
+use tributary_journal::encode_message;
+use tributary_journal::log::Index;
+use tributary_journal::log::streams::{
+    self, MIN_SEGMENTS, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
+};
+use tributary_model::DeltaSet;
+use tributary_proto::{ProducerMessage, ShardId, off_runtime_if_large};
+
+use crate::journal::journal_state::batch;
+use crate::metrics::EdgeMetrics;
+
+/// The size of a segment, in bytes. Disk space is freed by whole segments.
+const SEGMENT_BYTES: u64 = 16 << 20;
+/// The number of acknowledged messages after which a purge is made durable.
+const DURABLE_PURGE_EVERY: u64 = 64;
+/// The size of one read, in bytes.
+const READ_BYTES: usize = 1 << 20;
+
+#[derive(Clone)]
+pub(crate) struct Outbox {
+    streams: StreamsHandle,
+    /// The first message of each shard that is not acknowledged. Most purges are written later.
+    acked: Arc<Mutex<BTreeMap<ShardId, Index>>>,
+    /// The size of one append, in bytes. It has to fit into a segment.
+    most_bytes: usize,
+    /// Whether messages were lost to damage.
+    pub(crate) is_damaged: bool,
+}
+
+impl Outbox {
+    /// `limit_bytes`: the size of all files, which is never exceeded.
+    pub(crate) async fn open(
+        files: Arc<dyn Files>,
+        dir: String,
+        limit_bytes: u64,
+    ) -> Result<(StreamsService, Self), StreamError> {
+        let segment_bytes = SEGMENT_BYTES.min(limit_bytes / MIN_SEGMENTS);
+        let mut options =
+            streams::Options { segment_bytes, max_bytes: limit_bytes, ..Default::default() };
+        let mut opened = StreamsService::open(files.clone(), dir.clone(), options).await?;
+        let present_bytes = opened.1.reader().usage().bytes;
+        if present_bytes > limit_bytes / 2 {
+            // The limit may have been higher. Removing messages needs room in the log too.
+            options.max_bytes = limit_bytes.max(present_bytes + MIN_SEGMENTS * segment_bytes);
+            drop(opened);
+            opened = StreamsService::open(files, dir, options).await?;
+        }
+        let (service, streams, recovered) = opened;
+        let is_waiting = |id| streams.reader().bounds(id).is_some_and(|bounds| !bounds.is_empty());
+        let is_damaged =
+            !recovered.damaged.is_empty() && streams.reader().streams().into_iter().any(is_waiting);
+        if is_damaged {
+            for damage in &recovered.damaged {
+                error!(%damage, "the outbox is damaged: counts that the core does not have yet are lost; check the disk");
+            }
+        }
+        let most_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
+        Ok((service, Outbox { streams, acked: Arc::default(), most_bytes, is_damaged }))
+    }
+
+    /// Adds messages to the streams of their shards, and waits until they are durable. Each durable one is removed
+    /// from `messages`: after an error, the call can be repeated with the rest.
+    pub(crate) async fn append(
+        &self,
+        messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
+        metrics: &EdgeMetrics,
+    ) -> Result<(), StreamError> {
+        while !messages.is_empty() {
+            let (mut appends, mut encoded_bytes) = (Vec::new(), 0);
+            for (shard, messages) in messages.iter() {
+                let (mut records, mut bytes) = (Vec::new(), 0);
+                for message in messages {
+                    // Labels that repeat compress so well that one append can stand for very many bytes.
+                    encoded_bytes += message.payload_bytes();
+                    let record = off_runtime_if_large(encoded_bytes, || encode_message(message));
+                    bytes += record.len();
+                    if bytes > self.most_bytes && !records.is_empty() {
+                        break;
+                    }
+                    records.push(record);
+                }
+                let (stream, first) = (stream(*shard), self.waiting(*shard).end);
+                let count = records.len();
+                // All are queued before the first is waited for, so they share a sync.
+                let append = StreamOp::Append { stream, first, records };
+                let ack = self.streams.enqueue(append).await?;
+                appends.push(async move { (*shard, count, ack.synced().await) });
+            }
+            let mut done = Ok(());
+            for (shard, count, appended) in join_all(appends).await {
+                let first = messages.get_mut(&shard).and_then(|messages| messages.first_mut());
+                match (appended, first) {
+                    (Ok(()), _) => {}
+                    // Only the flush of a damaged journal is not cut into small batches. The shard still needs the number.
+                    (
+                        Err(StreamError::TooLarge { bytes, .. }),
+                        Some(ProducerMessage::Batch(lost)),
+                    ) => {
+                        error!(
+                            shard = shard.0,
+                            bytes,
+                            "a batch is too large for the outbox: its counts are lost, and an empty batch replaces it"
+                        );
+                        metrics.batches_dropped.add(1);
+                        let empty = DeltaSet::default().encode();
+                        *lost = batch(lost.producer, shard, lost.seq, lost.watermark_ms, empty);
+                        continue;
+                    }
+                    (Err(error), _) => {
+                        done = Err(error);
+                        continue;
+                    }
+                }
+                if let Entry::Occupied(mut of_shard) = messages.entry(shard) {
+                    of_shard.get_mut().drain(..count);
+                    if of_shard.get().is_empty() {
+                        of_shard.remove();
+                    }
+                }
+            }
+            done?;
+        }
+        Ok(())
+    }
+
+    /// The messages that wait for a shard.
+    pub(crate) fn waiting(&self, shard: ShardId) -> Range<Index> {
+        let Range { start, end } = self.streams.reader().bounds(stream(shard)).unwrap_or_default();
+        let acked = self.acked.lock().expect("nothing panics while it is held");
+        acked.get(&shard).copied().unwrap_or_default().max(start)..end
+    }
+
+    /// Returns the next encoded messages from `from` on, at least one if any waits. A message that was lost to damage
+    /// is an error if it is the first.
+    pub(crate) async fn read(
+        &self,
+        shard: ShardId,
+        from: Index,
+    ) -> Result<Vec<(Index, Bytes)>, StreamError> {
+        let end = self.waiting(shard).end;
+        self.streams.reader().read(stream(shard), from..end, READ_BYTES).await
+    }
+
+    /// Removes the messages before `next`, which the shard has acknowledged. After a crash, some may come back.
+    pub(crate) async fn acked(&self, shard: ShardId, next: Index) -> Result<(), StreamError> {
+        self.acked.lock().expect("nothing panics while it is held").insert(shard, next);
+        if next.0.is_multiple_of(DURABLE_PURGE_EVERY) {
+            return self.purge_durably(shard, next).await;
+        }
+        self.streams.purge_lazily(stream(shard), next).await
+    }
+
+    /// Removes the messages before `next`. They do not come back.
+    pub(crate) async fn purge_durably(
+        &self,
+        shard: ShardId,
+        next: Index,
+    ) -> Result<(), StreamError> {
+        self.streams.purge(stream(shard), next).await
+    }
+
+    /// The size of the waiting messages, in bytes. It includes acknowledged ones whose purge is not written yet.
+    pub(crate) fn waiting_bytes(&self) -> u64 {
+        self.streams.reader().usage().live_bytes
+    }
+}
+
+fn stream(shard: ShardId) -> StreamId {
+    StreamId(shard.0.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_journal::decode_message;
+    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_proto::{BootId, EdgeId, ProducerId, Seq, Shutdown};
+    use xxhash_rust::xxh3::xxh3_64;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_that_does_not_fit_is_replaced_by_an_empty_one_with_its_number() {
+        let opened = Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20).await;
+        let (service, outbox) = opened.unwrap();
+        let (_runs, stops) = Shutdown::channel();
+        tokio::spawn(service.run(stops));
+        let (producer, shard) =
+            (ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) }, ShardId(0));
+        let message =
+            |seq, payload| ProducerMessage::Batch(batch(producer, shard, Seq(seq), 5, payload));
+        let noise = (0..1u32 << 19).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
+        let mut messages = [(shard, vec![message(1, noise.collect()), message(2, vec![7])])].into();
+        let metrics = EdgeMetrics::default();
+        outbox.append(&mut messages, &metrics).await.unwrap();
+        let stored = outbox.read(shard, Index(0)).await.unwrap();
+        let stored =
+            Vec::from_iter(stored.iter().map(|(_, record)| decode_message(record).unwrap()));
+        assert_eq!(stored, [message(1, DeltaSet::default().encode()), message(2, vec![7])]);
+        assert_eq!(metrics.batches_dropped.get(), 1);
+    }
+}

@@ -1,0 +1,264 @@
+//! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its cores.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::TryFutureExt;
+use thiserror::Error;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+use tributary_access::Access;
+use tributary_journal::disk::{self, Files};
+use tributary_journal::encode_message;
+use tributary_link::{Link, LinkError};
+use tributary_proto::admin::CoreAddress;
+use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, Watch, Welcome};
+use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
+
+use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
+use crate::delivery::registry_file;
+use crate::delivery::watermark_bundles::{BundleKey, WatermarkBundles};
+use crate::metrics::EdgeMetrics;
+
+pub struct RemoteShards {
+    link: Arc<Link>,
+    watermarks: Arc<WatermarkBundles>,
+    region: String,
+    levels: Levels,
+    /// The format level of the cluster, or zero while no core has accepted this build.
+    level: watch::Sender<u32>,
+    /// Keeps the membership over restarts.
+    files: Arc<dyn Files>,
+    /// `None` until the edge has reached a core for the first time.
+    joined_cluster: watch::Sender<Option<JoinedCluster>>,
+    /// Why no core answers, if none does.
+    problem: watch::Sender<Option<String>>,
+    access: Arc<Access>,
+    /// It is empty until a core has named them.
+    cores: watch::Sender<Vec<CoreAddress>>,
+}
+
+/// The cluster has removed the edge's registration.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct Removed(String);
+
+impl RemoteShards {
+    /// `access` gets the tenant registry that the edge has received last, and all later ones.
+    pub async fn load(
+        link: Arc<Link>,
+        region: String,
+        levels: Levels,
+        files: Arc<dyn Files>,
+        access: Arc<Access>,
+    ) -> disk::Result<Self> {
+        if let Some(tenant_registry) = registry_file::load(&*files).await? {
+            access.offer(&Arc::new(tenant_registry));
+        }
+        let joined_cluster = watch::Sender::new(JoinedCluster::load(&*files).await?);
+        let problem = watch::Sender::new(Some("none was reached yet".into()));
+        let watermarks = WatermarkBundles::new(link.clone());
+        Ok(RemoteShards {
+            link,
+            watermarks,
+            region,
+            levels,
+            level: watch::Sender::new(0),
+            files,
+            joined_cluster,
+            problem,
+            access,
+            cores: watch::Sender::default(),
+        })
+    }
+
+    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not hear of revoked API keys any more.
+    pub async fn keep_in_touch(
+        self: Arc<Self>,
+        edge: EdgeId,
+        metrics: Arc<EdgeMetrics>,
+    ) -> Removed {
+        tokio::select! {
+            never = Box::pin(self.report(edge, metrics)) => never,
+            removed = Box::pin(self.watch()) => removed,
+        }
+    }
+
+    /// Follows the cluster's tenant registry and its cores.
+    async fn watch(&self) -> Removed {
+        let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
+        let (mut membership_version, mut saved_version) =
+            (0, self.access.tenant_registry().version);
+        loop {
+            let request = Watch {
+                cluster: cluster.clone(),
+                registry_version: self.access.tenant_registry().version,
+                membership_version,
+            };
+            let answer = match self.link.ask(request, Bytes::new()).await {
+                Ok(answer) => answer,
+                Err(LinkError::Rejected(reason)) => return Removed(reason),
+                Err(_) => {
+                    sleep(WATCH_PAUSE).await;
+                    continue;
+                }
+            };
+            if answer.membership_version > membership_version {
+                membership_version = answer.membership_version;
+                self.cores.send_replace(answer.cores);
+            }
+            match serde_json::from_slice(&answer.tenant_registry) {
+                // The edge uses it even if its disk is full, since an API key may have been revoked.
+                Ok(tenant_registry) => self.access.offer(&tenant_registry),
+                Err(_) if answer.tenant_registry.is_empty() => {}
+                Err(error) => {
+                    error!(%error, "the tenant registry cannot be read: run the same release on all nodes");
+                    sleep(LOG_EVERY).await;
+                }
+            }
+            let tenant_registry = self.access.tenant_registry();
+            if tenant_registry.version > saved_version {
+                match registry_file::save(&*self.files, &tenant_registry).await {
+                    Ok(()) => saved_version = tenant_registry.version,
+                    Err(error) => {
+                        warn!(%error, "the tenant registry cannot be saved; will retry");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it has a new tenant registry.
+    async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
+        let mut registries = self.access.subscribe();
+        loop {
+            let hello = Hello {
+                version: LINK_VERSION,
+                region: self.region.clone(),
+                edge: edge.0.to_vec().into(),
+                waiting_messages: metrics.outbox_messages.get(),
+                waiting_bytes: metrics.outbox_bytes.get(),
+                levels: Some(self.levels),
+                registry_version: registries.borrow_and_update().version,
+                tenants: self.access.current_use(),
+            };
+            let found = self.join(hello.clone()).await;
+            let known = *self.joined_cluster.borrow();
+            match known {
+                Some(known) if known == found => {}
+                // Every proposal names the cluster, so this core takes none.
+                Some(known) => {
+                    error!(
+                        "this edge belongs to cluster {}, and its cores to {}: correct link.cores, or start with an empty data folder",
+                        known.cluster, found.cluster
+                    );
+                }
+                None => match found.save(&*self.files).await {
+                    Ok(()) => {
+                        info!(cluster = %found.cluster, "the edge belongs to a cluster now");
+                        self.joined_cluster.send_replace(Some(found));
+                    }
+                    Err(error) => warn!(%error, "the cluster cannot be remembered; will retry"),
+                },
+            }
+            // Otherwise the edges would gather on the cores that have been running for the longest time.
+            let returned = timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
+            tokio::select! {
+                _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
+                _ = registries.changed() => {}
+            }
+        }
+    }
+
+    pub fn joined_cluster(&self) -> watch::Receiver<Option<JoinedCluster>> {
+        self.joined_cluster.subscribe()
+    }
+
+    pub fn cores(&self) -> watch::Receiver<Vec<CoreAddress>> {
+        self.cores.subscribe()
+    }
+
+    /// Waits until the edge knows its cluster.
+    async fn joined(&self) -> JoinedCluster {
+        let mut joined_cluster = self.joined_cluster.subscribe();
+        let known = joined_cluster.wait_for(Option::is_some).await;
+        known.expect("the sender is in `self`").expect("waited for it")
+    }
+
+    /// Why no core answers, if none does.
+    pub fn problem(&self) -> watch::Receiver<Option<String>> {
+        self.problem.subscribe()
+    }
+
+    /// Asks the cores until one says to which cluster it belongs.
+    async fn join(&self, hello: Hello) -> JoinedCluster {
+        let mut log_next = Instant::now();
+        loop {
+            let ask = || self.link.ask(hello.clone(), Bytes::new());
+            // One core that fails is no problem: the second request goes to the next one.
+            let problem = match ask().or_else(|_| ask()).await {
+                Ok(Welcome { cluster, shards, level }) => {
+                    self.level.send_replace(level);
+                    self.problem.send_replace(None);
+                    return JoinedCluster { cluster: ClusterId(cluster), shards };
+                }
+                Err(error) => error.to_string(),
+            };
+            if Instant::now() >= log_next {
+                log_next = Instant::now() + LOG_EVERY;
+                warn!("no core takes this edge's counts; it keeps them on disk: {problem}");
+            }
+            self.problem.send_replace(Some(problem));
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Shards for RemoteShards {
+    async fn count(&self) -> u16 {
+        self.joined().await.shards
+    }
+
+    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        let unavailable = |reason: String| ProposeError::Unavailable { shard, reason };
+        let level = *self
+            .level
+            .subscribe()
+            .wait_for(|level| *level > 0)
+            .await
+            .expect("the sender is in `self`");
+        let joined_cluster = *self.joined_cluster.borrow();
+        let cluster =
+            joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
+        let cluster = cluster.cluster.0.to_vec().into();
+        if let ProducerMessage::Watermark { producer, after, watermark_ms } = message
+            && level >= Levels::BUNDLED_WATERMARKS
+        {
+            let key = BundleKey { cluster, producer, watermark_ms };
+            return self
+                .watermarks
+                .send(key, shard, after)
+                .await
+                .map_err(unavailable)?
+                .into_ack(shard);
+        }
+        let request = Propose { cluster, shard: shard.0.into() };
+        match self.link.ask(request, encode_message(&message)).await {
+            Ok(answer) => answer.into_ack(shard),
+            Err(LinkError::Rejected(reason)) => Err(ProposeError::Malformed { shard, reason }),
+            Err(error) => Err(unavailable(error.to_string())),
+        }
+    }
+}
+
+/// The time between two reports.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// The pause between two attempts to reach a core.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The same for a `Watch`, which has to reach the next core well within two seconds.
+const WATCH_PAUSE: Duration = Duration::from_millis(250);
+const LOG_EVERY: Duration = Duration::from_secs(30);

@@ -1,0 +1,354 @@
+//! The functions that receivers call: they count a request, and respond once its record is on disk.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
+use tributary_access::{OverLimit, Volume};
+use tributary_journal::injected_bugs::{self, InjectedBug};
+use tributary_journal::log::MAX_RECORD_BYTES;
+use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
+use tributary_otlp::{Config, RequestDeltas, WalkError, Walked};
+use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
+use tributary_receivers::{IngestError, MemoryLimits};
+use twox_hash::XxHash3_128;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::dedup::{
+    Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
+};
+use crate::input::answer::TraceAnswer;
+use crate::input::tenants::{EdgeTenant, Tenants};
+use crate::journal::record::{Record, RequestHeader};
+use crate::metrics::{EdgeMetrics, RequestCounts};
+use crate::totals::TotalsHandle;
+
+/// A trace request, decompressed.
+#[derive(Clone, Debug)]
+pub struct TraceRequest {
+    pub tenant: Tenant,
+    pub encoding: Encoding,
+    pub body: Bytes,
+}
+
+/// A sample that is stored as it is, such as one of the node's own metrics.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    pub labels: Labels,
+    pub time_ms: i64,
+    pub value: f64,
+}
+
+/// Passes requests to an edge. Receivers hold a clone of it.
+#[derive(Clone)]
+pub struct EdgeHandle {
+    pub(crate) producer: ProducerId,
+    pub(crate) config: Arc<Config>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) running: RunningTime,
+    pub(crate) metrics: Arc<EdgeMetrics>,
+    pub(crate) tenants: Arc<Tenants>,
+    pub(crate) dedup: Dedup,
+    /// Records for the journal. `queue_permits` limits their size.
+    pub(crate) commands: mpsc::UnboundedSender<Command>,
+    pub(crate) totals: TotalsHandle,
+    /// One permit for each byte of `queue_bytes`.
+    pub(crate) queue_permits: Arc<Semaphore>,
+    pub(crate) queue_bytes: usize,
+    pub(crate) journal_limit_bytes: u64,
+    pub(crate) memory_limits: MemoryLimits,
+}
+
+/// A record that waits for the journal.
+pub(crate) struct Command {
+    pub(crate) record: Bytes,
+    pub(crate) payload: CommandPayload,
+    pub(crate) answer: oneshot::Sender<Result<(), IngestError>>,
+    pub(crate) queued_at: Instant,
+    pub(crate) _permit: OwnedSemaphorePermit,
+}
+
+pub(crate) enum CommandPayload {
+    Request(Box<PendingRequest>),
+    Samples(RequestSamples, SampleDelivery),
+}
+
+/// When samples are sent to their shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampleDelivery {
+    /// About a second later, together with others that arrive meanwhile.
+    Soon,
+    /// With the next window of spans, which saves a message to each shard.
+    WithWindow,
+}
+
+/// A request whose record is being written. It is merged into the open windows after the sync.
+pub(crate) struct PendingRequest {
+    pub(crate) deltas: RequestDeltas,
+    /// The configuration of the request's tenant, which has the layout of the deltas.
+    pub(crate) config: Arc<Config>,
+    pub(crate) exemplars: Vec<Exemplar>,
+    pub(crate) counts: RequestCounts,
+    pub(crate) uptime: Uptime,
+    pub(crate) registered: RegistrationGuard,
+}
+
+impl PendingRequest {
+    fn bytes(&self) -> usize {
+        self.deltas.bytes() + self.exemplars.capacity() * size_of::<Exemplar>()
+    }
+}
+
+/// How far a request has come once its body is no longer needed.
+#[must_use = "the request has no response yet"]
+pub(crate) enum IngestStage {
+    Rejected(IngestError),
+    Answered(TraceAnswer),
+    /// The record waits for the journal's next sync. Then the response is sent.
+    Queued(TraceAnswer, SyncReceiver),
+    /// The same request is already in progress. This one gets the same response.
+    Duplicate(oneshot::Receiver<Outcome>),
+}
+
+/// Approximate size of a command in bytes, without its record and payload, so that many small ones are limited too.
+const COMMAND_BYTES: usize = 512;
+
+impl EdgeHandle {
+    /// The edge's id, which it keeps over restarts.
+    pub fn id(&self) -> EdgeId {
+        self.producer.edge
+    }
+
+    pub fn metrics(&self) -> &Arc<EdgeMetrics> {
+        &self.metrics
+    }
+
+    /// All metrics of the edge, including those that are only measured now.
+    pub fn collect(&self) -> Vec<Metric> {
+        let waiting =
+            self.queue_bytes - self.queue_permits.available_permits().min(self.queue_bytes);
+        self.metrics.queue_bytes.set(waiting as u64);
+        self.metrics.observe_time(self.clock.now_ms());
+        self.metrics.collect()
+    }
+
+    /// The totals of each group since the edge started.
+    pub fn totals(&self) -> &TotalsHandle {
+        &self.totals
+    }
+
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Counts a request. Once it has begun it is completed, even if the caller drops the future.
+    pub async fn ingest(&self, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
+        let stage = self.begin(request);
+        self.answer(stage).await
+    }
+
+    /// Does all work that needs the request's body, and then frees the body. It never waits between the registration of
+    /// the request and the journal's queue.
+    pub(crate) fn begin(&self, request: TraceRequest) -> IngestStage {
+        self.metrics.requests_received.add(1);
+        self.try_begin(request).unwrap_or_else(IngestStage::Rejected)
+    }
+
+    /// Waits for the response to a request.
+    pub(crate) async fn answer(&self, stage: IngestStage) -> Result<TraceAnswer, IngestError> {
+        let answer = match stage {
+            IngestStage::Rejected(error) => Err(error),
+            IngestStage::Answered(answer) => Ok(answer),
+            IngestStage::Queued(answer, synced) => wait_for_sync(synced).await.map(|()| answer),
+            IngestStage::Duplicate(first) => {
+                let answer = first.await.unwrap_or(Err(IngestError::Stopping));
+                self.metrics.requests_duplicate.add(u64::from(answer.is_ok()));
+                answer
+            }
+        };
+        if let Err(error) = &answer {
+            self.metrics.receivers.count_error(error);
+        }
+        answer
+    }
+
+    /// Checks that a tenant may send samples now. Call it before the request is read.
+    pub fn admit_samples(&self, tenant: &Tenant) -> Result<(), OverLimit> {
+        self.tenants.admit(&self.tenants.get(tenant), Volume::Samples)
+    }
+
+    /// Stores samples as they are. They go through the journal, like spans.
+    pub async fn ingest_samples(
+        &self,
+        tenant: &Tenant,
+        samples: Vec<Sample>,
+        delivery: SampleDelivery,
+    ) -> Result<(), IngestError> {
+        let mut request = RequestSamplesBuilder::new(tenant);
+        for Sample { labels, time_ms, value } in &samples {
+            request.add(&mut labels.iter().collect(), &[(*time_ms, (*value).into())]);
+        }
+        self.ingest_series(request.finish(), delivery).await
+    }
+
+    /// The same for a caller that has no label sets.
+    pub async fn ingest_series(
+        &self,
+        content: RequestSamples,
+        delivery: SampleDelivery,
+    ) -> Result<(), IngestError> {
+        if content.is_empty() {
+            return Ok(());
+        }
+        self.check_limits()?;
+        let sender = self.tenants.get(content.tenant());
+        let record = Record::Samples { producer: self.producer, content };
+        let encoded: Bytes = record.encode().into();
+        self.tenants.add_record(&sender, Volume::Samples, encoded.len());
+        let Record::Samples { content, .. } = record else { unreachable!("made above") };
+        wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
+    }
+
+    fn try_begin(&self, request: TraceRequest) -> Result<IngestStage, IngestError> {
+        let uptime = self.running.now();
+        let fingerprint = fingerprint(&request.tenant, &request.body);
+        match self.dedup.register(fingerprint, uptime) {
+            Registration::Known(answer) => {
+                self.metrics.requests_duplicate.add(1);
+                Ok(IngestStage::Answered(answer))
+            }
+            Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
+                let walked =
+                    walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns())?;
+                Ok(IngestStage::Answered(TraceAnswer::of(&walked)))
+            }
+            Registration::InFlight(first) => Ok(IngestStage::Duplicate(first)),
+            Registration::New(registered) => self.queue(request, fingerprint, uptime, registered),
+        }
+    }
+
+    /// Counts a new request and sends its record to the journal. A request without spans needs no record.
+    fn queue(
+        &self,
+        request: TraceRequest,
+        fingerprint: Fingerprint,
+        uptime: Uptime,
+        registered: RegistrationGuard,
+    ) -> Result<IngestStage, IngestError> {
+        let arrival_ns = self.clock.now_ns();
+        let sender = self.tenants.get(&request.tenant);
+        let walked = match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns)) {
+            Ok(walked) => walked,
+            Err(error) => {
+                registered.refuse(error.clone());
+                return Err(error);
+            }
+        };
+        let TraceRequest { tenant, body, .. } = request;
+        drop(body);
+        let answer = TraceAnswer::of(&walked);
+        if answer == TraceAnswer::default() {
+            registered.dismiss(answer);
+            self.metrics.requests_accepted.add(1);
+            return Ok(IngestStage::Answered(answer));
+        }
+        let Walked { shortened, clamped, overflowed, left_out, slow, .. } = walked;
+        let counts = RequestCounts { shortened, clamped, overflowed, left_out, slow, answer };
+        let header = RequestHeader {
+            producer: self.producer,
+            tenant,
+            fingerprint,
+            config: self.config.version,
+            arrival_ns,
+            uptime,
+            answer,
+        };
+        let record = header.record(&walked.partial);
+        let Walked { partial: deltas, exemplars, .. } = walked;
+        let (config, bytes) = (sender.walkers.config.clone(), record.len());
+        let pending = PendingRequest { deltas, config, exemplars, counts, uptime, registered };
+        let synced = self.send(record, CommandPayload::Request(Box::new(pending)))?;
+        self.tenants.add_record(&sender, Volume::Spans, bytes);
+        sender.account.add(Volume::Spans, answer.accepted);
+        Ok(IngestStage::Queued(answer, synced))
+    }
+
+    /// Whether a new request is accepted at all. Receivers check it before they read a body; the edge's own limits are
+    /// checked again once the body is there.
+    pub(crate) fn admit_spans(&self, tenant: &Tenant) -> Result<(), IngestError> {
+        let sender = &self.tenants.get(tenant);
+        let admitted =
+            self.check_limits().and_then(|()| Ok(self.tenants.admit(sender, Volume::Spans)?));
+        admitted.inspect_err(|error| self.metrics.receivers.count_error(error))
+    }
+
+    fn check_limits(&self) -> Result<(), IngestError> {
+        if let Some(used_bytes) = self.memory_limits.used_above_soft_limit() {
+            return Err(IngestError::Memory {
+                used_bytes,
+                limit_bytes: self.memory_limits.soft_bytes,
+            });
+        }
+        IngestError::if_full(self.metrics.journal_bytes.get(), self.journal_limit_bytes)?;
+        match self.queue_permits.available_permits() {
+            0 => Err(IngestError::Overload { waiting_bytes: self.queue_bytes }),
+            _ => Ok(()),
+        }
+    }
+
+    fn send(&self, record: Bytes, payload: CommandPayload) -> Result<SyncReceiver, IngestError> {
+        if record.len() > MAX_RECORD_BYTES {
+            let bytes = record.len();
+            return Err(IngestError::TooLarge(format!(
+                "the request needs a journal record of {bytes} bytes, and the limit is \
+                 {MAX_RECORD_BYTES}: split the request"
+            )));
+        }
+        let held = match &payload {
+            CommandPayload::Request(pending) => pending.bytes(),
+            // The samples are in memory twice: in the payload and in the record.
+            CommandPayload::Samples(samples, _) => samples.bytes(),
+        };
+        let bytes = (COMMAND_BYTES + record.len() + held).min(self.queue_bytes) as u32;
+        let full = |_| IngestError::Overload {
+            waiting_bytes: self.queue_bytes - self.queue_permits.available_permits(),
+        };
+        let _permit = self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)?;
+        let (answer, synced) = oneshot::channel();
+        let command = Command { record, payload, answer, queued_at: Instant::now(), _permit };
+        self.commands.send(command).map_err(|_| IngestError::Stopping)?;
+        Ok(synced)
+    }
+}
+
+fn walk(
+    sender: &EdgeTenant,
+    request: &TraceRequest,
+    arrival_ns: u64,
+) -> Result<Walked, IngestError> {
+    let TraceRequest { tenant, encoding, body } = request;
+    let walked =
+        sender.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns));
+    walked.map_err(|error| match error {
+        WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
+        WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),
+    })
+}
+
+/// Receives the outcome once a record is synced to disk, or could not be.
+type SyncReceiver = oneshot::Receiver<Result<(), IngestError>>;
+
+async fn wait_for_sync(synced: SyncReceiver) -> Result<(), IngestError> {
+    synced.await.unwrap_or(Err(IngestError::Stopping))
+}
+
+/// A 128-bit hash of the body, with the tenant's name as its seed.
+fn fingerprint(tenant: &Tenant, body: &[u8]) -> Fingerprint {
+    let seed = xxh3_64(tenant.as_str().as_bytes());
+    Fingerprint(XxHash3_128::oneshot_with_seed(seed, body))
+}
+
+#[cfg(test)]
+#[path = "ingest_test.rs"]
+mod tests;

@@ -1,0 +1,7 @@
+//! The way of a request into the edge: limits, counting, and the answer.
+
+pub(crate) mod answer;
+pub(crate) mod counting;
+pub(crate) mod ingest;
+pub(crate) mod tenants;
+pub(crate) mod walker_pool;

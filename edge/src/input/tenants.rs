@@ -1,0 +1,210 @@
+//! What an edge keeps for each tenant: the walkers with its span processing, and its shares of what all tenants use.
+//!
+//! The first request after a change of the tenant registry applies that change, so no task has to watch the registry.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+
+use tributary_access::{
+    Access, Account, Histogram, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
+};
+use tributary_model::{Layout, Tenant};
+use tributary_otlp::{Config, GroupTable, TenantLimits};
+
+use crate::dedup::{Dedup, RunningTime};
+use crate::input::walker_pool::WalkerPool;
+use crate::metrics::EdgeMetrics;
+use crate::options::Options;
+
+/// When a tenant that has used up a share may try again, in seconds.
+pub(crate) const SHARE_RETRY_S: u64 = 2;
+
+pub(crate) struct Tenants {
+    pub(crate) access: Arc<Access>,
+    /// The walkers of all tenants without span processing of their own.
+    usual_walkers: Arc<WalkerPool>,
+    groups: Arc<GroupTable>,
+    seed: u64,
+    known: RwLock<Known>,
+    journal_limit_bytes: u64,
+    /// The bytes that all tenants have added to the journal since the start.
+    journal_end: AtomicU64,
+    metrics: Arc<EdgeMetrics>,
+    dedup: Dedup,
+    running: RunningTime,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The version of the tenant registry whose limits `GroupTable` has.
+    version: u64,
+    by_name: BTreeMap<Tenant, Arc<EdgeTenant>>,
+}
+
+/// A tenant as of one version of the tenant registry.
+pub(crate) struct EdgeTenant {
+    version: u64,
+    pub(crate) account: Arc<Account>,
+    pub(crate) walkers: Arc<WalkerPool>,
+    limits: Limits,
+    /// Whether the tenant has to leave room for others.
+    pub(crate) is_shared: bool,
+    shares: Arc<Mutex<Shares>>,
+}
+
+#[derive(Default)]
+struct Shares {
+    journal: QueueShare,
+    fingerprints: QueueShare,
+}
+
+impl Tenants {
+    pub(crate) fn new(
+        options: &Options,
+        groups: Arc<GroupTable>,
+        seed: u64,
+        metrics: Arc<EdgeMetrics>,
+        dedup: Dedup,
+    ) -> Self {
+        Tenants {
+            access: options.access.clone(),
+            usual_walkers: Arc::new(WalkerPool::new(
+                Arc::new(options.config.clone()),
+                groups.clone(),
+                seed,
+            )),
+            groups,
+            seed,
+            known: RwLock::default(),
+            journal_limit_bytes: options.journal_limit_bytes,
+            journal_end: AtomicU64::new(0),
+            metrics,
+            running: RunningTime::resume_from(dedup.latest()),
+            dedup,
+        }
+    }
+
+    pub(crate) fn get(&self, tenant: &Tenant) -> Arc<EdgeTenant> {
+        let tenant_registry = self.access.tenant_registry();
+        let found = self
+            .known
+            .read()
+            .expect("nothing panics while it is held")
+            .by_name
+            .get(tenant)
+            .cloned();
+        found
+            .filter(|found| found.version >= tenant_registry.version)
+            .unwrap_or_else(|| self.update(tenant, &tenant_registry))
+    }
+
+    #[cold]
+    fn update(&self, tenant: &Tenant, tenant_registry: &TenantRegistry) -> Arc<EdgeTenant> {
+        let mut known = self.known.write().expect("nothing panics while it is held");
+        if tenant_registry.version > known.version {
+            known.version = tenant_registry.version;
+            self.groups.set_tenant_limits(group_limits(tenant_registry));
+        }
+        let earlier = known.by_name.get(tenant);
+        let usual = &self.usual_walkers;
+        let config = match tenant_registry.tenants.get(tenant) {
+            Some(spec) => with_rules(&usual.config, &spec.metrics),
+            None => (*usual.config).clone(),
+        };
+        // Walkers that stay keep their caches.
+        let walkers = [usual]
+            .into_iter()
+            .chain(earlier.map(|earlier| &earlier.walkers))
+            .find(|pool| *pool.config == config)
+            .cloned();
+        let updated = Arc::new(EdgeTenant {
+            version: tenant_registry.version,
+            account: self.access.account(tenant),
+            walkers: walkers.unwrap_or_else(|| {
+                Arc::new(WalkerPool::new(Arc::new(config), self.groups.clone(), self.seed))
+            }),
+            limits: tenant_registry.limits(tenant),
+            is_shared: self.access.is_shared(tenant),
+            shares: earlier.map(|earlier| earlier.shares.clone()).unwrap_or_default(),
+        });
+        known.by_name.insert(tenant.clone(), updated.clone());
+        updated
+    }
+
+    /// Checks a tenant's rate, and its shares of the journal and of the fingerprints.
+    pub(crate) fn admit(&self, tenant: &EdgeTenant, volume: Volume) -> Result<(), OverLimit> {
+        tenant.account.admit(volume, tenant.limits)?;
+        if !tenant.is_shared {
+            return Ok(());
+        }
+        let refuse = |what| Err(tenant.account.refuse(what, SHARE_RETRY_S));
+        let (end, bytes) = (self.journal_end.load(Relaxed), self.metrics.journal_bytes.get());
+        let fingerprints = self.dedup.occupancy(self.running.now());
+        let mut shares = tenant.shares();
+        if !shares.journal.has_room(end, bytes, self.journal_limit_bytes) {
+            return refuse("has filled its share of the edge's journal");
+        }
+        if volume == Volume::Spans
+            && !shares.fingerprints.has_room(
+                fingerprints.end,
+                fingerprints.length,
+                fingerprints.capacity,
+            )
+        {
+            return refuse(
+                "sends more requests than its share of edge.dedup.memory can remember: send larger ones",
+            );
+        }
+        Ok(())
+    }
+
+    /// Takes note of a record that is on its way to the journal.
+    pub(crate) fn add_record(&self, tenant: &EdgeTenant, volume: Volume, record_bytes: usize) {
+        let bytes = record_bytes as u64;
+        let end = self.journal_end.fetch_add(bytes, Relaxed) + bytes;
+        if !tenant.is_shared {
+            return;
+        }
+        let fingerprints = self.dedup.occupancy(self.running.now());
+        let mut shares = tenant.shares();
+        shares.journal.add(bytes, end, self.journal_limit_bytes);
+        if volume == Volume::Spans {
+            shares.fingerprints.add(1, fingerprints.end + 1, fingerprints.capacity);
+        }
+    }
+}
+
+impl EdgeTenant {
+    fn shares(&self) -> MutexGuard<'_, Shares> {
+        self.shares.lock().expect("nothing panics while it is held")
+    }
+}
+
+/// The cores count only every few seconds, so an edge also keeps its own groups of a tenant below the limit.
+fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
+    let limits = tenant_registry.tenants.iter().filter_map(|(name, spec)| {
+        let limit =
+            if tenant_registry.full_tenants.contains(name) { 0 } else { spec.limits.groups? };
+        Some((name.clone(), usize::try_from(limit).unwrap_or(usize::MAX)))
+    });
+    TenantLimits {
+        by_tenant: limits.collect(),
+        is_shared: !tenant_registry.tenants.keys().all(Tenant::is_built_in),
+    }
+}
+
+fn with_rules(usual: &Config, own: &MetricRules) -> Config {
+    let window_ms = usual.layout.window_ms();
+    let layout = own.histogram.as_ref().and_then(|histogram| match histogram {
+        Histogram::BoundsNs(bounds) => Layout::explicit(window_ms, bounds.clone()),
+        Histogram::BucketsPerDoubling(buckets) => Layout::exponential(window_ms, *buckets),
+    });
+    Config {
+        layout: layout.unwrap_or_else(|| usual.layout.clone()),
+        dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),
+        rules: own.spans.clone(),
+        ..usual.clone()
+    }
+}

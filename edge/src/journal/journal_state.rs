@@ -1,0 +1,429 @@
+//! The state that an edge derives from its journal: open windows, flushes whose batches are not in the outbox yet, and
+//! each producer's last batch numbers.
+//!
+//! The same code applies records live and at replay, so a restarted edge derives the same batches with the same
+//! numbers. No IO and no clock.
+//!
+//! A damaged record may have been a flush. The windows that it took must not be sent with a later batch number, or a
+//! shard could count them twice. So the windows that were open at the damaged record stay in doubt until a later record
+//! states the producer's last batch numbers. If those have changed, a flush was lost: the windows are dropped, and
+//! counted as dropped (decision 0009).
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tracing::warn;
+use tributary_journal::log::Index;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, WindowEnd};
+use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
+use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::journal::record::{
+    DefinitionsRecord, FlushRecord, FlushScope, GroupDefinition, JournalCheckpoint, LastSeqs,
+    ProducerCheckpoint, Record, RequestRecord,
+};
+use crate::journal::windows::{OpenWindows, Payloads};
+
+#[derive(Debug)]
+pub(crate) struct JournalState {
+    groups: Arc<GroupTable>,
+    layouts: BTreeMap<LayoutId, Layout>,
+    producers: BTreeMap<ProducerId, ProducerState>,
+    /// During a replay: the group that each number in a producer's requests stands for.
+    defined: HashMap<(ProducerId, GroupNumber), GroupIndex>,
+    /// Flushes whose batches are not in the outbox yet, by their index in the journal.
+    /// Each with the first record that is needed to derive it again.
+    unstored: BTreeMap<Index, Index>,
+    running_ms: i64,
+    /// Whether the replay has passed damaged records.
+    is_damaged: bool,
+    /// Deltas that were dropped because a damaged record may have been the flush that sent them.
+    dropped_deltas: u64,
+}
+
+#[derive(Debug, Default)]
+struct ProducerState {
+    open: OpenWindows,
+    /// Windows that were open at a damaged record, until it is known whether that record was a flush.
+    in_doubt: OpenWindows,
+    /// The last batch number given to each shard.
+    last_seqs: LastSeqs,
+    /// The watermark of its last flush.
+    watermark_ms: Option<i64>,
+    totals: Totals,
+    /// Whether journal records written in its time are damaged, so that its batches may have gaps.
+    is_damaged: bool,
+}
+
+/// The batches of one flush. Shards without a batch only receive the flush's watermark.
+pub(crate) type FlushedBatches = Vec<DeltaBatch>;
+
+/// A flush whose record is not in the journal yet. It is encoded already, since the record states the number of its batches.
+pub(crate) struct PreparedFlush {
+    pub(crate) record: FlushRecord,
+    payloads: Payloads,
+}
+
+impl JournalState {
+    pub(crate) fn new(groups: Arc<GroupTable>) -> Self {
+        JournalState {
+            groups,
+            layouts: BTreeMap::new(),
+            producers: BTreeMap::new(),
+            defined: HashMap::new(),
+            unstored: BTreeMap::new(),
+            running_ms: 0,
+            is_damaged: false,
+            dropped_deltas: 0,
+        }
+    }
+
+    /// Applies the record at index `at`, and returns the batches if it is a flush. Fails if a request refers to a group
+    /// or a layout that no earlier record defines.
+    pub(crate) fn apply(
+        &mut self,
+        at: Index,
+        record: Record,
+    ) -> Result<Option<FlushedBatches>, DecodeError> {
+        match record {
+            Record::Boot { producer } => self.producer(producer).is_damaged = false,
+            Record::Definitions(define) => self.define(define),
+            Record::Request(request) => {
+                let deltas = self.decode_deltas(&request)?;
+                self.merge(at, request.header.producer, &deltas);
+            }
+            Record::Samples { producer, content } => self.merge_samples(at, producer, content),
+            Record::Flush(flush) => return Ok(Some(self.replay_flush(at, flush))),
+            Record::Checkpoint(checkpoint) => self.apply_checkpoint(checkpoint),
+            Record::Closed { producer } => {
+                self.producers.remove(&producer);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes that records at this point of the replay are damaged.
+    pub(crate) fn skip_damage(&mut self) {
+        self.is_damaged = true;
+        for state in self.producers.values_mut() {
+            state.is_damaged = true;
+            state.restore_in_doubt();
+            state.in_doubt = std::mem::take(&mut state.open);
+        }
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    pub(crate) fn dropped_deltas(&self) -> u64 {
+        self.dropped_deltas
+    }
+
+    pub(crate) fn damaged_producers(&self) -> BTreeSet<ProducerId> {
+        let damaged = self.producers.iter().filter(|(_, state)| state.is_damaged);
+        damaged.map(|(producer, _)| *producer).collect()
+    }
+
+    /// Ends the replay: from here on requests carry group indexes. Windows still in doubt are sent with their
+    /// producer's next batch numbers. If a flush was lost, the shards already have these numbers, and reject the
+    /// batches.
+    pub(crate) fn end_replay(&mut self) {
+        self.defined = HashMap::new();
+        self.producers.values_mut().for_each(ProducerState::restore_in_doubt);
+    }
+
+    /// Adds a layout, which must happen before the first request that uses it.
+    pub(crate) fn add_layout(&mut self, layout: &Layout) {
+        self.layouts.entry(layout.id()).or_insert_with(|| layout.clone());
+    }
+
+    /// The watermark of a partial flush, if the ended windows hold more than `bytes`; otherwise `None`.
+    ///
+    /// A damaged producer is never flushed in parts: a shard that already has the number of the first part may have
+    /// counted the contents of the other parts with it.
+    pub(crate) fn first_part_end(
+        &self,
+        producer: ProducerId,
+        bytes: usize,
+        until_ms: i64,
+    ) -> Option<i64> {
+        let state = self.producers.get(&producer).filter(|state| !state.is_damaged)?;
+        let watermark_ms = state.watermark_ms.unwrap_or(i64::MIN);
+        let part = state.open.deltas().part(bytes, WindowEnd(watermark_ms), WindowEnd(until_ms));
+        part.map(|end| end.0)
+    }
+
+    /// The end of a producer's first open window.
+    pub(crate) fn first_open(&self, producer: ProducerId) -> Option<i64> {
+        let state = self.producers.get(&producer)?;
+        state.open.deltas().window_ends().next().map(|end| end.0)
+    }
+
+    /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if there is nothing to flush.
+    pub(crate) fn prepare_flush(
+        &self,
+        producer: ProducerId,
+        scope: FlushScope,
+        watermark_ms: i64,
+        shards: u16,
+    ) -> Option<PreparedFlush> {
+        let state = self.producers.get(&producer);
+        let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
+        // A shard that has the number of a damaged producer's first batch may have counted the others with it.
+        let max_batches = |_| if state.is_damaged { 1 } else { usize::MAX };
+        let payloads = state.open.batches(scope, watermark_ms, shards, max_batches, &self.groups);
+        let counts = payloads.iter().map(|(shard, all)| (ShardId(*shard), all.len() as u32));
+        let last_seqs = padded(&state.last_seqs, shards.into());
+        let record =
+            FlushRecord { producer, scope, watermark_ms, last_seqs, batches: counts.collect() };
+        Some(PreparedFlush { record, payloads })
+    }
+
+    /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the outbox.
+    pub(crate) fn checkpoint(&self, stored: Option<Index>) -> Record {
+        let producers = self.producers.iter().map(|(producer, state)| ProducerCheckpoint {
+            producer: *producer,
+            is_damaged: state.is_damaged,
+            last_seqs: state.last_seqs.clone(),
+        });
+        let unstored = self.unstored.keys().copied().filter(|at| Some(*at) != stored);
+        Record::Checkpoint(JournalCheckpoint {
+            producers: producers.collect(),
+            unstored: unstored.collect(),
+        })
+    }
+
+    pub(crate) fn is_unstored(&self, flush: Index) -> bool {
+        self.unstored.contains_key(&flush)
+    }
+
+    /// The first record that is still needed. The last checkpoint always is: without it, and without a later flush, a
+    /// restarted edge would number its batches from one again.
+    pub(crate) fn first_needed(&self, checkpoint_at: Index) -> Index {
+        let open = self.producers.values().filter_map(|producer| producer.open.first_needed());
+        open.chain(self.unstored.values().copied()).fold(checkpoint_at, Index::min)
+    }
+
+    /// All producers other than `current`.
+    pub(crate) fn producers_except(&self, current: Option<ProducerId>) -> Vec<ProducerId> {
+        self.producers.keys().copied().filter(|producer| Some(*producer) != current).collect()
+    }
+
+    /// The last batch number given to a shard.
+    pub(crate) fn last_seq(&self, producer: ProducerId, shard: ShardId) -> Seq {
+        let last_seqs = self.producers.get(&producer).map(|state| &state.last_seqs);
+        last_seqs
+            .and_then(|last_seqs| last_seqs.get(usize::from(shard.0)))
+            .copied()
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn merge(&mut self, at: Index, producer: ProducerId, deltas: &RequestDeltas) {
+        self.producer(producer);
+        let layout =
+            self.layouts.get(&deltas.layout).expect("a layout is added before its first request");
+        let state = self.producers.get_mut(&producer).expect("created above");
+        state.open.merge(at, layout, deltas);
+    }
+
+    pub(crate) fn merge_samples(
+        &mut self,
+        at: Index,
+        producer: ProducerId,
+        samples: RequestSamples,
+    ) {
+        self.producer(producer).open.merge_samples(at, samples);
+    }
+
+    /// A producer's totals since its process started: those of flushed windows, and the open windows.
+    pub(crate) fn totals(&self, producer: ProducerId) -> Option<(&Totals, &WindowDeltas)> {
+        self.producers.get(&producer).map(|state| (&state.totals, state.open.deltas()))
+    }
+
+    pub(crate) fn layouts(&self) -> &BTreeMap<LayoutId, Layout> {
+        &self.layouts
+    }
+
+    /// The number of deltas in open windows, and their size in bytes.
+    pub(crate) fn open(&self) -> (usize, usize) {
+        let open = self.producers.values().map(|state| state.open.deltas());
+        open.fold((0, 0), |(deltas, bytes), of| (deltas + of.len(), bytes + of.bytes()))
+    }
+
+    /// The memory of a producer's open windows and samples.
+    pub(crate) fn open_bytes(&self, producer: ProducerId) -> usize {
+        self.producers.get(&producer).map_or(0, |state| state.open.bytes())
+    }
+
+    pub(crate) fn totals_bytes(&self) -> usize {
+        self.producers.values().map(|state| state.totals.bytes()).sum()
+    }
+
+    /// Sets how long the edge has run. Idle times of groups are measured by it, since the clock may step.
+    pub(crate) fn set_running_time(&mut self, running: Duration) {
+        self.running_ms = whole_ms(running);
+    }
+
+    /// Removes the groups that received nothing for `idle`, and returns how many.
+    pub(crate) fn retire(&mut self, idle: Duration) -> usize {
+        let before = WindowEnd(self.running_ms.saturating_sub(whole_ms(idle)));
+        let mut used = BTreeSet::new();
+        for state in self.producers.values_mut() {
+            used.extend(state.open.deltas().slots());
+            state.totals.forget_before(before, |slot| used.contains(&slot));
+        }
+        let producers = &self.producers;
+        self.groups.retire(|slot| {
+            used.contains(&slot) || producers.values().any(|state| state.totals.has(slot))
+        })
+    }
+
+    fn define(&mut self, define: DefinitionsRecord) {
+        let DefinitionsRecord { producer, layouts, groups } = define;
+        layouts.iter().for_each(|layout| self.add_layout(layout));
+        for GroupDefinition { number, tenant, group } in groups {
+            let mut w = Writer::new();
+            group.encode(&mut w);
+            let encoded = w.into_bytes();
+            let wanted = [(group.id(&tenant), &encoded[..])];
+            let defined = &mut self.defined;
+            self.groups.intern_all(&tenant, wanted.into_iter(), |_, interned| {
+                defined.insert((producer, number), interned.slot);
+            });
+        }
+    }
+
+    fn decode_deltas(&self, request: &RequestRecord) -> Result<RequestDeltas, DecodeError> {
+        let mut r = Reader::new(&request.deltas);
+        let buckets = |layout| self.layouts.get(&layout).map(Layout::buckets);
+        let producer = request.header.producer;
+        let slot = |number| self.defined.get(&(producer, number)).copied();
+        let deltas = RequestDeltas::decode(&mut r, buckets, slot)?;
+        r.finish()?;
+        Ok(deltas)
+    }
+
+    fn replay_flush(&mut self, at: Index, record: FlushRecord) -> FlushedBatches {
+        self.set_last_seqs(record.producer, &record.last_seqs);
+        let FlushRecord { producer, scope, watermark_ms, last_seqs, batches } = &record;
+        let max_batches = |shard| batches.get(&ShardId(shard)).map_or(1, |count| *count as usize);
+        let (open, shards) = (&self.producers[producer].open, last_seqs.len() as u16);
+        let payloads = open.batches(*scope, *watermark_ms, shards, max_batches, &self.groups);
+        self.flush(at, PreparedFlush { record, payloads })
+    }
+
+    /// Applies the flush whose record has the index `at`. No other record may have been applied since it was prepared.
+    pub(crate) fn flush(&mut self, at: Index, prepared: PreparedFlush) -> FlushedBatches {
+        let (PreparedFlush { record: flush, mut payloads }, running_ms) =
+            (prepared, self.running_ms);
+        let state = self.producer(flush.producer);
+        state.last_seqs = last_seqs_after(&flush);
+        state.watermark_ms = Some(flush.watermark_ms);
+        let taken = state.open.take(flush.scope, flush.watermark_ms);
+        state.totals.add(&taken.deltas, WindowEnd(running_ms));
+        let mut batches = Vec::new();
+        for (&shard, &count) in &flush.batches {
+            let last_seq = flush.last_seqs[usize::from(shard.0)];
+            let mut of_shard = payloads.remove(&shard.0).unwrap_or_default();
+            // Damage may have left less data. Empty batches keep the numbers without a gap.
+            of_shard.resize_with(count as usize, || DeltaSet::default().encode());
+            for (number, payload) in (1..=count).zip(of_shard) {
+                let seq = Seq(last_seq.0 + u64::from(number));
+                // The windows are complete once the last batch is there.
+                let watermark_ms = if number == count { flush.watermark_ms } else { i64::MIN };
+                batches.push(batch(flush.producer, shard, seq, watermark_ms, payload));
+            }
+        }
+        if !payloads.is_empty() {
+            let shards = payloads.len();
+            warn!(%at, shards, "after journal damage, a flush has data for shards that had no batch in it; the data is dropped");
+        }
+        if !batches.is_empty() {
+            self.unstored.insert(at, taken.first_needed.unwrap_or(at));
+        }
+        batches
+    }
+
+    /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does not name are in the
+    /// outbox.
+    fn apply_checkpoint(&mut self, checkpoint: JournalCheckpoint) {
+        let named: BTreeSet<_> = checkpoint.producers.iter().map(|of| of.producer).collect();
+        self.producers.retain(|producer, _| named.contains(producer));
+        for ProducerCheckpoint { producer, is_damaged, last_seqs } in checkpoint.producers {
+            self.set_last_seqs(producer, &last_seqs);
+            self.producer(producer).is_damaged |= is_damaged;
+        }
+        self.unstored.retain(|at, _| checkpoint.unstored.contains(at));
+    }
+
+    /// Sets a producer's last batch numbers as a record states them. If they differ from the derived ones, a flush
+    /// was lost.
+    fn set_last_seqs(&mut self, producer: ProducerId, last_seqs: &LastSeqs) {
+        let state = self.producer(producer);
+        let shards = state.last_seqs.len().max(last_seqs.len());
+        if padded(&state.last_seqs, shards) == padded(last_seqs, shards) {
+            return state.restore_in_doubt();
+        }
+        state.last_seqs.clone_from(last_seqs);
+        let dropped = std::mem::take(&mut state.in_doubt);
+        if !dropped.is_empty() {
+            let deltas = dropped.deltas().len() as u64;
+            self.dropped_deltas += deltas;
+            warn!(%producer, deltas, "a flush record was damaged; the windows that were open at that point are dropped");
+        }
+    }
+
+    fn producer(&mut self, producer: ProducerId) -> &mut ProducerState {
+        let is_damaged = self.is_damaged;
+        let new = || ProducerState { is_damaged, ..ProducerState::default() };
+        self.producers.entry(producer).or_insert_with(new)
+    }
+}
+
+impl ProducerState {
+    fn restore_in_doubt(&mut self) {
+        self.open.absorb(std::mem::take(&mut self.in_doubt));
+    }
+}
+
+fn whole_ms(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// A producer that was never flushed has no numbers yet.
+fn padded(last_seqs: &LastSeqs, shards: usize) -> LastSeqs {
+    let mut last_seqs = last_seqs.clone();
+    last_seqs.resize(shards, Seq::default());
+    last_seqs
+}
+
+/// The last batch number given to each shard, including the batches of this flush.
+fn last_seqs_after(flush: &FlushRecord) -> LastSeqs {
+    let mut last_seqs = flush.last_seqs.clone();
+    for (shard, count) in &flush.batches {
+        if let Some(seq) = last_seqs.get_mut(usize::from(shard.0)) {
+            *seq = Seq(seq.0 + u64::from(*count));
+        }
+    }
+    last_seqs
+}
+
+pub(crate) fn batch(
+    producer: ProducerId,
+    shard: ShardId,
+    seq: Seq,
+    watermark_ms: i64,
+    payload: Vec<u8>,
+) -> DeltaBatch {
+    let digest = Digest(xxh3_128(&payload));
+    DeltaBatch { producer, shard, seq, digest, watermark_ms, payload: Bytes::from(payload) }
+}
+
+#[cfg(test)]
+#[path = "journal_state_test.rs"]
+mod tests;

@@ -1,0 +1,8 @@
+//! The edge's journal: its records, the state that follows from them, and its replay and trimming.
+
+pub(crate) mod journal_state;
+pub(crate) mod journal_trimmer;
+pub(crate) mod record;
+pub(crate) mod replay;
+pub(crate) mod segment_definitions;
+pub(crate) mod windows;

@@ -1,0 +1,491 @@
+//! The records of an edge's journal.
+//!
+//! ```text
+//! Boot(N)  Checkpoint  Definitions  Request …  Request  Flush  Request  Checkpoint  Request …   crash
+//! Boot(M)  Checkpoint  Flush(N, all)  Definitions  Request(M) …  Checkpoint  Closed(N) …
+//! ```
+//!
+//! A request refers to groups by number. An earlier record of the same segment defines these numbers. A flush contains
+//! the requests before it, so its position in the journal determines its content.
+//!
+//! Each [`FlushRecord`] and each [`JournalCheckpoint`] states the last batch numbers given out before it. By them a
+//! replay recognizes whether a damaged record was a flush (decision 0009).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tributary_journal::log::Index;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{Group, Layout, RequestSamples, Tenant};
+use tributary_otlp::{ConfigVersion, GroupNumber, RequestDeltas};
+use tributary_proto::{ProducerId, Seq, ShardId};
+
+use crate::dedup::{Fingerprint, Uptime};
+use crate::input::answer::TraceAnswer;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Record {
+    /// A process started, with a producer id of its own.
+    Boot {
+        producer: ProducerId,
+    },
+    Definitions(DefinitionsRecord),
+    Request(RequestRecord),
+    /// Samples of the node's own metrics or of remote write, which are stored as they are.
+    Samples {
+        producer: ProducerId,
+        content: RequestSamples,
+    },
+    Flush(FlushRecord),
+    Checkpoint(JournalCheckpoint),
+    /// The outbox has all that the producer sends, including the message that closes it.
+    Closed {
+        producer: ProducerId,
+    },
+}
+
+/// The groups and layouts that a producer's requests refer to, in this segment of the journal. Each segment has its
+/// own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DefinitionsRecord {
+    pub(crate) producer: ProducerId,
+    pub(crate) layouts: Vec<Layout>,
+    pub(crate) groups: Vec<GroupDefinition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct GroupDefinition {
+    pub(crate) number: GroupNumber,
+    pub(crate) tenant: Tenant,
+    pub(crate) group: Group,
+}
+
+/// What a request counted, and how it was answered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RequestRecord {
+    pub(crate) header: RequestHeader,
+    /// The encoded [`RequestDeltas`]. They refer to groups and a layout that earlier records define.
+    pub(crate) deltas: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RequestHeader {
+    pub(crate) producer: ProducerId,
+    pub(crate) tenant: Tenant,
+    /// Hash of the tenant and the decompressed body, by which a repeated request is recognized.
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) config: ConfigVersion,
+    pub(crate) arrival_ns: u64,
+    /// The edge's running time when the request came. The fingerprint expires by it.
+    pub(crate) uptime: Uptime,
+    pub(crate) answer: TraceAnswer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FlushRecord {
+    pub(crate) producer: ProducerId,
+    pub(crate) scope: FlushScope,
+    pub(crate) watermark_ms: i64,
+    /// The last batch number given to each shard before this flush.
+    pub(crate) last_seqs: LastSeqs,
+    /// The number of batches for each shard that has any in this flush.
+    pub(crate) batches: BTreeMap<ShardId, u32>,
+}
+
+/// The state of the journal at this point, so that earlier records can be trimmed. A producer that is missing here is
+/// closed, and the batches of a flush that is missing here are in the outbox.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JournalCheckpoint {
+    pub(crate) producers: Vec<ProducerCheckpoint>,
+    /// The flushes whose batches are not in the outbox yet, by their index in the journal, in order.
+    pub(crate) unstored: Vec<Index>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ProducerCheckpoint {
+    pub(crate) producer: ProducerId,
+    /// Whether records written in its time are damaged, so that its batches may have gaps.
+    pub(crate) is_damaged: bool,
+    /// The last batch number given to each shard.
+    pub(crate) last_seqs: LastSeqs,
+}
+
+/// Which of a producer's open windows a flush contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FlushScope {
+    /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after it: otherwise a span
+    /// with a time in the future would keep the journal from being trimmed.
+    Ended { ahead_ms: i64 },
+    /// The first of the ended windows, where all of them would make batches that are too large.
+    FirstPart,
+    /// All windows, since the producer's process has ended.
+    All,
+}
+
+/// The last batch number given to each shard, by shard.
+pub(crate) type LastSeqs = Vec<Seq>;
+
+const RECORD_V3: u8 = 3;
+const BOOT: u8 = 1;
+const REQUEST: u8 = 2;
+const CLOSED: u8 = 5;
+const DEFINITIONS: u8 = 6;
+const SAMPLES: u8 = 7;
+const CHECKPOINT: u8 = 8;
+const FLUSH: u8 = 9;
+
+impl Record {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.u8(RECORD_V3);
+        match self {
+            Record::Boot { producer } => {
+                w.u8(BOOT);
+                w.fixed(producer.to_bytes());
+            }
+            Record::Definitions(define) => {
+                w.u8(DEFINITIONS);
+                define.encode(&mut w);
+            }
+            Record::Request(request) => {
+                w.u8(REQUEST);
+                request.header.encode(&mut w);
+                w.raw(&request.deltas);
+            }
+            Record::Samples { producer, content } => {
+                w.u8(SAMPLES);
+                w.fixed(producer.to_bytes());
+                content.encode(&mut w);
+            }
+            Record::Flush(flush) => {
+                w.u8(FLUSH);
+                flush.encode(&mut w);
+            }
+            Record::Checkpoint(checkpoint) => {
+                w.u8(CHECKPOINT);
+                checkpoint.encode(&mut w);
+            }
+            Record::Closed { producer } => {
+                w.u8(CLOSED);
+                w.fixed(producer.to_bytes());
+            }
+        }
+        w.into_bytes()
+    }
+
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        let mut r = Reader::new(bytes);
+        match r.u8()? {
+            RECORD_V3 => {}
+            other => return Err(DecodeError::UnknownVersion(other)),
+        }
+        let record = match r.u8()? {
+            BOOT => Record::Boot { producer: producer(&mut r)? },
+            DEFINITIONS => Record::Definitions(DefinitionsRecord::decode(&mut r)?),
+            REQUEST => {
+                let header = RequestHeader::decode(&mut r)?;
+                let deltas = bytes.slice(bytes.len() - r.left()..);
+                return Ok(Record::Request(RequestRecord { header, deltas }));
+            }
+            SAMPLES => {
+                let producer = producer(&mut r)?;
+                Record::Samples { producer, content: RequestSamples::decode(&mut r)? }
+            }
+            FLUSH => Record::Flush(FlushRecord::decode(&mut r)?),
+            CHECKPOINT => Record::Checkpoint(JournalCheckpoint::decode(&mut r)?),
+            CLOSED => Record::Closed { producer: producer(&mut r)? },
+            _ => return Err(DecodeError::Bad("record kind")),
+        };
+        r.finish()?;
+        Ok(record)
+    }
+}
+
+impl DefinitionsRecord {
+    fn encode(&self, w: &mut Writer) {
+        w.fixed(self.producer.to_bytes());
+        w.varint_u64(self.layouts.len() as u64);
+        self.layouts.iter().for_each(|layout| layout.encode(w));
+        w.varint_u64(self.groups.len() as u64);
+        for GroupDefinition { number, tenant, group } in &self.groups {
+            w.varint_u64(number.0.into());
+            w.str(tenant.as_str());
+            group.encode(w);
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let producer = producer(r)?;
+        let mut layouts = Vec::new();
+        for _ in 0..r.varint()? {
+            layouts.push(Layout::decode(r)?);
+        }
+        let mut groups = Vec::new();
+        for _ in 0..r.varint()? {
+            let number = u32::try_from(r.varint()?).map_err(|_| DecodeError::Bad("group"))?;
+            let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+            groups.push(GroupDefinition {
+                number: GroupNumber(number),
+                tenant,
+                group: Group::decode(r)?,
+            });
+        }
+        Ok(DefinitionsRecord { producer, layouts, groups })
+    }
+}
+
+impl RequestHeader {
+    /// Encodes a request's record.
+    pub(crate) fn record(&self, deltas: &RequestDeltas) -> Bytes {
+        let mut w = Writer::onto(Vec::with_capacity(128 + 8 * deltas.cells.len()));
+        w.u8(RECORD_V3);
+        w.u8(REQUEST);
+        self.encode(&mut w);
+        deltas.encode(&mut w);
+        w.into_bytes().into()
+    }
+
+    fn encode(&self, w: &mut Writer) {
+        w.fixed(self.producer.to_bytes());
+        w.str(self.tenant.as_str());
+        w.fixed(self.fingerprint.0.to_le_bytes());
+        w.varint_u64(self.config.0);
+        w.varint_u64(self.arrival_ns);
+        w.varint_u64(self.uptime.0);
+        let TraceAnswer { accepted, late, future } = self.answer;
+        [accepted, late, future].into_iter().for_each(|spans| w.varint_u64(spans));
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(RequestHeader {
+            producer: producer(r)?,
+            tenant: Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?,
+            fingerprint: Fingerprint(u128::from_le_bytes(r.fixed()?)),
+            config: ConfigVersion(r.varint()?),
+            arrival_ns: r.varint()?,
+            uptime: Uptime(r.varint()?),
+            answer: TraceAnswer { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
+        })
+    }
+}
+
+impl FlushRecord {
+    fn encode(&self, w: &mut Writer) {
+        w.fixed(self.producer.to_bytes());
+        self.scope.encode(w);
+        w.signed(self.watermark_ms);
+        encode_last_seqs(&self.last_seqs, w);
+        w.varint(self.batches.len() as u64);
+        for (shard, count) in &self.batches {
+            w.varint(shard.0);
+            w.varint(*count);
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(FlushRecord {
+            producer: producer(r)?,
+            scope: FlushScope::decode(r)?,
+            watermark_ms: r.signed()?,
+            last_seqs: decode_last_seqs(r)?,
+            batches: batch_counts(r)?,
+        })
+    }
+}
+
+impl JournalCheckpoint {
+    fn encode(&self, w: &mut Writer) {
+        w.varint(self.producers.len() as u64);
+        for ProducerCheckpoint { producer, is_damaged, last_seqs } in &self.producers {
+            w.fixed(producer.to_bytes());
+            w.u8(u8::from(*is_damaged));
+            encode_last_seqs(last_seqs, w);
+        }
+        w.varint(self.unstored.len() as u64);
+        self.unstored.iter().for_each(|at| w.varint(at.0));
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let producers =
+            (0..r.varint()?).map(|_| ProducerCheckpoint::decode(r)).collect::<Result<_, _>>()?;
+        let unstored = (0..r.varint()?).map(|_| r.varint().map(Index)).collect::<Result<_, _>>()?;
+        Ok(JournalCheckpoint { producers, unstored })
+    }
+}
+
+impl ProducerCheckpoint {
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let producer = producer(r)?;
+        let is_damaged = match r.u8()? {
+            0 => false,
+            1 => true,
+            _ => return Err(DecodeError::Bad("whether a producer is damaged")),
+        };
+        Ok(ProducerCheckpoint { producer, is_damaged, last_seqs: decode_last_seqs(r)? })
+    }
+}
+
+const ENDED: u8 = 1;
+const ALL: u8 = 2;
+const FIRST_PART: u8 = 3;
+
+impl FlushScope {
+    fn encode(self, w: &mut Writer) {
+        match self {
+            FlushScope::Ended { ahead_ms } => {
+                w.u8(ENDED);
+                w.signed(ahead_ms);
+            }
+            FlushScope::FirstPart => w.u8(FIRST_PART),
+            FlushScope::All => w.u8(ALL),
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        match r.u8()? {
+            ENDED => Ok(FlushScope::Ended { ahead_ms: r.signed()? }),
+            ALL => Ok(FlushScope::All),
+            FIRST_PART => Ok(FlushScope::FirstPart),
+            _ => Err(DecodeError::Bad("scope of a flush")),
+        }
+    }
+}
+
+fn producer(r: &mut Reader<'_>) -> Result<ProducerId, DecodeError> {
+    let bytes: [u8; ProducerId::BYTES] = r.fixed()?;
+    ProducerId::from_bytes(&bytes).ok_or(DecodeError::Bad("producer"))
+}
+
+fn batch_counts(r: &mut Reader<'_>) -> Result<BTreeMap<ShardId, u32>, DecodeError> {
+    let mut counts = BTreeMap::new();
+    for _ in 0..r.varint()? {
+        let shard = u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?;
+        if counts.keys().next_back() >= Some(&ShardId(shard)) {
+            return Err(DecodeError::Bad("shard: out of order"));
+        }
+        let count = u32::try_from(r.varint()?).ok().filter(|count| *count > 0);
+        counts.insert(ShardId(shard), count.ok_or(DecodeError::Bad("batches of a flush"))?);
+    }
+    Ok(counts)
+}
+
+fn encode_last_seqs(last_seqs: &LastSeqs, w: &mut Writer) {
+    w.varint(last_seqs.len() as u64);
+    last_seqs.iter().for_each(|seq| w.varint(seq.0));
+}
+
+fn decode_last_seqs(r: &mut Reader<'_>) -> Result<LastSeqs, DecodeError> {
+    (0..r.varint()?).map(|_| r.varint().map(Seq)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::{Labels, LayoutId, SpanKind, StatusCode, WindowEnd};
+    use tributary_otlp::GroupIndex;
+    use tributary_proto::{BootId, EdgeId};
+
+    use super::*;
+
+    fn records() -> [Record; 10] {
+        let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
+        let last_seqs = vec![Seq(0), Seq(700)];
+        let batches = BTreeMap::from([(ShardId(0), 1), (ShardId(300), 3)]);
+        let flush = |scope| {
+            let (last_seqs, batches) = (last_seqs.clone(), batches.clone());
+            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, batches }
+        };
+        let checkpoint =
+            |is_damaged| ProducerCheckpoint { producer, is_damaged, last_seqs: last_seqs.clone() };
+        let group = Group {
+            service: "shop".into(),
+            span_name: "pay".into(),
+            kind: SpanKind::Server,
+            status: StatusCode::Error,
+            dimensions: Labels::from_pairs([("zone", "b")]),
+            external: Labels::default(),
+        };
+        let groups =
+            vec![GroupDefinition { number: GroupNumber(300), tenant: Tenant::default(), group }];
+        let layouts = vec![Layout::explicit(10_000, vec![5, 9]).expect("ascends")];
+        let header = RequestHeader {
+            producer,
+            tenant: Tenant::default(),
+            fingerprint: Fingerprint(0x0102),
+            config: ConfigVersion(7),
+            arrival_ns: 1_700_000_000_000_000_000,
+            uptime: Uptime(5000),
+            answer: TraceAnswer { accepted: 1, late: 2, future: 300 },
+        };
+        let mut deltas = RequestDeltas::new(LayoutId(1));
+        let window = deltas.add_window(WindowEnd(10_000));
+        deltas.add_cell(GroupIndex(0), GroupNumber(300), window, 2, 12);
+        let request = Record::decode(&header.record(&deltas)).expect("its own");
+        let mut content = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
+        content.add(&mut vec![("a", "b")], &[(1, 2.0.into())]);
+        let content = content.finish();
+        [
+            Record::Boot { producer },
+            Record::Definitions(DefinitionsRecord { producer, layouts, groups }),
+            request,
+            Record::Samples { producer, content },
+            Record::Flush(flush(FlushScope::Ended { ahead_ms: 30_000 })),
+            Record::Flush(flush(FlushScope::All)),
+            Record::Flush(flush(FlushScope::FirstPart)),
+            Record::Checkpoint(JournalCheckpoint {
+                producers: vec![checkpoint(false), checkpoint(true)],
+                unstored: vec![Index(500)],
+            }),
+            Record::Checkpoint(JournalCheckpoint::default()),
+            Record::Closed { producer },
+        ]
+    }
+
+    #[test]
+    fn records_round_trip() {
+        for record in records() {
+            assert_eq!(Record::decode(&record.encode().into()), Ok(record));
+        }
+    }
+
+    #[test]
+    fn the_encoding_does_not_change() {
+        let hex = |record: &Record| -> String {
+            record.encode().iter().map(|byte| format!("{byte:02x}")).collect()
+        };
+        // The producer's bytes are replaced by a word, to make the expected text readable.
+        let named = format!("{}{}", "03".repeat(16), "04".repeat(8));
+        let written = records().each_ref().map(|record| hex(record).replace(&named, " producer "));
+        assert_eq!(written, PINNED);
+    }
+
+    #[test]
+    fn a_flush_that_names_a_shard_twice_is_rejected() {
+        let flush = records().into_iter().find(|record| matches!(record, Record::Flush(_)));
+        let mut bytes = flush.expect("there are flushes").encode();
+        let shards = bytes.len() - 5;
+        bytes.splice(shards.., [5, 1, 5, 1]);
+        let refused = Record::decode(&bytes.into());
+        assert_eq!(refused, Err(DecodeError::Bad("shard: out of order")));
+    }
+
+    #[test]
+    fn an_unknown_record_is_rejected() {
+        let read = |bytes: &'static [u8]| Record::decode(&Bytes::from_static(bytes));
+        assert_eq!(read(&[1, 1]), Err(DecodeError::UnknownVersion(1)));
+        assert_eq!(read(&[3, 99]), Err(DecodeError::Bad("record kind")));
+    }
+
+    const PINNED: [&str; 10] = [
+        "0301 producer ",
+        "0306 producer 0101904e02050401ac020764656661756c740473686f7003706179020201047a6f6e65016200",
+        "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb17882701\
+         02ac02010000000000000001a09c0101ac02040c",
+        "0307 producer 0764656661756c7401010161016201020000000000000040",
+        "0309 producer 01e0d403010200bc05020001ac0203",
+        "0309 producer 02010200bc05020001ac0203",
+        "0309 producer 03010200bc05020001ac0203",
+        "030802 producer 000200bc05 producer 010200bc0501f403",
+        "03080000",
+        "0305 producer ",
+    ];
+}

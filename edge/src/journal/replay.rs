@@ -1,0 +1,53 @@
+//! Replays the journal at the start of an edge, and continues after damaged records.
+
+use std::collections::BTreeMap;
+
+use tracing::warn;
+use tributary_journal::log::{Index, Recovered, SegmentLog};
+
+use crate::dedup::{AnsweredRequest, Dedup};
+use crate::error::EdgeError;
+use crate::journal::journal_state::{FlushedBatches, JournalState};
+use crate::journal::record::{Record, RequestHeader};
+
+/// What a replay found besides the journal's state.
+#[derive(Debug, Default)]
+pub(crate) struct Replayed {
+    /// The flushes whose batches are not in the outbox yet, with these batches.
+    pub(crate) unstored: BTreeMap<Index, FlushedBatches>,
+    /// Number of requests that are lost because the definitions of their groups are damaged.
+    pub(crate) unreadable: u64,
+}
+
+pub(crate) async fn replay(
+    log: &SegmentLog,
+    recovered: &Recovered,
+    journal_state: &mut JournalState,
+    dedup: &Dedup,
+) -> Result<Replayed, EdgeError> {
+    let mut replayed = Replayed::default();
+    let mut damaged = recovered.damaged.iter().filter(|damage| damage.from < damage.to).peekable();
+    let mut reader = log.read_from(log.first_index());
+    while let Some((at, bytes)) = reader.next().await? {
+        while damaged.next_if(|damage| damage.to <= at).is_some() {
+            journal_state.skip_damage();
+        }
+        let record = Record::decode(&bytes).map_err(|error| EdgeError::Record { at, error })?;
+        if let Record::Request(request) = &record {
+            let RequestHeader { fingerprint, uptime, answer, .. } = request.header;
+            dedup.remember(&[AnsweredRequest { fingerprint, uptime, answer }]);
+        }
+        match journal_state.apply(at, record) {
+            Ok(flushed) => replayed.unstored.extend(flushed.map(|flushed| (at, flushed))),
+            Err(error) if journal_state.is_damaged() => {
+                warn!(%at, %error, "a request is lost, since the definitions of its groups are damaged");
+                replayed.unreadable += 1;
+            }
+            Err(error) => return Err(EdgeError::Record { at, error }),
+        }
+        replayed.unstored.retain(|flush, _| journal_state.is_unstored(*flush));
+    }
+    damaged.for_each(|_| journal_state.skip_damage());
+    journal_state.end_replay();
+    Ok(replayed)
+}

@@ -1,0 +1,191 @@
+//! Writes the batches of one shard in the canonical encoding of a [`DeltaSet`](crate::DeltaSet), and cuts them by their size.
+//!
+//! A batch can end between any two windows of a group, and between any two samples of a series. The next one then repeats the
+//! tenant, the layout and the labels. The cuts depend only on the content, so a replay of the journal finds the same ones.
+
+use std::collections::BTreeMap;
+
+use crate::batches::section::DELTA_SET_V2;
+use crate::codec::Writer;
+use crate::{
+    Delta, Layout, Point, RequestSamples, SampleRow, Tenant, WindowEnd, day_of, keep_first_values,
+};
+
+/// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes labels once for each day on which they
+/// have data, so they count once for each day here too.
+pub const BATCH_TARGET_BYTES: usize = 512 << 10;
+
+pub struct BatchWriter<'a> {
+    batches: Vec<Vec<u8>>,
+    /// The last of this many batches takes all that is left.
+    max_batches: usize,
+    /// The size of the open batch, as [`BATCH_TARGET_BYTES`] counts it.
+    bytes: usize,
+    tenant: Option<&'a Tenant>,
+    layout: Option<&'a Layout>,
+    /// The encoded group or labels to which `items` belong.
+    definition: Vec<u8>,
+    /// The day of the last item, if the open batch has any of this definition.
+    day: Option<i64>,
+    // The encoding has the length of a list before its content, so each level is collected until it ends.
+    tenants: List,
+    layouts: List,
+    groups: List,
+    series: List,
+    items: List,
+}
+
+#[derive(Default)]
+struct List {
+    len: u64,
+    content: Writer,
+}
+
+impl<'a> BatchWriter<'a> {
+    pub fn new(max_batches: usize) -> Self {
+        let [tenants, layouts, groups, series, items] = Default::default();
+        BatchWriter {
+            batches: Vec::new(),
+            max_batches,
+            bytes: 0,
+            tenant: None,
+            layout: None,
+            definition: Vec::new(),
+            day: None,
+            tenants,
+            layouts,
+            groups,
+            series,
+            items,
+        }
+    }
+
+    pub fn begin_tenant(&mut self, tenant: &'a Tenant) {
+        self.end_tenant();
+        self.tenant = Some(tenant);
+    }
+
+    /// Groups of this layout follow, or series if there is none.
+    pub fn begin_layout(&mut self, layout: Option<&'a Layout>) {
+        self.end_layout();
+        self.layout = layout;
+    }
+
+    /// The windows of this encoded group follow, or the samples of these encoded labels.
+    pub fn begin_definition(&mut self, definition: &[u8]) {
+        self.end_definition();
+        self.definition.clear();
+        self.definition.extend_from_slice(definition);
+    }
+
+    pub fn add_window(&mut self, end: WindowEnd, delta: &Delta) {
+        self.add_item(end.0, |w| delta.encode(w));
+        // A shard counts 8 bytes for each bucket of a group's windows, also for empty ones. This keeps that below half of its limit.
+        self.bytes += delta.buckets.len().div_ceil(8);
+    }
+
+    /// Writes the samples of the current tenant. The rows must be sorted by series, and within a series by arrival.
+    pub fn add_series(&mut self, samples: &[SampleRow<'_>]) {
+        self.begin_layout(None);
+        let mut points = Vec::new();
+        for rows in samples.chunk_by(|a, b| a.id == b.id) {
+            self.begin_definition(rows[0].labels);
+            points.extend(rows.iter().flat_map(|row| row.points));
+            keep_first_values(&mut points);
+            points.drain(..).for_each(|point| self.add_sample(point));
+        }
+    }
+
+    fn add_sample(&mut self, (time_ms, value): Point) {
+        self.add_item(time_ms, |w| w.fixed(value.0.to_le_bytes()));
+    }
+
+    pub fn finish(mut self) -> Vec<Vec<u8>> {
+        self.end_batch();
+        self.batches
+    }
+
+    fn add_item(&mut self, time_ms: i64, write: impl FnOnce(&mut Writer)) {
+        if self.bytes >= BATCH_TARGET_BYTES && self.batches.len() + 1 < self.max_batches {
+            self.end_batch();
+        }
+        let (before, day) = (self.items.content.len(), Some(day_of(time_ms)));
+        let w = self.items.push();
+        w.signed(time_ms);
+        write(w);
+        self.bytes += w.len() - before;
+        if std::mem::replace(&mut self.day, day) != day {
+            self.bytes += self.definition.len();
+        }
+    }
+
+    fn end_definition(&mut self) {
+        if self.day.take().is_some() {
+            let w = if self.layout.is_some() { self.groups.push() } else { self.series.push() };
+            w.raw(&self.definition);
+            self.items.move_to(w);
+        }
+    }
+
+    fn end_layout(&mut self) {
+        self.end_definition();
+        if let Some(layout) = self.layout.filter(|_| self.groups.len > 0) {
+            let w = self.layouts.push();
+            let before = w.len();
+            layout.encode(w);
+            self.bytes += w.len() - before;
+            self.groups.move_to(w);
+        }
+    }
+
+    fn end_tenant(&mut self) {
+        self.end_layout();
+        if let Some(tenant) = self.tenant.filter(|_| self.layouts.len + self.series.len > 0) {
+            let w = self.tenants.push();
+            w.str(tenant.as_str());
+            self.layouts.move_to(w);
+            self.series.move_to(w);
+        }
+    }
+
+    fn end_batch(&mut self) {
+        self.end_tenant();
+        let mut w = Writer::new();
+        w.u8(DELTA_SET_V2);
+        self.tenants.move_to(&mut w);
+        self.batches.push(w.into_bytes());
+        self.bytes = 0;
+    }
+}
+
+impl List {
+    /// Adds an element, which the caller writes.
+    fn push(&mut self) -> &mut Writer {
+        self.len += 1;
+        &mut self.content
+    }
+
+    /// Writes the list with its length, and empties it.
+    fn move_to(&mut self, w: &mut Writer) {
+        let mut content = std::mem::take(&mut self.content).into_bytes();
+        w.varint_u64(std::mem::take(&mut self.len));
+        w.raw(&content);
+        content.clear();
+        self.content = Writer::onto(content);
+    }
+}
+
+impl RequestSamples {
+    /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without samples are absent.
+    pub fn batches(&self, shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
+        let mut rows = Vec::from_iter(self.rows());
+        rows.sort_by_key(|row| (row.id.shard(shards), row.id));
+        let write = |rows: &[SampleRow<'_>]| {
+            let mut writer = BatchWriter::new(usize::MAX);
+            writer.begin_tenant(self.tenant());
+            writer.add_series(rows);
+            (rows[0].id.shard(shards), writer.finish())
+        };
+        rows.chunk_by(|a, b| a.id.shard(shards) == b.id.shard(shards)).map(write).collect()
+    }
+}

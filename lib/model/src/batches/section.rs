@@ -1,0 +1,183 @@
+//! Reads an encoded [`DeltaSet`](crate::DeltaSet) section by section, in place, and checks all of it.
+//!
+//! A shard may receive a million groups in each window. It needs only their ids and the bytes of their
+//! deltas, so building maps would be a waste.
+
+use crate::batches::request_samples::read_series;
+use crate::codec::{DecodeError, Reader};
+use crate::id_hasher::IdHasher;
+use crate::sample::{Point, SeriesId};
+use crate::spans::delta::{Delta, DeltaSink};
+use crate::spans::group::{Group, GroupId};
+use crate::spans::layout::{Layout, LayoutId};
+use crate::spans::window::WindowEnd;
+use crate::tenant::Tenant;
+
+/// The first byte of an encoded set: the version of its format.
+pub(crate) const DELTA_SET_V2: u8 = 2;
+
+/// A section of the canonical encoding. Each section belongs to the tenant and the layout that were read
+/// last.
+#[derive(Debug)]
+pub enum Section<'a> {
+    Tenant(Tenant),
+    Layout(LayoutId, Layout),
+    Group {
+        id: GroupId,
+        definition: &'a [u8],
+        deltas: Deltas<'a>,
+    },
+    /// `labels` are encoded, and the times of the points ascend.
+    Series {
+        id: SeriesId,
+        labels: &'a [u8],
+        points: &'a [Point],
+    },
+}
+
+/// The encoded deltas of one group and layout, each after its window's end.
+#[derive(Clone, Copy, Debug)]
+pub struct Deltas<'a>(&'a [u8]);
+
+impl<'a> Deltas<'a> {
+    /// `bytes` are those of one or several [`Deltas`], concatenated.
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Deltas(bytes)
+    }
+
+    pub fn bytes(self) -> &'a [u8] {
+        self.0
+    }
+
+    /// Passes the end of each window to `take`.
+    pub fn ends(self, mut take: impl FnMut(WindowEnd)) -> Result<(), DecodeError> {
+        let mut r = Reader::new(self.0);
+        while !r.is_empty() {
+            take(WindowEnd(r.signed()?));
+            Delta::skip(&mut r)?;
+        }
+        Ok(())
+    }
+
+    /// Passes the deltas to `sink` part by part, in the order of the bytes. This is faster than `each`, since most buckets
+    /// are empty. `counts_only` leaves out sums and buckets.
+    pub fn read(self, counts_only: bool, sink: &mut impl DeltaSink) -> Result<(), DecodeError> {
+        let mut r = Reader::new(self.0);
+        while !r.is_empty() {
+            let end = WindowEnd(r.signed()?);
+            Delta::read_parts(&mut r, end, counts_only, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Passes each window's end and delta to `take`, in the order of the bytes.
+    pub fn each(
+        self,
+        layout: &Layout,
+        mut take: impl FnMut(WindowEnd, &Delta),
+    ) -> Result<(), DecodeError> {
+        let (mut r, mut delta) = (Reader::new(self.0), Delta::empty(layout));
+        while !r.is_empty() {
+            let end = WindowEnd(r.signed()?);
+            delta.read(&mut r)?;
+            take(end, &delta);
+        }
+        Ok(())
+    }
+}
+
+/// Reads all of `bytes` and passes each section to `take`. After an error, the sections that `take` received
+/// must be discarded.
+pub fn sections(
+    bytes: &[u8],
+    mut take: impl FnMut(Section<'_>) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    let mut r = Reader::new(bytes);
+    match r.u8()? {
+        DELTA_SET_V2 => {}
+        other => return Err(DecodeError::UnknownVersion(other)),
+    }
+    let mut tenants = Ascending::default();
+    for _ in 0..r.varint()? {
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        tenants.next(tenant.clone())?;
+        take(Section::Tenant(tenant.clone()))?;
+        let (mut layouts, mut ids) = (Ascending::default(), GroupId::hasher(&tenant));
+        for _ in 0..r.varint()? {
+            let layout = Layout::decode(&mut r)?;
+            let id = layout.id();
+            layouts.next(id)?;
+            take(Section::Layout(id, layout.clone()))?;
+            groups(&mut r, bytes, &layout, &mut ids, &mut take)?;
+        }
+        series(&mut r, &tenant, &mut take)?;
+    }
+    r.finish()
+}
+
+fn groups<'a>(
+    r: &mut Reader<'a>,
+    bytes: &'a [u8],
+    layout: &Layout,
+    ids: &mut IdHasher,
+    take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    let width = i64::from(layout.window_ms());
+    let (mut groups, mut delta) = (Ascending::default(), Delta::empty(layout));
+    let at = |r: &Reader<'_>| bytes.len() - r.left();
+    for _ in 0..r.varint()? {
+        let begin = at(r);
+        Group::skip(r)?;
+        let definition = &bytes[begin..at(r)];
+        let id = GroupId(ids.hash(definition));
+        groups.next(id)?;
+        let count = r.varint()?;
+        let (begin, mut ends) = (at(r), Ascending::default());
+        for _ in 0..count {
+            let end = r.signed()?;
+            if end % width != 0 {
+                return Err(DecodeError::Bad("window: its layout does not have it"));
+            }
+            ends.next(end)?;
+            delta.read(r)?;
+        }
+        take(Section::Group { id, definition, deltas: Deltas(&bytes[begin..at(r)]) })?;
+    }
+    Ok(())
+}
+
+fn series(
+    r: &mut Reader<'_>,
+    tenant: &Tenant,
+    take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    let (mut series, mut ids, mut points) =
+        (Ascending::default(), SeriesId::hasher(tenant), Vec::new());
+    for _ in 0..r.varint()? {
+        let labels = read_series(r, &mut points)?;
+        let (id, mut times) = (SeriesId(ids.hash(labels)), Ascending::default());
+        series.next(id)?;
+        points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
+        take(Section::Series { id, labels, points: &points })?;
+    }
+    Ok(())
+}
+
+/// Checks that keys are strictly ascending, as the canonical encoding requires.
+struct Ascending<K>(Option<K>);
+
+impl<K> Default for Ascending<K> {
+    fn default() -> Self {
+        Ascending(None)
+    }
+}
+
+impl<K: Ord> Ascending<K> {
+    fn next(&mut self, key: K) -> Result<(), DecodeError> {
+        if self.0.as_ref().is_some_and(|last| *last >= key) {
+            return Err(DecodeError::Bad("order of entries"));
+        }
+        self.0 = Some(key);
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! Exemplars: the slowest span of each group and minute, which leads from a latency in a graph to a trace.
+//!
+//! Merging keeps the slower of two spans, so the result does not depend on order or repetition: edges and
+//! shards can merge exemplars at any time and send them again. Exemplars add nothing to the counters.
+
+use std::collections::BTreeMap;
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::spans::group::GroupId;
+use crate::tenant::Tenant;
+
+/// The ids by which a tracing backend finds a span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SpanIds {
+    pub trace: [u8; 16],
+    pub span: [u8; 8],
+}
+
+/// A span, with what is needed to find it. The greater of two exemplars is the one to keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Exemplar {
+    pub duration_ns: u64,
+    /// The end time of the span.
+    pub end_ms: i64,
+    pub ids: SpanIds,
+}
+
+/// The exemplars of one group: one for each minute, by the minute's end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exemplars(BTreeMap<i64, Exemplar>);
+
+pub type ExemplarsByGroup = BTreeMap<Tenant, BTreeMap<GroupId, Exemplars>>;
+
+const MINUTE_MS: i64 = 60_000;
+
+impl SpanIds {
+    /// `None` if an id consists of zeros, which OpenTelemetry defines as invalid.
+    pub fn new(trace: [u8; 16], span: [u8; 8]) -> Option<Self> {
+        (trace != [0; 16] && span != [0; 8]).then_some(SpanIds { trace, span })
+    }
+}
+
+impl Exemplar {
+    /// The end of the minute in which the span ended.
+    pub fn minute_ms(&self) -> i64 {
+        let minute = self.end_ms.div_euclid(MINUTE_MS).saturating_add(1);
+        minute.saturating_mul(MINUTE_MS)
+    }
+}
+
+impl Exemplars {
+    pub fn add(&mut self, exemplar: Exemplar) {
+        let slowest = self.0.entry(exemplar.minute_ms()).or_insert(exemplar);
+        *slowest = exemplar.max(*slowest);
+    }
+
+    pub fn merge(&mut self, other: &Exemplars) {
+        other.0.values().for_each(|exemplar| self.add(*exemplar));
+    }
+
+    /// Removes the minutes for whose end `keep` returns false.
+    pub fn retain(&mut self, mut keep: impl FnMut(i64) -> bool) {
+        self.0.retain(|minute_ms, _| keep(*minute_ms));
+    }
+
+    /// All exemplars in ascending order, each with the end of its minute.
+    pub fn iter(&self) -> impl Iterator<Item = (i64, &Exemplar)> {
+        self.0.iter().map(|(minute_ms, exemplar)| (*minute_ms, exemplar))
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn encode(&self, w: &mut Writer) {
+        w.varint_u64(self.0.len() as u64);
+        let mut before_ms = 0i64;
+        for exemplar in self.0.values() {
+            w.signed(exemplar.end_ms.wrapping_sub(before_ms));
+            before_ms = exemplar.end_ms;
+            w.varint_u64(exemplar.duration_ns);
+            w.fixed(exemplar.ids.trace);
+            w.fixed(exemplar.ids.span);
+        }
+    }
+
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (mut exemplars, mut end_ms) = (Exemplars::default(), 0i64);
+        for _ in 0..r.varint()? {
+            end_ms = end_ms.wrapping_add(r.signed()?);
+            let duration_ns = r.varint()?;
+            let ids = SpanIds { trace: r.fixed()?, span: r.fixed()? };
+            let exemplar = Exemplar { duration_ns, end_ms, ids };
+            let last = exemplars.0.last_key_value();
+            if last.is_some_and(|(minute_ms, _)| *minute_ms >= exemplar.minute_ms()) {
+                return Err(DecodeError::Bad("exemplars: order"));
+            }
+            exemplars.0.insert(exemplar.minute_ms(), exemplar);
+        }
+        Ok(exemplars)
+    }
+}
+
+const EXEMPLARS_V1: u8 = 1;
+
+/// Encodes exemplars as the payload that an edge sends to a shard.
+pub fn encode_exemplars(by_group: &ExemplarsByGroup) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.u8(EXEMPLARS_V1);
+    w.varint_u64(by_group.len() as u64);
+    for (tenant, groups) in by_group {
+        w.str(tenant.as_str());
+        w.varint_u64(groups.len() as u64);
+        for (id, exemplars) in groups {
+            w.fixed(id.0.to_le_bytes());
+            exemplars.encode(&mut w);
+        }
+    }
+    w.into_bytes()
+}
+
+pub fn decode_exemplars(bytes: &[u8]) -> Result<ExemplarsByGroup, DecodeError> {
+    let mut r = Reader::new(bytes);
+    match r.u8()? {
+        EXEMPLARS_V1 => {}
+        other => return Err(DecodeError::UnknownVersion(other)),
+    }
+    let mut by_group = ExemplarsByGroup::new();
+    for _ in 0..r.varint()? {
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        let groups = by_group.entry(tenant).or_default();
+        for _ in 0..r.varint()? {
+            let id = GroupId(u128::from_le_bytes(r.fixed()?));
+            groups.insert(id, Exemplars::decode(&mut r)?);
+        }
+    }
+    r.finish()?;
+    Ok(by_group)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn exemplar() -> impl Strategy<Value = Exemplar> {
+        let ids = (any::<[u8; 16]>(), any::<[u8; 8]>());
+        let times = prop_oneof![-3..3i64, Just(i64::MIN), Just(i64::MAX / 30_000)];
+        (0..4u64, times, ids).prop_map(|(duration_ns, half_minutes, (trace, span))| Exemplar {
+            duration_ns,
+            end_ms: half_minutes.saturating_mul(30_000),
+            ids: SpanIds { trace, span },
+        })
+    }
+
+    fn of(all: &[Exemplar]) -> Exemplars {
+        let mut exemplars = Exemplars::default();
+        all.iter().for_each(|exemplar| exemplars.add(*exemplar));
+        exemplars
+    }
+
+    proptest! {
+        #[test]
+        fn merging_in_any_order_and_repeatedly_gives_the_same(all in vec(exemplar(), 0..20), cut in 0..20usize) {
+            let expected = of(&all);
+            let (first, second) = all.split_at(cut.min(all.len()));
+            let mut merged = of(second);
+            merged.merge(&of(first));
+            merged.merge(&expected);
+            prop_assert_eq!(&merged, &expected);
+            for (minute_ms, slowest) in expected.iter() {
+                let same = all.iter().filter(|exemplar| exemplar.minute_ms() == minute_ms);
+                prop_assert_eq!(same.map(|exemplar| exemplar.duration_ns).max(), Some(slowest.duration_ns));
+            }
+        }
+
+        #[test]
+        fn encoding_round_trips(all in vec(vec(exemplar(), 0..5), 0..4)) {
+            let groups: BTreeMap<_, _> = (0..).map(GroupId).zip(all.iter().map(|all| of(all))).collect();
+            let by_group = ExemplarsByGroup::from([(Tenant::default(), groups)]);
+            prop_assert_eq!(decode_exemplars(&encode_exemplars(&by_group)), Ok(by_group));
+        }
+
+        #[test]
+        fn arbitrary_bytes_never_panic(bytes in vec(any::<u8>(), 0..80)) {
+            let _ = decode_exemplars(&bytes);
+        }
+    }
+
+    #[test]
+    fn time_on_a_minute_boundary_belongs_to_the_next_minute() {
+        let minute_ms = |end_ms| {
+            let ids = SpanIds { trace: [1; 16], span: [1; 8] };
+            Exemplar { duration_ns: 1, end_ms, ids }.minute_ms()
+        };
+        assert_eq!([0, 59_999, 60_000, -1].map(minute_ms), [60_000, 60_000, 120_000, 0]);
+    }
+}

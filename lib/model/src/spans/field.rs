@@ -1,0 +1,84 @@
+//! The fields that identify a group, under fixed names that do not depend on the [`Naming`](crate::Naming).
+//! Groups are indexed by these names.
+
+use std::borrow::Cow;
+
+use crate::spans::group::Group;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Field<'a> {
+    Service,
+    SpanName,
+    Kind,
+    Status,
+    /// A dimension, with its attribute's name.
+    Dimension(&'a str),
+    /// An external label of the edge, with its name.
+    External(&'a str),
+}
+
+const DIMENSION: &str = "dimension/";
+const EXTERNAL: &str = "external/";
+
+impl<'a> Field<'a> {
+    pub fn name(self) -> Cow<'static, str> {
+        match self {
+            Field::Service => "service".into(),
+            Field::SpanName => "span name".into(),
+            Field::Kind => "kind".into(),
+            Field::Status => "status".into(),
+            Field::Dimension(name) => format!("{DIMENSION}{name}").into(),
+            Field::External(name) => format!("{EXTERNAL}{name}").into(),
+        }
+    }
+
+    pub fn of_name(name: &'a str) -> Option<Self> {
+        Some(match name {
+            "service" => Field::Service,
+            "span name" => Field::SpanName,
+            "kind" => Field::Kind,
+            "status" => Field::Status,
+            _ => match name.strip_prefix(DIMENSION) {
+                Some(name) => Field::Dimension(name),
+                None => Field::External(name.strip_prefix(EXTERNAL)?),
+            },
+        })
+    }
+}
+
+impl Group {
+    /// All fields of the group with their values.
+    pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
+        let own = [
+            (Field::Service, self.service.as_str()),
+            (Field::SpanName, &self.span_name),
+            (Field::Kind, self.kind.name()),
+            (Field::Status, self.status.name()),
+        ];
+        let dimensions =
+            self.dimensions.iter().map(|(name, value)| (Field::Dimension(name), value));
+        let external = self.external.iter().map(|(name, value)| (Field::External(name), value));
+        own.into_iter().chain(dimensions).chain(external)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_round_trip() {
+        let fields = [
+            Field::Service,
+            Field::SpanName,
+            Field::Kind,
+            Field::Status,
+            Field::Dimension("service"),
+            Field::External("dimension/region"),
+        ];
+        for field in fields {
+            assert_eq!(Field::of_name(&field.name()), Some(field));
+        }
+        assert_eq!(Field::of_name("le"), None);
+    }
+}

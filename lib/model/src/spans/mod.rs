@@ -1,0 +1,10 @@
+//! Span metrics: groups, windows, deltas and exemplars, and the names under which they are read.
+
+pub(crate) mod delta;
+pub(crate) mod exemplar;
+pub(crate) mod field;
+pub(crate) mod group;
+pub(crate) mod layout;
+pub(crate) mod naming;
+pub(crate) mod span_processing;
+pub(crate) mod window;

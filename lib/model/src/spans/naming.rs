@@ -1,0 +1,311 @@
+//! The metric names and labels of a group's series. The defaults are the names that the getting-started
+//! queries use.
+//!
+//! If a span's label has the name of an external label, the external label keeps it and the span's becomes
+//! `exported_<name>`.
+
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::labels::{Labels, METRIC_NAME};
+use crate::metadata::Metadata;
+use crate::spans::field::Field;
+use crate::spans::group::Group;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Naming {
+    pub calls: String,
+    /// The histogram's name, without `_bucket`, `_sum` or `_count`.
+    pub latency: String,
+    /// The unit of `le` and `_sum`, in nanoseconds.
+    pub unit_ns: u64,
+    pub service: String,
+    pub span_name: String,
+    pub kind: String,
+    pub status: String,
+}
+
+impl Default for Naming {
+    fn default() -> Self {
+        Naming {
+            calls: "llm_traces_span_metrics_calls_total".into(),
+            latency: "llm_traces_span_metrics_latency".into(),
+            unit_ns: 1_000_000,
+            service: "service_name".into(),
+            span_name: "span_name".into(),
+            kind: "span_kind".into(),
+            status: "status_code".into(),
+        }
+    }
+}
+
+impl Naming {
+    pub fn encode(&self, w: &mut Writer) {
+        let Naming { calls, latency, unit_ns, service, span_name, kind, status } = self;
+        [calls, latency, service, span_name, kind, status].into_iter().for_each(|name| w.str(name));
+        w.varint(*unit_ns);
+    }
+
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut name = || Ok::<_, DecodeError>(r.str()?.to_owned());
+        let naming = Naming {
+            calls: name()?,
+            latency: name()?,
+            service: name()?,
+            span_name: name()?,
+            kind: name()?,
+            status: name()?,
+            unit_ns: r.varint()?,
+        };
+        if naming.unit_ns == 0 {
+            return Err(DecodeError::Bad("unit"));
+        }
+        Ok(naming)
+    }
+
+    /// The labels that all series of a group share, without the metric name.
+    pub fn labels(&self, group: &Group) -> Labels {
+        self.arrange(group.fields())
+    }
+
+    /// The group's labels, each with the index in [`Group::fields`] of the field that it holds. They are the same for all
+    /// groups that have values for the same fields.
+    pub fn label_fields(&self, group: &Group) -> Vec<(String, usize)> {
+        let indexes: Vec<_> = (0..group.fields().count()).map(|index| index.to_string()).collect();
+        let fields = group.fields().zip(&indexes);
+        // The index of a field takes the place of its value.
+        let fields = fields.map(|((field, value), index)| {
+            (field, if value.is_empty() { "" } else { index.as_str() })
+        });
+        let labels = self.arrange(fields);
+        let parsed = |index: &str| index.parse().expect("it was made above");
+        labels.iter().map(|(label, index)| (label.to_owned(), parsed(index))).collect()
+    }
+
+    fn arrange<'a>(&self, fields: impl Iterator<Item = (Field<'a>, &'a str)>) -> Labels {
+        let mut labels = Labels::default();
+        for (field, value) in fields {
+            let name = self.label(field);
+            match field {
+                Field::Service | Field::SpanName | Field::Kind | Field::Status => {
+                    labels.set(name, value);
+                }
+                Field::Dimension(_) => add(&mut labels, name, value),
+                Field::External(_) => {
+                    if let Some(of_span) = labels.remove(&name) {
+                        add(&mut labels, format!("{EXPORTED_PREFIX}{name}"), &of_span);
+                    }
+                    labels.set(name, value);
+                }
+            }
+        }
+        labels
+    }
+
+    /// The type and help text of the two metrics.
+    pub fn metadata(&self) -> [Metadata; 2] {
+        let of = |metric: &String, kind: &str, help: String| {
+            let (metric, kind) = (metric.clone(), kind.into());
+            Metadata { metric, kind, help, unit: String::new() }
+        };
+        let unit = match self.unit_ns {
+            1_000_000_000 => "seconds".into(),
+            1_000_000 => "milliseconds".into(),
+            ns => format!("units of {ns} ns"),
+        };
+        [
+            of(&self.calls, "counter", "Number of calls, counted by their spans.".into()),
+            of(&self.latency, "histogram", format!("Duration of calls in {unit}.")),
+        ]
+    }
+
+    /// Whether the label may have been renamed because of a conflict. Which field it then holds depends on
+    /// the group's other labels.
+    pub fn is_exported_label(label: &str) -> bool {
+        label.starts_with(EXPORTED_PREFIX)
+    }
+
+    /// The name of a field's label, if no other label conflicts with it.
+    pub fn label(&self, field: Field<'_>) -> String {
+        match field {
+            Field::Service => self.service.clone(),
+            Field::SpanName => self.span_name.clone(),
+            Field::Kind => self.kind.clone(),
+            Field::Status => self.status.clone(),
+            Field::Dimension(name) | Field::External(name) => label_name(name),
+        }
+    }
+
+    /// Whether the label may hold the field's value, under the field's own name or renamed because of a
+    /// conflict. If exactly one field of a group may be held by a label that [was not
+    /// renamed](Naming::is_exported_label), it is that field.
+    pub fn carries(&self, label: &str, field: Field<'_>) -> bool {
+        let prefix = label.strip_suffix(&self.label(field));
+        prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
+    }
+
+    pub fn calls_labels(&self, base: &Labels) -> Labels {
+        named(base, &self.calls)
+    }
+
+    pub fn sum_labels(&self, base: &Labels) -> Labels {
+        named(base, &format!("{}_sum", self.latency))
+    }
+
+    pub fn count_labels(&self, base: &Labels) -> Labels {
+        named(base, &format!("{}_count", self.latency))
+    }
+
+    /// `bound_ns` is `None` for the bucket without an upper bound.
+    pub fn bucket_labels(&self, base: &Labels, bound_ns: Option<u64>) -> Labels {
+        let mut labels = named(base, &format!("{}_bucket", self.latency));
+        labels.set("le", self.le(bound_ns));
+        labels
+    }
+
+    pub fn le(&self, bound_ns: Option<u64>) -> String {
+        match bound_ns {
+            Some(ns) => (ns as f64 / self.unit_ns as f64).to_string(),
+            None => "+Inf".into(),
+        }
+    }
+
+    /// Converts a sum of microseconds to the unit of `_sum`.
+    pub fn sum(&self, sum_us: u128) -> f64 {
+        sum_us as f64 / (self.unit_ns as f64 / 1000.0)
+    }
+}
+
+fn named(base: &Labels, metric: &str) -> Labels {
+    let mut labels = base.clone();
+    labels.set(METRIC_NAME, metric);
+    labels
+}
+
+/// The prefix of a label that was renamed because of a conflict.
+const EXPORTED_PREFIX: &str = "exported_";
+
+/// Adds a label. If its name is taken, it is renamed with the prefix [`EXPORTED_PREFIX`].
+fn add(labels: &mut Labels, mut name: String, value: &str) {
+    while labels.get(&name).is_some() {
+        name = format!("{EXPORTED_PREFIX}{name}");
+    }
+    labels.set(name, value);
+}
+
+/// Turns an attribute's name into a Prometheus label name: dots and other special characters become
+/// underscores.
+fn label_name(attribute: &str) -> String {
+    let mut name: String = attribute
+        .chars()
+        .map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '_' })
+        .collect();
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
+        name.insert(0, '_');
+    }
+    // Names with two leading underscores are reserved, and `le` is the buckets' bound.
+    if name.starts_with("__") || name == "le" {
+        name.insert_str(0, EXPORTED_PREFIX);
+    }
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::btree_map;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::spans::group::{SpanKind, StatusCode};
+
+    fn group() -> Group {
+        Group {
+            service: "cart".into(),
+            span_name: "GET /".into(),
+            kind: SpanKind::Client,
+            status: StatusCode::Unset,
+            dimensions: Labels::default(),
+            external: Labels::default(),
+        }
+    }
+
+    #[test]
+    fn default_names() {
+        let naming = Naming::default();
+        let base = naming.labels(&group());
+        assert_eq!(
+            naming.bucket_labels(&base, Some(1_400_000_000)).to_string(),
+            r#"{__name__="llm_traces_span_metrics_latency_bucket",le="1400",service_name="cart",span_kind="SPAN_KIND_CLIENT",span_name="GET /",status_code="STATUS_CODE_UNSET"}"#
+        );
+        assert_eq!(naming.le(Some(500_000)), "0.5");
+        assert_eq!(naming.le(None), "+Inf");
+        assert_eq!(naming.sum(1500), 1.5);
+    }
+
+    #[test]
+    fn external_label_wins_and_the_spans_own_is_exported() {
+        let mut group = group();
+        group.dimensions = Labels::from_pairs([("region", "span's"), ("http.route", "/")]);
+        group.external = Labels::from_pairs([("region", "eu"), ("service_name", "edge")]);
+        let labels = Naming::default().labels(&group);
+        assert_eq!(labels.get("region"), Some("eu"));
+        assert_eq!(labels.get("exported_region"), Some("span's"));
+        assert_eq!(labels.get("service_name"), Some("edge"));
+        assert_eq!(labels.get("exported_service_name"), Some("cart"));
+        assert_eq!(labels.get("http_route"), Some("/"));
+    }
+
+    #[test]
+    fn field_is_matched_by_every_name_that_its_label_may_have() {
+        let naming = Naming::default();
+        let carried = |field| {
+            let labels = ["service_name", "http_route", "exported_http_route", "exported_le"];
+            labels.map(|label| naming.carries(label, field))
+        };
+        assert_eq!(carried(Field::Service), [true, false, false, false]);
+        assert_eq!(carried(Field::Dimension("http.route")), [false, true, true, false]);
+        assert_eq!(carried(Field::External("le")), [false, false, false, true]);
+        assert!(!naming.carries("my_http_route", Field::Dimension("http.route")));
+        assert!(naming.carries("exported_exported_a", Field::Dimension("a")));
+    }
+
+    proptest! {
+        #[test]
+        fn every_label_holds_a_fields_value(
+            dimensions in btree_map("(exported_)?(a[._]b|le|span.name|region)", "[xy]", 0..4),
+            external in btree_map("(exported_)?(a_b|region|service_name)", "[xyz]", 0..3),
+        ) {
+            let (dimensions, external) = (Labels::from_pairs(dimensions), Labels::from_pairs(external));
+            let group = Group { dimensions, external, ..group() };
+            let naming = Naming::default();
+            for (label, value) in naming.labels(&group).iter() {
+                let carried: Vec<_> = group
+                    .fields()
+                    .filter(|(field, _)| naming.carries(label, *field))
+                    .map(|(_, value)| value)
+                    .collect();
+                prop_assert!(carried.contains(&value), "{label}={value}: {carried:?}");
+                prop_assert!(Naming::is_exported_label(label) || carried.len() != 1 || carried == [value]);
+            }
+            let values: Vec<_> = group.fields().map(|(_, value)| value).collect();
+            let held = naming.label_fields(&group).into_iter().map(|(label, field)| (label, values[field]));
+            prop_assert_eq!(Labels::from_pairs(held), naming.labels(&group));
+            for (field, value) in group.fields().filter(|(_, value)| !value.is_empty()) {
+                let labels = naming.labels(&group);
+                let is_held = labels.iter().any(|(label, held)| held == value && naming.carries(label, field));
+                prop_assert!(is_held, "{field:?}={value}");
+            }
+        }
+    }
+
+    #[test]
+    fn attributes_with_the_same_label_name_are_both_kept() {
+        let mut group = group();
+        group.dimensions =
+            Labels::from_pairs([("a.b", "1"), ("a_b", "2"), ("le", "3"), ("span.name", "4")]);
+        let labels = Naming::default().labels(&group);
+        assert_eq!((labels.get("a_b"), labels.get("exported_a_b")), (Some("1"), Some("2")));
+        assert_eq!(
+            (labels.get("exported_le"), labels.get("exported_span_name")),
+            (Some("3"), Some("4"))
+        );
+    }
+}
