@@ -1,5 +1,6 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
+mod own_alerts;
 mod world;
 
 use tributary_model::{DeltaSet, Naming, Tenant};

@@ -1,0 +1,122 @@
+//! The golden set: range queries that the Prometheus engine has answered over the same data.
+//!
+//! `PROMQL_GOLDEN_DIR` names the set's folder; by default it lies beside the project. With `--nocapture`, each query with
+//! another answer is printed.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+
+use crate::support::MemorySource;
+use flate2::read::GzDecoder;
+use serde_json::Value as Json;
+use tributary_model::{Labels, Tenant};
+use tributary_query::{Engine, Params, Steps, Value};
+
+const TOLERANCE: f64 = 1e-5;
+
+/// How many queries had the right answer when this was last changed. Fewer are a mistake.
+const PASSED: usize = 262;
+
+#[tokio::test]
+async fn answers_are_those_of_prometheus() {
+    let Some(folder) = crate::support::conformance::folder("PROMQL_GOLDEN_DIR", "promql-golden")
+    else {
+        return;
+    };
+    let source = MemorySource::default();
+    for line in lines(&folder.join("data.jsonl.gz")) {
+        let samples = line["samples"].as_array().expect("samples");
+        let samples = samples
+            .iter()
+            .map(|s| (s[0].as_i64().expect("milliseconds"), s[1].as_f64().expect("a number")));
+        source.add(labels(&line["metric"]), samples.collect(), None);
+    }
+
+    let (mut total, mut passed) = (0, 0);
+    for line in lines(&folder.join("golden.jsonl.gz")) {
+        let query = line["query"].as_str().expect("a query");
+        total += 1;
+        match check(&source, query, &line).await {
+            Ok(()) => passed += 1,
+            Err(reason) => println!("{query}: {reason}"),
+        }
+    }
+    crate::support::conformance::report(&format!("golden: {passed} of {total}"));
+    assert!(passed >= PASSED, "{PASSED} passed before");
+}
+
+async fn check(source: &MemorySource, query: &str, expected: &Json) -> Result<(), String> {
+    let millis = |key: &str| expected[key].as_i64().expect("seconds") * 1_000;
+    let steps = Steps { start: millis("start"), end: millis("end"), step: millis("step") };
+    let answer =
+        Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await;
+    let answer = match (answer, expected.get("error")) {
+        (Err(_), Some(_)) => return Ok(()),
+        (Ok(_), Some(error)) => return Err(format!("passed, but expected {error}")),
+        (Err(e), None) => return Err(e.to_string()),
+        (Ok(answer), None) => answer,
+    };
+    for (got, key) in [(&answer.warnings, "warnings"), (&answer.infos, "infos")] {
+        let want: Vec<&str> = expected[key].as_array().into_iter().flatten().map(text).collect();
+        // Ours come without the position at the end.
+        let alike = want.iter().zip(got).all(|(want, got)| want.starts_with(got.as_str()));
+        if want.len() != got.len() || !alike {
+            return Err(format!("{key} {got:?}, expected {want:?}"));
+        }
+    }
+    let Value::Matrix(got) = answer.value else {
+        return Err("not a matrix".into());
+    };
+    let mut want: Vec<(Labels, &Vec<Json>)> = expected["result"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|series| (labels(&series["metric"]), series["values"].as_array().expect("values")))
+        .collect();
+    want.sort_by(|a, b| a.0.cmp(&b.0));
+    if got.len() != want.len() {
+        return Err(format!("{} series, expected {}", got.len(), want.len()));
+    }
+    for (got, (labels, values)) in got.iter().zip(want) {
+        if got.labels != labels || got.points.len() != values.len() {
+            return Err(format!(
+                "series {} of {} points, expected {labels} of {}",
+                got.labels,
+                got.points.len(),
+                values.len()
+            ));
+        }
+        for (&(time, value), expected) in got.points.iter().zip(values) {
+            let expected_time = (expected[0].as_f64().expect("seconds") * 1_000.0).round() as i64;
+            let expected: f64 = text(&expected[1]).parse().expect("a float");
+            if time != expected_time || !close(value, expected) {
+                return Err(format!(
+                    "{labels} has {value} at {time}, expected {expected} at {expected_time}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn close(got: f64, expected: f64) -> bool {
+    got == expected
+        || got.is_nan() && expected.is_nan()
+        || (got - expected).abs() <= TOLERANCE * got.abs().max(expected.abs())
+}
+
+fn lines(path: &Path) -> impl Iterator<Item = Json> {
+    let file = File::open(path).expect("opens");
+    let lines = BufReader::new(GzDecoder::new(file)).lines();
+    lines.map(|line| serde_json::from_str(&line.expect("reads")).expect("is JSON"))
+}
+
+fn labels(metric: &Json) -> Labels {
+    let pairs = metric.as_object().expect("an object").iter();
+    Labels::from_pairs(pairs.map(|(name, value)| (name.as_str(), text(value))))
+}
+
+fn text(json: &Json) -> &str {
+    json.as_str().expect("a string")
+}

@@ -1,0 +1,7 @@
+//! Tests of PromQL as a whole. They are one binary, so that they are linked once.
+
+mod golden;
+mod promqltest;
+mod robustness;
+mod semantics;
+mod support;

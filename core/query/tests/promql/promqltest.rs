@@ -1,0 +1,569 @@
+//! Prometheus's own scripts for PromQL: each loads series, and states the results of queries. As there, each instant query
+//! is also evaluated at other times with `@` at its selectors, and as a part of a range query.
+//!
+//! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`, each evaluation that does
+//! not give the stated result is printed. Native histograms and experimental functions are not supported, so many are not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::support::MemorySource;
+use promql_parser::parser::value::ValueType;
+use promql_parser::parser::{AtModifier, Expr, MatrixSelector};
+use regex_automata::meta::Regex;
+use tributary_model::{Labels, Tenant};
+use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value, parse_selector};
+
+const TOLERANCE: f64 = 1e-6;
+const STALE: u64 = 0x7ff0_0000_0000_0002;
+/// How many evaluations gave the stated result when this was last changed. Fewer are a mistake.
+const PASSED: usize = 655;
+
+type Points = Vec<Option<f64>>;
+
+/// Scripts of experimental features. The engine that wrote them had all of these switched on.
+const EXPERIMENTAL: [&str; 9] = [
+    "duration_expression.test",
+    "extended_vectors.test",
+    "fill-modifier.test",
+    "info.test",
+    "limit.test",
+    "name_label_dropping.test",
+    "native_histograms.test",
+    "start_timestamps.test",
+    "type_and_unit.test",
+];
+
+#[derive(Default)]
+struct Script {
+    /// The metrics that have native histograms.
+    native: BTreeSet<String>,
+    /// The evaluations that need neither native histograms nor experimental features: right ones, and all.
+    plain: [usize; 2],
+    series: BTreeMap<Labels, BTreeMap<i64, f64>>,
+    passed: usize,
+    total: usize,
+}
+
+#[tokio::test]
+async fn results_are_those_that_prometheus_states() {
+    let Some(folder) = crate::support::conformance::folder("PROMQLTEST_DIR", "promqltest") else {
+        return;
+    };
+    let mut files: Vec<_> = std::fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "test"))
+        .collect();
+    files.sort();
+    let mut passed = 0;
+    let mut total = 0;
+    let mut plain = [0; 2];
+    for file in files {
+        let name = file.file_name().expect("a file").to_string_lossy().into_owned();
+        let text = std::fs::read_to_string(&file).expect("reads");
+        let script = run(&name, &text).await;
+        println!("{name} {}/{}", script.passed, script.total);
+        passed += script.passed;
+        total += script.total;
+        if !EXPERIMENTAL.contains(&&*name) {
+            plain = [plain[0] + script.plain[0], plain[1] + script.plain[1]];
+        }
+    }
+    let [right, all] = plain;
+    crate::support::conformance::report(&format!(
+        "promqltest: {right} of {all} without native histograms and experimental features"
+    ));
+    crate::support::conformance::report(&format!("promqltest: {passed} of {total}"));
+    assert!(passed >= PASSED, "{PASSED} passed before");
+}
+
+async fn run(name: &str, text: &str) -> Script {
+    let mut script = Script::default();
+    let lines = text.lines().map(str::trim);
+    let lines: Vec<_> = lines.map(|line| if line.starts_with('#') { "" } else { line }).collect();
+    for block in lines.split(|line| line.is_empty()).filter(|block| !block.is_empty()) {
+        let mut block = block;
+        while block.first() == Some(&"clear") {
+            script.series.clear();
+            block = &block[1..];
+        }
+        let Some(first) = block.first() else { continue };
+        match first.split_whitespace().next().expect("not empty") {
+            command if command.starts_with("load") => {
+                let step = duration(block[0].split_whitespace().nth(1).expect("a step"));
+                block[1..].iter().for_each(|line| script.load(line, step));
+            }
+            command if command.starts_with("eval") => {
+                script.total += 1;
+                let outcome = script.check(block).await;
+                let is_plain = !script.native.iter().any(|metric| block[0].contains(metric))
+                    && !block.iter().any(|line| line.contains("{{"))
+                    && !outcome
+                        .as_ref()
+                        .is_err_and(|reason| reason.contains("is not supported yet"));
+                script.plain[1] += usize::from(is_plain);
+                match outcome {
+                    Ok(()) => {
+                        script.passed += 1;
+                        script.plain[0] += usize::from(is_plain);
+                    }
+                    Err(reason) => println!("{name}: {}\n    {reason}", block[0]),
+                }
+            }
+            other => panic!("{name}: unknown command {other}"),
+        }
+    }
+    script
+}
+
+impl Script {
+    fn load(&mut self, line: &str, step: i64) {
+        let (metric, values) = metric_of(line);
+        if values.starts_with("@st") {
+            return;
+        }
+        let labels = labels(metric);
+        if values.contains("{{") {
+            self.native.insert(labels.get("__name__").unwrap_or_default().to_owned());
+        }
+        let samples = self.series.entry(labels).or_default();
+        for (index, value) in points(values).into_iter().enumerate() {
+            samples.extend(value.map(|value| (index as i64 * step, value)));
+        }
+    }
+
+    /// Evaluates the query of a block, and again in other ways that give the same result.
+    async fn check(&self, block: &[&str]) -> Result<(), String> {
+        let (command, rest) = block[0].split_once(' ').expect("more than the command");
+        let (kind, rest) = rest.trim().split_once(' ').ok_or("no query")?;
+        let mut query = rest.trim();
+        let source = MemorySource::default();
+        for (labels, samples) in &self.series {
+            source.add(labels.clone(), samples.iter().map(|(t, v)| (*t, *v)).collect(), None);
+        }
+        if kind == "range" {
+            let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
+            let steps =
+                Steps { start: duration(start), end: duration(end), step: duration(step).max(1) };
+            let expected = Expected::of(command, &block[1..], steps)?;
+            return expected.check(range(&source, query, steps).await);
+        }
+        let time = if query.starts_with("at ") {
+            (word(&mut query), duration(word(&mut query))).1
+        } else {
+            0
+        };
+        let mut expected = Expected::of(command, &block[1..], Steps::instant(time))?;
+        expected.check(instant(&source, query, time).await)?;
+        let Ok(tree) = promql_parser::parser::parse(query) else { return Ok(()) };
+        if let Some(fixed) = fixed(tree.clone(), time) {
+            let others = match time {
+                0 => vec![-1_000, 0, 1_000],
+                _ => vec![-10 * time, 0, time / 5, time, 10 * time],
+            };
+            for other in others {
+                if !expected.has_ranges {
+                    expected.steps = Steps::instant(other);
+                }
+                let outcome = expected.check(instant(&source, &fixed, other).await);
+                outcome.map_err(|problem| format!("{fixed} at {other} ms: {problem}"))?;
+            }
+        }
+        let depends_on_range =
+            ["start()", "end()", "range()", "step()"].iter().any(|call| query.contains(call));
+        let has_ranges = tree.value_type() == ValueType::Matrix;
+        if expected.is_ordered || expected.text.is_some() || has_ranges || depends_on_range {
+            return Ok(());
+        }
+        expected.steps = Steps::instant(time);
+        let steps = Steps { start: time - 60_000, end: time + 60_000, step: 60_000 };
+        let answer = range(&source, query, steps).await.map(|answer| at(answer, time, &tree));
+        expected.check(answer).map_err(|problem| format!("as a range: {problem}"))
+    }
+}
+
+async fn instant(source: &MemorySource, query: &str, time: i64) -> Result<QueryAnswer, Error> {
+    let (tenant, params) = (Tenant::default(), Params::default());
+    Engine::default().instant(source, &tenant, query, time, &params).await
+}
+
+async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<QueryAnswer, Error> {
+    let (tenant, params) = (Tenant::default(), Params::default());
+    Engine::default().range(source, &tenant, query, steps, &params).await
+}
+
+/// The values that a range query has at one time, as an instant query gives them.
+fn at(answer: QueryAnswer, time: i64, tree: &Expr) -> QueryAnswer {
+    let Value::Matrix(series) = answer.value else { panic!("not a matrix: {:?}", answer.value) };
+    let samples = series.into_iter().filter_map(|series| {
+        let (time, value) = series.points.into_iter().find(|point| point.0 == time)?;
+        Some(Sample { labels: series.labels, time, value })
+    });
+    let mut samples: Vec<_> = samples.collect();
+    let value = match tree.value_type() {
+        ValueType::Scalar => Value::Scalar(time, samples.remove(0).value),
+        _ => Value::Vector(samples),
+    };
+    QueryAnswer { value, ..answer }
+}
+
+/// The query with `@ time` at each selector. `None` if it has a function that depends on the evaluation time.
+fn fixed(mut tree: Expr, time: i64) -> Option<String> {
+    const DEPENDENT: [&str; 10] = [
+        "days_in_month",
+        "day_of_month",
+        "day_of_week",
+        "day_of_year",
+        "hour",
+        "minute",
+        "month",
+        "year",
+        "predict_linear",
+        "time",
+    ];
+    fn fix(tree: &mut Expr, at: &AtModifier) -> bool {
+        match tree {
+            Expr::Aggregate(aggregate) => {
+                fix(&mut aggregate.expr, at)
+                    && aggregate.param.as_mut().is_none_or(|param| fix(param, at))
+            }
+            Expr::Unary(unary) => fix(&mut unary.expr, at),
+            Expr::Binary(binary) => fix(&mut binary.lhs, at) && fix(&mut binary.rhs, at),
+            Expr::Paren(paren) => fix(&mut paren.expr, at),
+            // What is inside is evaluated at the subquery's own times.
+            Expr::Subquery(subquery) => {
+                subquery.at.get_or_insert_with(|| at.clone());
+                !DEPENDENT.iter().any(|name| subquery.expr.to_string().contains(name))
+            }
+            Expr::VectorSelector(selector)
+            | Expr::MatrixSelector(MatrixSelector { vs: selector, .. }) => {
+                selector.at.get_or_insert_with(|| at.clone());
+                true
+            }
+            Expr::Call(call) => {
+                !DEPENDENT.contains(&call.func.name)
+                    && call.args.args.iter_mut().all(|argument| fix(argument, at))
+            }
+            Expr::NumberLiteral(_) | Expr::StringLiteral(_) => true,
+            Expr::Extension(_) => false,
+        }
+    }
+    let at = AtModifier::At(UNIX_EPOCH + Duration::from_millis(time.try_into().ok()?));
+    fix(&mut tree, &at).then(|| tree.to_string())
+}
+
+/// What a block says of the result.
+struct Expected {
+    steps: Steps,
+    /// Whether the result has ranges of samples, at `steps`.
+    has_ranges: bool,
+    series: BTreeMap<Labels, Points>,
+    text: Option<String>,
+    scalar: Option<f64>,
+    is_ordered: bool,
+    fails: bool,
+    /// An error, or a part of one.
+    error: Option<String>,
+    warnings: Notes,
+    infos: Notes,
+}
+
+/// What a block says of the warnings, or of the infos.
+#[derive(Default)]
+struct Notes {
+    is_any: Option<bool>,
+    texts: Vec<String>,
+    patterns: Vec<Regex>,
+}
+
+impl Notes {
+    fn expect(&mut self, message: &str) {
+        self.is_any = Some(true);
+        if let Some(text) = message.strip_prefix("msg:") {
+            self.texts.push(without_details(text.trim()).to_owned());
+        } else if let Some(pattern) = message.strip_prefix("regex:") {
+            let pattern = without_details(pattern.trim());
+            self.patterns.push(Regex::new(pattern).expect("a regular expression"));
+        }
+    }
+
+    fn check(&self, found: &[String]) -> Result<(), String> {
+        let is_expected = |note: &String| {
+            let note = without_details(note);
+            self.texts.iter().any(|text| text == note)
+                || self.patterns.iter().any(|pattern| pattern.is_match(note))
+        };
+        let has_texts = !self.texts.is_empty() || !self.patterns.is_empty();
+        let is_right = match self.is_any {
+            None => true,
+            Some(true) if has_texts => !found.is_empty() && found.iter().all(is_expected),
+            Some(is_any) => is_any != found.is_empty(),
+        };
+        if is_right { Ok(()) } else { Err(format!("{found:?}, not {:?}", self.texts)) }
+    }
+}
+
+/// Prometheus adds the metric and the position in the query to an annotation.
+fn without_details(note: &str) -> &str {
+    let end = [" for metric name ", " (1:", " \\("].iter().filter_map(|detail| note.find(detail));
+    &note[..end.min().unwrap_or(note.len())]
+}
+
+impl Expected {
+    fn of(command: &str, lines: &[&str], steps: Steps) -> Result<Self, String> {
+        let notes =
+            |kind| Notes { is_any: command.contains(kind).then_some(true), ..Notes::default() };
+        let mut expected = Expected {
+            steps,
+            has_ranges: false,
+            series: BTreeMap::new(),
+            text: None,
+            scalar: None,
+            is_ordered: command.contains("ordered"),
+            fails: command.contains("fail"),
+            error: None,
+            warnings: notes("warn"),
+            infos: notes("info"),
+        };
+        for line in lines {
+            let words: Vec<_> = line.split_whitespace().collect();
+            let rest = |count: usize| {
+                let end = words[count - 1].as_ptr() as usize + words[count - 1].len()
+                    - line.as_ptr() as usize;
+                line[end..].trim()
+            };
+            match (words[0], words.get(1).copied().unwrap_or_default()) {
+                ("expected_fail_message" | "expected_fail_regexp", _) => {
+                    expected.fails = true;
+                    expected.error = Some(rest(1).to_owned());
+                }
+                ("expect", "fail") => {
+                    expected.fails = true;
+                    let error = rest(2).split_once(':').map(|(_, error)| error.trim().to_owned());
+                    expected.error = error;
+                }
+                ("expect", "warn") => expected.warnings.expect(rest(2)),
+                ("expect", "info") => expected.infos.expect(rest(2)),
+                ("expect", "no_warn") => expected.warnings.is_any = Some(false),
+                ("expect", "no_info") => expected.infos.is_any = Some(false),
+                ("expect", "ordered") => expected.is_ordered = true,
+                ("expect", "string") => {
+                    let text = rest(2).trim_matches(['"', '`', '\'']);
+                    expected.text = Some(text.to_owned());
+                }
+                ("expect", "range") => {
+                    // expect range vector from START to END step STEP
+                    expected.has_ranges = true;
+                    expected.steps = Steps {
+                        start: duration(words[4]),
+                        end: duration(words[6]),
+                        step: duration(words[8]),
+                    };
+                }
+                ("expect", _) => return Err(format!("not checked: {line}")),
+                (word, "") if number(word).is_some() => expected.scalar = number(word),
+                _ => {
+                    let (metric, values) = metric_of(line);
+                    if values.contains("{{") {
+                        return Err("native histograms are not supported".into());
+                    }
+                    expected.series.insert(labels(metric), points(values));
+                }
+            }
+        }
+        Ok(expected)
+    }
+
+    fn check(&self, answer: Result<QueryAnswer, Error>) -> Result<(), String> {
+        let QueryAnswer { value, warnings, infos, .. } = match (answer, self.fails) {
+            (Err(error), true) => return self.check_error(&error.to_string()),
+            (Ok(_), true) => return Err("it should fail".into()),
+            (Err(error), false) => return Err(error.to_string()),
+            (Ok(answer), false) => answer,
+        };
+        self.warnings.check(&warnings).map_err(|problem| format!("warnings {problem}"))?;
+        self.infos.check(&infos).map_err(|problem| format!("infos {problem}"))?;
+        compare(value, &self.series, self.text.as_ref(), self.scalar, self.steps)
+    }
+
+    fn check_error(&self, error: &str) -> Result<(), String> {
+        let Some(expected) = &self.error else { return Ok(()) };
+        let is_pattern = || Regex::new(expected).is_ok_and(|pattern| pattern.is_match(error));
+        let is_right = error.contains(expected) || is_pattern();
+        if is_right { Ok(()) } else { Err(format!("error {error:?}, not {expected:?}")) }
+    }
+}
+
+fn word<'a>(words: &mut &'a str) -> &'a str {
+    let (first, rest) = words.split_once(char::is_whitespace).unwrap_or((words, ""));
+    *words = rest.trim_start();
+    first
+}
+
+fn compare(
+    value: Value,
+    expected: &BTreeMap<Labels, Points>,
+    text: Option<&String>,
+    scalar: Option<f64>,
+    steps: Steps,
+) -> Result<(), String> {
+    let found: BTreeMap<Labels, BTreeMap<i64, f64>> = match value {
+        Value::String(_, found) if Some(&found) == text => return Ok(()),
+        Value::String(_, found) => return Err(format!("{found:?}")),
+        Value::Scalar(_, found) => {
+            let is_right = scalar.is_some_and(|scalar| close(found, scalar));
+            return if is_right { Ok(()) } else { Err(format!("{found}")) };
+        }
+        Value::Vector(samples) => samples
+            .into_iter()
+            .map(|sample| (sample.labels, [(sample.time, sample.value)].into()))
+            .collect(),
+        Value::Matrix(series) => series
+            .into_iter()
+            .map(|series| (series.labels, series.points.into_iter().collect()))
+            .collect(),
+    };
+    let expected: BTreeMap<&Labels, BTreeMap<i64, f64>> = expected
+        .iter()
+        .map(|(labels, points)| {
+            let at = |(index, value): (usize, &Option<f64>)| {
+                value.map(|value| (steps.start + index as i64 * steps.step, value))
+            };
+            (labels, points.iter().enumerate().filter_map(at).collect())
+        })
+        .filter(|(_, points): &(_, BTreeMap<_, _>)| !points.is_empty())
+        .collect();
+    let mut problems = String::new();
+    for labels in found.keys().chain(expected.keys().copied()) {
+        let (mine, theirs) = (found.get(labels), expected.get(labels));
+        let is_same = mine.zip(theirs).is_some_and(|(mine, theirs)| {
+            mine.keys().eq(theirs.keys())
+                && mine.values().zip(theirs.values()).all(|(a, b)| close(*a, *b))
+        });
+        if !is_same && problems.len() < 300 {
+            let _ = write!(problems, "{labels}: {mine:?}, not {theirs:?}; ");
+        }
+    }
+    if problems.is_empty() { Ok(()) } else { Err(problems) }
+}
+
+fn close(a: f64, b: f64) -> bool {
+    a == b || a.is_nan() && b.is_nan() || (a - b).abs() <= TOLERANCE * a.abs().max(b.abs())
+}
+
+/// Divides a line into the metric and its values.
+fn metric_of(line: &str) -> (&str, &str) {
+    let (mut depth, mut quote) = (0, None);
+    for (at, character) in line.char_indices() {
+        match (quote, character) {
+            (Some(open), _) => quote = (character != open).then_some(open),
+            (None, '"' | '\'' | '`') => quote = Some(character),
+            (None, '{') => depth += 1,
+            (None, '}') => depth -= 1,
+            (None, ' ' | '\t' | '@') if depth == 0 => return (&line[..at], line[at..].trim()),
+            _ => {}
+        }
+    }
+    (line, "")
+}
+
+fn labels(metric: &str) -> Labels {
+    if metric == "{}" {
+        return Labels::default();
+    }
+    let matchers = parse_selector(metric);
+    let matchers = matchers.unwrap_or_else(|error| panic!("{metric}: {error}"));
+    Labels::from_pairs(matchers.iter().map(|matcher| (matcher.name(), matcher.value())))
+}
+
+/// The values of a series: numbers, gaps and repetitions such as `1+2x3`.
+fn points(text: &str) -> Points {
+    let (mut all, mut rest) = (Points::new(), text.trim());
+    while !rest.is_empty() {
+        let mut end = rest.find(char::is_whitespace).unwrap_or(rest.len());
+        if let Some(closed) = rest.find("}}").filter(|_| rest.starts_with("{{")) {
+            end = closed + rest[closed..].find(char::is_whitespace).unwrap_or(rest.len() - closed);
+        }
+        all.extend(repeated(&rest[..end]));
+        rest = rest[end..].trim_start();
+    }
+    all
+}
+
+fn repeated(word: &str) -> Points {
+    if let Some(value) = value(word) {
+        return vec![value];
+    }
+    let (value_and_step, times) = word.rsplit_once('x').unwrap_or((word, "0"));
+    let times: usize = times.parse().unwrap_or(0);
+    match value(value_and_step) {
+        Some(None) => return vec![None; times],
+        Some(value) => return vec![value; times + 1],
+        None => {}
+    }
+    let signs = value_and_step.char_indices().skip(1).filter(|(_, c)| matches!(c, '+' | '-'));
+    for (at, _) in signs {
+        if let (Some(first), Some(step)) =
+            (number(&value_and_step[..at]), number(&value_and_step[at..]))
+        {
+            return (0..=times).map(|index| Some(first + index as f64 * step)).collect();
+        }
+    }
+    // A native histogram.
+    vec![None; times + 1]
+}
+
+fn value(word: &str) -> Option<Option<f64>> {
+    match word {
+        "_" => Some(None),
+        "stale" => Some(Some(f64::from_bits(STALE))),
+        word => number(word).map(Some),
+    }
+}
+
+fn number(word: &str) -> Option<f64> {
+    match word.trim_start_matches('+') {
+        "Inf" | "inf" => Some(f64::INFINITY),
+        "-Inf" | "-inf" => Some(f64::NEG_INFINITY),
+        "NaN" | "nan" => Some(f64::NAN),
+        digits
+            if digits.starts_with(['-', '.'])
+                || digits.starts_with(|c: char| c.is_ascii_digit()) =>
+        {
+            digits.parse().ok()
+        }
+        _ => None,
+    }
+}
+
+/// A duration such as `1m30s`, or a number of seconds, in milliseconds.
+fn duration(text: &str) -> i64 {
+    if let Ok(seconds) = text.parse::<f64>() {
+        return (seconds * 1000.0) as i64;
+    }
+    let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
+    let mut sum = 0;
+    let mut digits = 0;
+    let mut rest = text;
+    while let Some(first) = rest.chars().next() {
+        if let Some(digit) = first.to_digit(10) {
+            (digits, rest) = (digits * 10 + i64::from(digit), &rest[1..]);
+            continue;
+        }
+        let units = [
+            ("ms", 1),
+            ("s", 1000),
+            ("m", 60_000),
+            ("h", 3_600_000),
+            ("d", 86_400_000),
+            ("w", 604_800_000),
+            ("y", 31_536_000_000),
+        ];
+        let (unit, ms) =
+            units.into_iter().find(|(unit, _)| rest.starts_with(unit)).expect("a unit");
+        (sum, digits, rest) = (sum + digits * ms, 0, &rest[unit.len()..]);
+    }
+    sign * sum
+}

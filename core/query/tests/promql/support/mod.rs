@@ -1,0 +1,52 @@
+//! A source that holds its series in memory.
+
+pub(crate) mod conformance;
+
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use tributary_model::Labels;
+use tributary_query::source::{Selection, Series, SeriesSet, SeriesSource, SourceError, TimeMs};
+use tributary_store::Matcher;
+
+#[derive(Default)]
+pub(crate) struct MemorySource {
+    series: Mutex<Vec<Series>>,
+}
+
+impl MemorySource {
+    pub(crate) fn add(
+        &self,
+        labels: Labels,
+        samples: Vec<(TimeMs, f64)>,
+        complete_to: Option<TimeMs>,
+    ) {
+        let (times, values): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
+        let series = Series { labels, times: times.into(), values, complete_to };
+        self.series.lock().expect("no panic").push(series);
+    }
+}
+
+#[async_trait]
+impl SeriesSource for MemorySource {
+    async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        let mut set = SeriesSet::default();
+        for series in self.series.lock().expect("no panic").iter() {
+            let labels = &series.labels;
+            if !Matcher::all_match(&selection.matchers, labels) {
+                continue;
+            }
+            let from = series.times.partition_point(|&t| t <= selection.start);
+            let until = series.times.partition_point(|&t| t <= selection.end);
+            if from < until {
+                set.series.push(Series {
+                    labels: labels.clone(),
+                    times: Arc::from(&series.times[from..until]),
+                    values: series.values[from..until].to_vec(),
+                    complete_to: series.complete_to,
+                });
+            }
+        }
+        Ok(set)
+    }
+}

@@ -1,0 +1,258 @@
+//! Runs an edge on paused time, kills it, and starts it again on the files that it left.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use prost::Message;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tributary_edge::{
+    BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, TraceRequest,
+};
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Encoding, Labels, Tenant};
+use tributary_proto::testing::TokioClock;
+use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
+
+use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
+use crate::damage::journal::{DIR, Folder};
+
+const SERVICES: [&str; 7] = ["cart", "pay", "mail", "search", "stock", "login", "ads"];
+const WINDOW_MS: i64 = 10_000;
+const EDGE: EdgeId = EdgeId([1; 16]);
+
+/// The counts of one acknowledged request.
+#[derive(Clone, Debug)]
+pub(crate) struct Acked {
+    pub(crate) at_ns: u64,
+    pub(crate) counts: Counted,
+}
+
+/// The state of an edge and its core after the edge was killed.
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) folder: Folder,
+    pub(crate) held: CoreState,
+    pub(crate) acked: Vec<Acked>,
+    now_ns: u64,
+    boots: u64,
+    segment_bytes: u64,
+}
+
+pub(crate) struct World {
+    clock: Arc<TokioClock>,
+    pub(crate) core: Arc<Core>,
+    disk: MemoryDisk,
+    segment_bytes: u64,
+    boots: u64,
+    pub(crate) acked: Vec<Acked>,
+}
+
+pub(crate) struct EdgeProcess {
+    pub(crate) edge: EdgeHandle,
+    pub(crate) producer: ProducerId,
+    link: Arc<Link>,
+    task: JoinHandle<()>,
+    _stop: watch::Sender<bool>,
+}
+
+/// Starts and kills an edge `starts` times, while shards fail and recover.
+pub(crate) fn after_crashes(
+    seed: u64,
+    segment_bytes: u64,
+    starts: usize,
+    steps: usize,
+) -> Snapshot {
+    paused(async move {
+        let nothing = Snapshot {
+            folder: Folder::new(),
+            held: CoreState::default(),
+            acked: Vec::new(),
+            now_ns: 1_700_000_000_000_000_000,
+            boots: 0,
+            segment_bytes,
+        };
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut world = World::of(&nothing).await;
+        for _ in 0..starts {
+            let process = world.open().await;
+            world.send_traffic(&process, steps, &mut rng).await;
+            world.kill(process);
+        }
+        world.snapshot().await
+    })
+}
+
+impl World {
+    pub(crate) async fn of(snapshot: &Snapshot) -> Self {
+        let disk = MemoryDisk::new();
+        disk.create_dir(DIR).await.expect("the disk works");
+        disk.create_dir("edge/fingerprints").await.expect("the disk works");
+        disk.create_dir("edge/outbox").await.expect("the disk works");
+        for (path, bytes) in &snapshot.folder {
+            disk.replace(path, bytes.clone()).await.expect("the disk works");
+        }
+        let clock = Arc::new(TokioClock::starting_at_ns(snapshot.now_ns));
+        World {
+            clock,
+            core: Core::of(snapshot.held.clone()),
+            disk,
+            segment_bytes: snapshot.segment_bytes,
+            boots: snapshot.boots,
+            acked: snapshot.acked.clone(),
+        }
+    }
+
+    pub(crate) async fn open(&mut self) -> EdgeProcess {
+        self.boots += 1;
+        let boot = BootId(self.boots.to_be_bytes());
+        let identity = BootIdentity { edge: EDGE, boot, seed: 7 };
+        let options = Options { segment_bytes: self.segment_bytes, ..Options::default() };
+        let link = self.core.link();
+        let files = Arc::new(self.disk.clone());
+        let opened = Edge::open(options, identity, files, self.clock.clone(), link.clone()).await;
+        let (edge, handle) = opened.expect("an edge opens on a damaged journal");
+        let (stop, stopped) = Shutdown::channel();
+        let task = tokio::spawn(edge.run(stopped));
+        EdgeProcess {
+            edge: handle,
+            producer: ProducerId { edge: EDGE, boot },
+            link,
+            task,
+            _stop: stop,
+        }
+    }
+
+    /// Sends requests and samples while shards fail and recover.
+    pub(crate) async fn send_traffic(
+        &mut self,
+        process: &EdgeProcess,
+        steps: usize,
+        rng: &mut StdRng,
+    ) {
+        for _ in 0..steps {
+            // After a long pause no window is open, and all that is acknowledged can be trimmed.
+            let pause = if rng.gen_ratio(1, 10) { 20_000..30_000 } else { 100..2_500 };
+            sleep(Duration::from_millis(rng.gen_range(pause))).await;
+            if rng.gen_ratio(1, 3) {
+                let availability = [
+                    Availability::Up,
+                    Availability::Up,
+                    Availability::Down,
+                    Availability::LosesAnswers,
+                ][rng.gen_range(0..4)];
+                self.core.set_availability(rng.gen_range(0..usize::from(SHARDS)), availability);
+            }
+            if rng.gen_ratio(1, 6) {
+                self.send_samples(process).await;
+            } else {
+                self.send(process, rng).await;
+            }
+        }
+    }
+
+    pub(crate) fn heal_shards(&self) {
+        (0..usize::from(SHARDS))
+            .for_each(|shard| self.core.set_availability(shard, Availability::Up));
+    }
+
+    async fn send(&mut self, process: &EdgeProcess, rng: &mut impl Rng) {
+        let at_ns = self.clock.now_ns();
+        let mut counts = Counted::new();
+        let resource_spans = (0..rng.gen_range(1..5)).map(|number: u64| {
+            let service = SERVICES[rng.gen_range(0..SERVICES.len())];
+            let before_ms: u64 = match rng.gen_range(0..10) {
+                0 => rng.gen_range(10_000..40_000),
+                _ => rng.gen_range(0..3_000),
+            };
+            let ahead_ms = if rng.gen_ratio(1, 25) { 90_000 } else { 0 };
+            let end_ns = at_ns + ahead_ms * 1_000_000 - before_ms * 1_000_000;
+            let end_ms = (end_ns / 1_000_000) as i64;
+            let window = end_ms.div_euclid(WINDOW_MS) * WINDOW_MS + WINDOW_MS;
+            *counts.entry((service.to_owned(), window)).or_default() += 1;
+            span(service, number, end_ns)
+        });
+        let resource_spans = resource_spans.collect();
+        let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
+        let request =
+            TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body };
+        let answer = process.edge.ingest(request).await.expect("a request is acked");
+        assert_eq!(answer.accepted, counts.values().sum::<u64>());
+        self.acked.push(Acked { at_ns, counts });
+    }
+
+    async fn send_samples(&mut self, process: &EdgeProcess) {
+        let at_ns = self.clock.now_ns();
+        let time_ms = (at_ns / 1_000_000) as i64;
+        let labels = Labels::from_pairs([("__name__", "up"), ("at", &at_ns.to_string())]);
+        let sample = Sample { labels, time_ms, value: 1.0 };
+        process
+            .edge
+            .ingest_samples(&Tenant::default(), vec![sample], SampleDelivery::WithWindow)
+            .await
+            .expect("acked");
+        self.acked.push(Acked { at_ns, counts: [(("sample".into(), time_ms), 1)].into() });
+    }
+
+    pub(crate) fn kill(&mut self, process: EdgeProcess) {
+        process.link.is_up.store(false, Ordering::Relaxed);
+        process.task.abort();
+        self.disk.kill(0);
+        self.disk = self.disk.reopen();
+    }
+
+    pub(crate) async fn snapshot(&self) -> Snapshot {
+        let mut folder = Folder::new();
+        for dir in ["edge", DIR, "edge/fingerprints", "edge/outbox"] {
+            for name in self.disk.list(dir).await.expect("the disk works") {
+                let path = format!("{dir}/{name}");
+                if let Ok(Some(bytes)) = self.disk.read(&path).await {
+                    folder.insert(path, bytes);
+                }
+            }
+        }
+        Snapshot {
+            folder,
+            held: self.core.held(),
+            acked: self.acked.clone(),
+            now_ns: self.clock.now_ns(),
+            boots: self.boots,
+            segment_bytes: self.segment_bytes,
+        }
+    }
+}
+
+fn span(service: &str, number: u64, end_ns: u64) -> ResourceSpans {
+    let service = AnyValue { value: Some(Value::StringValue(service.into())) };
+    let attribute =
+        KeyValue { key: "service.name".into(), value: Some(service), ..Default::default() };
+    let span = Span {
+        span_id: number.to_be_bytes().to_vec(),
+        start_time_unix_nano: end_ns - 3_000_000,
+        end_time_unix_nano: end_ns,
+        ..Default::default()
+    };
+    ResourceSpans {
+        resource: Some(Resource { attributes: vec![attribute], ..Default::default() }),
+        scope_spans: vec![ScopeSpans { spans: vec![span], ..Default::default() }],
+        ..Default::default()
+    }
+}
+
+/// Runs on a runtime of one thread whose time passes only while all tasks wait.
+pub(crate) fn paused<T>(work: impl Future<Output = T>) -> T {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
+    runtime.expect("a runtime").block_on(work)
+}

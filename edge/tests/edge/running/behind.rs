@@ -1,0 +1,35 @@
+//! After hours of absence, a core soon gets all that has waited, in batches that are not too large for its log.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_edge::Options;
+use tributary_proto::Clock;
+
+use crate::running::world::{FLUSHED, World, request};
+
+const HOURS: u64 = 3;
+const BATCH_BYTES: usize = 8 << 10;
+
+#[tokio::test(start_paused = true)]
+async fn what_waited_for_hours_goes_in_parts() {
+    let options = Options { batch_bytes: BATCH_BYTES, ..Options::default() };
+    let world = World::start(options).await;
+    sleep(FLUSHED).await;
+    world.core.set_silent(true);
+    let mut sent = 0;
+    for _ in 0..HOURS * 360 {
+        let names = (0..20).map(|name| format!("span {name}"));
+        let request = request(world.clock.now_ns(), names, &[]);
+        sent += world.edge.ingest(request).await.expect("there is room").accepted;
+        sleep(Duration::from_secs(10)).await;
+    }
+    world.core.set_silent(false);
+    // Some forty parts: more than windows end in that time.
+    sleep(2 * FLUSHED).await;
+    assert_eq!(world.counted().await, sent);
+    let largest = world.core.largest_bytes.load(Relaxed);
+    assert!(largest < 2 * BATCH_BYTES, "{largest} bytes");
+    world.end().await;
+}

@@ -1,0 +1,43 @@
+//! The memory limits of an edge: what groups may use, and what the process may use before requests are rejected.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tributary_edge::Options;
+use tributary_receivers::{IngestError, MemoryLimits};
+
+use crate::running::world::World;
+
+#[tokio::test]
+async fn new_groups_count_as_overflow_once_groups_use_all_their_memory() {
+    let options = Options { group_bytes: 1, ..Options::default() };
+    let world = World::start(options).await;
+    let overflowed = async |name: &str| {
+        world.send(name).await.expect("requests are accepted");
+        let metrics = world.metrics();
+        (metrics.spans_overflowed_memory.get(), metrics.spans_overflowed_limit.get())
+    };
+    assert_eq!(overflowed("first").await, (0, 0));
+    assert_eq!(overflowed("second").await, (1, 0));
+    assert_eq!(overflowed("first").await, (1, 0), "it has a group already");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn memory_of_others_rejects_requests_and_never_changes_what_is_counted() {
+    let used = Arc::new(AtomicUsize::new(0));
+    let read = used.clone();
+    let used_bytes = Arc::new(move || read.load(Relaxed));
+    let memory_limits = MemoryLimits { soft_bytes: 100, hard_bytes: 200, used_bytes };
+    let world = World::start(Options { memory_limits, ..Options::default() }).await;
+    used.store(100, Relaxed);
+    for name in ["first", "second", "third"] {
+        world.send(name).await.expect("there is room");
+    }
+    assert_eq!(world.metrics().spans_overflowed_memory.get(), 0);
+    used.store(101, Relaxed);
+    let rejected = world.send("fourth").await.expect_err("there is no room");
+    assert!(matches!(rejected, IngestError::Memory { .. }), "{rejected}");
+    world.end().await;
+}

@@ -1,0 +1,164 @@
+//! An edge whose disk is slower than its clients: windows are flushed on time all the same.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use tributary_edge::{EdgeHandle, Options};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{self, File, Files, Lock};
+use tributary_proto::Clock;
+use tributary_proto::testing::TokioClock;
+
+use crate::running::world::{World, numbered_request};
+
+const SYNC: Duration = Duration::from_millis(50);
+const WINDOW_MS: i64 = 10_000;
+/// Time for the current iteration of the edge's loop, the flush, and the records about earlier flushes.
+const BOUND_MS: i64 = 1_000;
+
+/// A disk in memory on which every sync takes its time.
+struct SlowDisk(MemoryDisk);
+
+struct SlowFile(Arc<dyn File>);
+
+#[async_trait]
+impl Files for SlowDisk {
+    async fn open(&self, path: &str) -> disk::Result<Arc<dyn File>> {
+        Ok(Arc::new(SlowFile(self.0.open(path).await?)))
+    }
+
+    async fn read(&self, path: &str) -> disk::Result<Option<Bytes>> {
+        self.0.read(path).await
+    }
+
+    async fn replace(&self, path: &str, bytes: Bytes) -> disk::Result<()> {
+        self.0.replace(path, bytes).await
+    }
+
+    async fn list(&self, dir: &str) -> disk::Result<Vec<String>> {
+        self.0.list(dir).await
+    }
+
+    async fn create_dir(&self, dir: &str) -> disk::Result<()> {
+        self.0.create_dir(dir).await
+    }
+
+    async fn sync_dir(&self, dir: &str) -> disk::Result<()> {
+        self.0.sync_dir(dir).await
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> disk::Result<()> {
+        self.0.rename(from, to).await
+    }
+
+    async fn remove(&self, path: &str) -> disk::Result<()> {
+        self.0.remove(path).await
+    }
+
+    async fn remove_dir(&self, dir: &str) -> disk::Result<()> {
+        self.0.remove_dir(dir).await
+    }
+
+    async fn link(&self, from: &str, to: &str) -> disk::Result<()> {
+        self.0.link(from, to).await
+    }
+
+    async fn lock(&self, path: &str) -> disk::Result<Box<dyn Lock>> {
+        self.0.lock(path).await
+    }
+}
+
+#[async_trait]
+impl File for SlowFile {
+    fn len(&self) -> u64 {
+        self.0.len()
+    }
+
+    async fn append(&self, bytes: Bytes) -> disk::Result<()> {
+        self.0.append(bytes).await
+    }
+
+    async fn sync(&self) -> disk::Result<()> {
+        sleep(SYNC).await;
+        self.0.sync().await
+    }
+
+    async fn truncate(&self, len: u64) -> disk::Result<()> {
+        self.0.truncate(len).await
+    }
+
+    async fn append_sync(&self, bytes: Bytes) -> disk::Result<()> {
+        sleep(SYNC).await;
+        self.0.append_sync(bytes).await
+    }
+
+    async fn rewrite(&self, offset: u64) -> disk::Result<()> {
+        self.0.rewrite(offset).await
+    }
+
+    async fn read_at(&self, offset: u64, len: usize) -> disk::Result<Bytes> {
+        self.0.read_at(offset, len).await
+    }
+}
+
+/// Sends the next request as soon as the last is answered.
+async fn keep_sending(
+    edge: EdgeHandle,
+    clock: Arc<TokioClock>,
+    sent: Arc<AtomicU64>,
+    acked: Arc<AtomicU64>,
+) {
+    loop {
+        let number = sent.fetch_add(1, Ordering::Relaxed);
+        let answer = edge
+            .ingest(numbered_request(clock.now_ns(), "", number))
+            .await
+            .expect("the request is acked");
+        acked.fetch_add(answer.accepted, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn windows_are_flushed_on_time_while_a_request_always_waits() {
+    let began = Instant::now();
+    let options = Options { segment_bytes: 64 << 10, ..Options::default() };
+    let grace_ms = options.grace.as_millis() as i64;
+    let files = Arc::new(SlowDisk(MemoryDisk::new()));
+    let world = World::start_on(files, options, Duration::ZERO).await;
+    let acked = Arc::new(AtomicU64::new(0));
+    let sent = Arc::new(AtomicU64::new(0));
+    let clients: Vec<_> = (0..8)
+        .map(|_| {
+            let (sent, acked) = (sent.clone(), acked.clone());
+            tokio::spawn(keep_sending(world.edge.clone(), world.clock.clone(), sent, acked))
+        })
+        .collect();
+
+    sleep(Duration::from_secs(1)).await;
+    while began.elapsed() < Duration::from_secs(60) {
+        // Not a multiple of anything else, so that all phases are looked at.
+        sleep(Duration::from_millis(237)).await;
+        let due_ms = world.clock.now_ms() - WINDOW_MS - grace_ms - BOUND_MS;
+        let complete_to_ms = world.complete_to_ms();
+        assert!(
+            complete_to_ms >= due_ms,
+            "{} ms behind at {:?}",
+            due_ms - complete_to_ms,
+            began.elapsed()
+        );
+    }
+    assert!(!clients.iter().any(tokio::task::JoinHandle::is_finished), "every client still sends");
+    let syncs = world.metrics().journal_syncs.get();
+    let busy = SYNC * syncs as u32;
+    assert!(busy > Duration::from_secs(57), "the journal was never idle: {busy:?} in syncs");
+    assert!(acked.load(Ordering::Relaxed) > 8 * 1_000, "{acked:?} spans were acked");
+
+    for client in clients {
+        client.abort();
+    }
+    world.end().await;
+}

@@ -1,0 +1,200 @@
+//! Compaction is nobody's business: what a shard answers is the plain merge of what it was given,
+//! before a compaction, after it, and to a reader that began before it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SampleValue, SeriesId, Tenant,
+    WindowEnd,
+};
+use tributary_proto::{
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+};
+use tributary_store::{Options, Projection, StoreHandle, View};
+
+use crate::support::RunningStore;
+
+const SHARD: ShardId = ShardId(0);
+/// Enough for compactions of compactions.
+const COMMITS: usize = 65;
+/// Commits between two readers that are kept.
+const READ_EVERY: usize = 7;
+const PARTITION_MS: i64 = 8 * 3600 * 1000;
+
+/// Layout, group, partition, minute in it, duration.
+type SpanPart = (u8, u8, i64, i64, u64);
+/// Series, partition, second in it, value: two of one time may well disagree.
+type SamplePart = (u8, i64, i64, i8);
+
+fn layouts() -> [Layout; 2] {
+    let coarse = Layout::explicit(60_000, vec![1_000, 1_000_000]).expect("ascends");
+    [Layout::default(), coarse]
+}
+
+fn group(number: u8) -> Group {
+    Group { service: format!("s{number}"), ..Group::default() }
+}
+
+fn series(number: u8) -> Labels {
+    Labels::from_pairs([("__name__", format!("m{number}"))])
+}
+
+fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
+    let tenant = Tenant::default();
+    let mut content = DeltaSet::default();
+    let of_tenant = content.tenant(&tenant);
+    // One group that every commit touches, so that there is always something to compact.
+    for &(layout, number, partition, minute, duration_ns) in spans.iter().chain(&[(0, 9, 0, 1, 5)])
+    {
+        let layout = &layouts()[usize::from(layout)];
+        let group = group(number);
+        let id = group.id(&tenant);
+        let empty = GroupContent { group, windows: BTreeMap::new() };
+        let of_layout = of_tenant.layout(layout.id(), layout);
+        let of_group = of_layout.groups.entry(id).or_insert(empty);
+        let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
+        let delta = of_group.windows.entry(end).or_insert_with(|| Delta::empty(layout));
+        delta.observe(layout, duration_ns);
+    }
+    for &(number, partition, second, value) in samples {
+        let time_ms = partition * PARTITION_MS + second * 1000;
+        of_tenant.sample(&tenant, series(number), time_ms, value.into());
+    }
+    content
+}
+
+fn commits() -> impl Strategy<Value = Vec<DeltaSet>> {
+    let spans = vec((0..2u8, 0..3u8, -1..3i64, 0..4i64, any::<u64>()), 0..6);
+    let samples = vec((0..2u8, -1..3i64, 0..3i64, any::<i8>()), 0..6);
+    let one = (spans, samples).prop_map(|(spans, samples)| content(&spans, &samples));
+    vec(one, COMMITS..COMMITS + 8)
+}
+
+fn batch(seq: u64, content: &DeltaSet) -> ProducerMessage {
+    ProducerMessage::Batch(DeltaBatch {
+        producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
+        shard: SHARD,
+        seq: Seq(seq),
+        digest: Digest(content.digest()),
+        // None of the samples is too far from it.
+        watermark_ms: 2 * PARTITION_MS,
+        payload: Bytes::from(content.encode()),
+    })
+}
+
+async fn digest(view: &View) -> Digest {
+    view.content_digest().await.expect("the shard can be read")
+}
+
+fn view(handle: &StoreHandle) -> View {
+    handle.views().remove(0)
+}
+
+/// By group, the spans up to a time and the windows after it, with the layouts told apart.
+type Answers = Vec<(Vec<(u128, u128)>, Vec<(i64, Delta)>)>;
+
+async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
+    let tenant = Tenant::default();
+    let histories =
+        view.group_histories(&tenant, groups, (from_ms, i64::MAX), Projection::Sums).await;
+    let histories = histories.expect("the shard can be read").into_iter();
+    histories
+        .map(|history| {
+            let layouts = history.layouts.into_values();
+            let (mut openings, mut windows) = (Vec::new(), Vec::new());
+            for of_layout in layouts {
+                openings.push((of_layout.opening.count, of_layout.opening.sum_us));
+                windows.extend(of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)));
+            }
+            (openings, windows)
+        })
+        .collect()
+}
+
+/// By series, the samples after the time.
+async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
+    let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
+    histories.expect("the shard can be read").into_iter().map(BTreeMap::from_iter).collect()
+}
+
+/// The same from a merge.
+fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
+    let of_tenant = &content.tenants[&Tenant::default()];
+    let of = |id: &GroupId| {
+        let (mut openings, mut windows) = (Vec::new(), Vec::new());
+        let held = of_tenant.layouts.values().filter_map(|of_layout| of_layout.groups.get(id));
+        for of_group in held {
+            let mut opening = (0u128, 0u128);
+            for (end, delta) in &of_group.windows {
+                if end.0 <= from_ms {
+                    opening.0 = opening.0.wrapping_add(delta.count.into());
+                    opening.1 = opening.1.wrapping_add(delta.sum_us);
+                } else {
+                    windows.push((end.0, delta.clone()));
+                }
+            }
+            openings.push(opening);
+        }
+        (openings, windows)
+    };
+    groups.iter().map(of).collect()
+}
+
+async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> {
+    let disk = MemoryDisk::new();
+    let handle =
+        RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
+            .await
+            .expect("opens");
+    let groups: Vec<_> = [0, 1, 2, 9].map(|number| group(number).id(&Tenant::default())).to_vec();
+    let ids = [0, 1].map(|number| SeriesId::of(&Tenant::default(), &series(number)));
+    let mut merged = DeltaSet::default();
+    // Readers with what they were answered then.
+    let mut readers = Vec::new();
+    for (number, content) in (1..).zip(commits) {
+        prop_assert_eq!(handle.propose(SHARD, batch(number, content)).await, Ok(Ack::Applied));
+        merged.merge(content.clone());
+        let number = number as usize;
+        if !number.is_multiple_of(READ_EVERY) && number != commits.len() {
+            continue;
+        }
+        let view = view(&handle);
+        prop_assert_eq!(digest(&view).await, Digest(merged.digest()), "after commit {}", number);
+        let told = answers(&view, &groups, from_ms).await;
+        prop_assert_eq!(&told, &expected(&merged, &groups, from_ms), "after commit {}", number);
+        let samples = points(&view, &ids, from_ms).await;
+        readers.push((view, Digest(merged.digest()), told, samples));
+    }
+    prop_assert!(handle.metrics().compactions.get() > 2);
+    for (view, then, told, samples) in &readers {
+        prop_assert_eq!(digest(view).await, *then, "a reader that began before");
+        prop_assert_eq!(&answers(view, &groups, from_ms).await, told);
+        prop_assert_eq!(&points(view, &ids, from_ms).await, samples);
+    }
+    handle.stop().await;
+    disk.crash(from_ms as u64);
+    let disk = disk.reopen();
+    let handle =
+        RunningStore::start(&disk, Options { shards: 1, head_bytes: 0, ..Options::default() })
+            .await
+            .expect("opens");
+    prop_assert_eq!(digest(&view(&handle)).await, Digest(merged.digest()), "after a crash");
+    Ok(())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 64, ..ProptestConfig::default() })]
+
+    #[test]
+    fn what_is_answered_does_not_change_with_a_compaction(
+        commits in commits(),
+        from_ms in -2 * PARTITION_MS..3 * PARTITION_MS,
+    ) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+        runtime.block_on(check(&commits, from_ms))?;
+    }
+}

@@ -1,0 +1,93 @@
+//! The disk space of expired data is freed without a restart or a request.
+
+#![cfg(feature = "rocksdb")]
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tributary_journal::disk::real::{self, RealDisk};
+use tributary_model::{DeltaSet, Labels, Tenant};
+use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
+use tributary_store::{Options, RetentionCutoffs, SetRetention};
+
+use crate::support::{RunningStore, batch_of};
+
+const SHARD: ShardId = ShardId(0);
+const SERIES: u32 = 100;
+/// A month and a part of the next.
+const DAYS: u32 = 40;
+
+/// Numbers that nothing makes smaller.
+fn day(day: u32) -> DeltaSet {
+    let mut content = DeltaSet::default();
+    let tenant = Tenant::default();
+    let of_tenant = content.tenant(&tenant);
+    for series in 0..SERIES {
+        let labels = Labels::from_pairs([("__name__", format!("m{series}"))]);
+        for minute in (0..1440).step_by(10) {
+            let time_ms = i64::from(day) * DAY_MS + minute * 60_000;
+            let noise = (f64::from(series) * 1440.0 + minute as f64 + f64::from(day)).sin();
+            of_tenant.sample(&tenant, labels.clone(), time_ms, noise);
+        }
+    }
+    content
+}
+
+fn batch(number: u32) -> ProducerMessage {
+    let content = day(number);
+    batch_of(SHARD, u64::from(number) + 1, i64::from(number) * DAY_MS, &content)
+}
+
+/// Of its tables, at all depths.
+fn table_bytes(folder: &Path) -> u64 {
+    let entries = std::fs::read_dir(folder).expect("can be listed").filter_map(Result::ok);
+    entries
+        .map(|entry| {
+            // A table may go at any moment.
+            let Ok(found) = entry.metadata() else { return 0 };
+            let is_table = entry.path().extension().is_some_and(|end| end == "sst");
+            if found.is_dir() {
+                table_bytes(&entry.path())
+            } else {
+                found.len() * u64::from(is_table)
+            }
+        })
+        .sum()
+}
+
+#[tokio::test]
+async fn a_month_that_is_gone_gives_its_room_back() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");
+    let options = Options { shards: 1, ..Options::default() };
+    let handle = RunningStore::start(&disk, options).await.expect("opens");
+    for number in 0..DAYS {
+        assert_eq!(handle.propose(SHARD, batch(number)).await, Ok(Ack::Applied));
+    }
+    handle.checkpoint().await.expect("the disk is well");
+    let before = table_bytes(folder.path());
+    let reader = handle.views().remove(0);
+    let until_ms = i64::from(DAYS - 1) * DAY_MS;
+    let kept = RetentionCutoffs { raw_ms: until_ms, ..RetentionCutoffs::default() };
+    let cut = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs: kept };
+    assert_eq!(handle.propose(SHARD, cut).await, Ok(Ack::Applied));
+    let smaller = async {
+        // The engine removes files when it likes to, and tells nobody.
+        while table_bytes(folder.path()) > before / 2 {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // Long enough for it to be tried.
+    sleep(Duration::from_secs(2)).await;
+    let tenant = Tenant::default();
+    let ids: Vec<_> = reader.series(&tenant).await.expect("reads").into_keys().collect();
+    let read = reader.samples(&tenant, &ids, -1, i64::MAX).await.expect("reads");
+    let points = read.iter().map(Vec::len).sum::<usize>();
+    assert_eq!(points as u32, SERIES * DAYS * 144, "who began before sees all that was there");
+    drop(reader);
+    let done = timeout(Duration::from_secs(60), smaller).await;
+    let now = table_bytes(folder.path());
+    assert!(done.is_ok(), "{now} bytes of {before} are still there");
+    handle.stop().await;
+}

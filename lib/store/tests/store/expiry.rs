@@ -1,0 +1,204 @@
+//! Groups and series without retained data lose their labels and sums. The others stay as they are.
+
+use std::collections::BTreeMap;
+
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, Limit, SampleValue,
+    SeriesContent, SeriesId, Tenant, WindowEnd,
+};
+use tributary_proto::{Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_store::{
+    DeleteId, DeleteRequest, MatchOp, Matcher, Options, Projection, RetentionCutoffs, SetRetention,
+    ShardCommand, TimeRange,
+};
+
+use crate::support::{RunningStore, batch_of};
+
+/// In days since 1970: the fifteenth of months.
+const JANUARY: i64 = 14;
+const MARCH: i64 = 31 + 28 + 14;
+const MAY: i64 = 31 + 28 + 31 + 30 + 14;
+
+struct Running {
+    store: RunningStore,
+}
+
+impl Running {
+    async fn open(disk: &MemoryDisk) -> Self {
+        let options = Options { shards: 1, ..Options::default() };
+        Running { store: RunningStore::start(disk, options).await.expect("opens") }
+    }
+
+    async fn end(self) {
+        self.store.stop().await;
+    }
+
+    async fn say(&self, said: impl Into<ShardCommand>) {
+        assert_eq!(self.store.propose(ShardId(0), said).await, Ok(Ack::Applied));
+    }
+
+    /// Everything before a day goes.
+    async fn cut(&self, day: i64) {
+        let until_ms = day * DAY_MS;
+        let kept = RetentionCutoffs {
+            raw_ms: until_ms,
+            minutes_ms: until_ms,
+            hours_ms: until_ms,
+            exemplars_ms: until_ms,
+        };
+        self.say(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
+        self.store.expire_series(&Tenant::default()).await.expect("the shard answers");
+    }
+
+    /// How many groups and series have a name.
+    async fn named(&self) -> (usize, usize) {
+        let view = self.store.views().remove(0);
+        let (groups, series) =
+            (view.groups(&Tenant::default()).await, view.series(&Tenant::default()).await);
+        (groups.expect("it can be read").len(), series.expect("it can be read").len())
+    }
+
+    /// What a group's counter comes to.
+    async fn total(&self, number: u8) -> u128 {
+        let view = self.store.views().remove(0);
+        let (tenant, ids) = (Tenant::default(), [group(number).id(&Tenant::default())]);
+        let all =
+            view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), Projection::Sums).await;
+        let history = all.expect("it can be read").remove(0);
+        history.layouts.values().map(|of| of.opening.count / 1024).sum()
+    }
+}
+
+fn group(number: u8) -> Group {
+    Group { service: format!("s{number}"), ..Group::default() }
+}
+
+/// A span of some groups at noon of a day, and a sample of the series with the same numbers.
+fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let noon = day * DAY_MS + DAY_MS / 2;
+    let mut content = DeltaSet::default();
+    for number in groups {
+        let mut delta = Delta::empty(&layout);
+        delta.observe(&layout, 5_000_000);
+        let windows = BTreeMap::from([(WindowEnd(noon), delta)]);
+        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
+        let id: GroupId = group(*number).id(&tenant);
+        of_layout.groups.insert(id, GroupContent { group: group(*number), windows });
+        let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
+        let points = BTreeMap::from([(noon, SampleValue(0))]);
+        let id = SeriesId::of(&tenant, &labels);
+        content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
+    }
+    batch_of(ShardId(0), seq, noon, &content)
+}
+
+#[tokio::test]
+async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
+    let disk = MemoryDisk::new();
+    let running = Running::open(&disk).await;
+    running.say(batch(1, JANUARY, &[1, 2, 3])).await;
+    running.store.checkpoint().await.expect("writes");
+    running.say(batch(2, MARCH, &[1])).await;
+    // February is over, and January with it.
+    running.cut(MARCH - 14).await;
+    assert_eq!(running.store.metrics().series_expired.get(), 4);
+    assert_eq!([running.total(1).await, running.total(2).await], [2, 0], "before a checkpoint");
+    running.store.checkpoint().await.expect("writes");
+    assert_eq!(running.named().await, (1, 1));
+    // One comes back.
+    running.say(batch(3, MAY, &[2])).await;
+
+    assert_eq!([running.total(1).await, running.total(2).await], [2, 1]);
+    running.end().await;
+    let running = Running::open(&disk.reopen()).await;
+    assert_eq!(running.named().await, (2, 2));
+    assert_eq!([running.total(1).await, running.total(2).await], [2, 1], "after a start");
+    // There is nothing more to look through.
+    running.store.expire_series(&Tenant::default()).await.expect("the shard answers");
+    assert_eq!(running.store.metrics().series_expired.get(), 0);
+    running.end().await;
+}
+
+#[tokio::test]
+async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
+    let disk = MemoryDisk::new();
+    let running = Running::open(&disk).await;
+    running.say(batch(1, JANUARY, &[1])).await;
+    running.say(batch(2, MAY, &[2])).await;
+    running.store.checkpoint().await.expect("writes");
+    let tenant = Tenant::default();
+    let all = TimeRange { from_ms: i64::MIN, to_ms: (MAY + 1) * DAY_MS };
+    let series = Vec::new();
+    let naming = Default::default();
+    let id = DeleteId(1);
+    let deletion = DeleteRequest { id, tenant, groups: None, naming, series, range: all };
+    running.store.delete(deletion).await.expect("the shard answers");
+    running.store.checkpoint().await.expect("writes");
+    while running.store.metrics().compactions.get() == 0 {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    running.cut(MARCH - 14).await;
+    running.store.checkpoint().await.expect("writes");
+    assert_eq!(running.named().await, (1, 0));
+    let view = running.store.views().remove(0);
+    let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
+    assert_eq!(found.expect("it can be read").len(), 0);
+    running.end().await;
+}
+
+#[tokio::test]
+async fn only_deletes_that_hide_data_count_towards_the_limit() {
+    let running = Running::open(&MemoryDisk::new()).await;
+    running.say(batch(1, JANUARY, &[1])).await;
+    let delete = async |id: usize, metric: &str| {
+        let deletion = DeleteRequest {
+            id: DeleteId(id as u128),
+            tenant: Tenant::default(),
+            groups: None,
+            naming: Default::default(),
+            series: vec![Matcher::new("__name__", MatchOp::Equal, metric).expect("no regex")],
+            range: TimeRange { from_ms: 0, to_ms: MARCH * DAY_MS },
+        };
+        running.store.delete_in(ShardId(0), deletion).await
+    };
+    let allowed = Limit::DELETES.allowed;
+    for id in 0..allowed {
+        assert_eq!(delete(2 * id, "absent").await, Ok(Ack::Applied));
+        assert_eq!(delete(2 * id + 1, "m1").await, Ok(Ack::Applied));
+    }
+    let refused = delete(2 * allowed, "m1").await.expect_err("one too many").to_string();
+    assert!(refused.contains("limit deletes of 1000"), "{refused}");
+    assert_eq!(delete(2 * allowed, "absent").await, Ok(Ack::Applied));
+    running.end().await;
+}
+
+#[tokio::test]
+async fn an_expired_producer_stays_closed() {
+    let disk = MemoryDisk::new();
+    let running = Running::open(&disk).await;
+    let producer = |boot| ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) };
+    let propose = async |said: ShardCommand| running.store.propose(ShardId(0), said).await;
+    let sealed = |boot, watermark_ms| ProducerMessage::Watermark {
+        producer: producer(boot),
+        after: Seq(0),
+        watermark_ms,
+    };
+    running.say(batch(1, JANUARY, &[1])).await;
+    running.say(ProducerMessage::Close { producer: producer(1) }).await;
+    running.say(sealed(2, MARCH * DAY_MS)).await;
+    let until_ms = MAY * DAY_MS;
+    running.say(ShardCommand::ExpireProducers { until_ms }).await;
+    // No further than a live one has promised.
+    assert_eq!(propose(ShardCommand::ExpireProducers { until_ms }).await, Ok(Ack::Duplicate));
+    assert_eq!(propose(batch(1, JANUARY, &[1]).into()).await, Ok(Ack::ProducerClosed));
+    running.say(sealed(3, MARCH * DAY_MS + 1)).await;
+    running.end().await;
+    let running = Running::open(&disk.reopen()).await;
+    let again = running.store.propose(ShardId(0), batch(1, JANUARY, &[1])).await;
+    assert_eq!(again, Ok(Ack::ProducerClosed), "after a start");
+    assert_eq!(running.store.views().remove(0).completeness().live.len(), 2);
+    running.end().await;
+}

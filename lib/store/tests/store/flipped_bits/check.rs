@@ -1,0 +1,51 @@
+//! Every answer is the plain truth, or the shard has failed.
+
+use tributary_model::{Naming, Tenant};
+use tributary_store::Projection;
+
+use crate::flipped_bits::fixture::{OfGroup, Running, Told};
+
+/// Whether the shard answers; an error is an answer that is wrong.
+pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
+    let tenant = Tenant::default();
+    let Some(view) = running.handle.views().pop() else { return Ok(false) };
+    let groups =
+        view.group_histories(&tenant, &told.ids(), (from_ms, i64::MAX), Projection::Sums).await;
+    let series = view.samples(&tenant, &told.series(), from_ms, i64::MAX).await;
+    let exemplars = view.exemplars(&tenant, &told.ids(), from_ms, i64::MAX).await;
+    let found = view.find_groups(&tenant, &[], &Naming::default(), 0, i64::MAX).await;
+    let (Ok(groups), Ok(series), Ok(exemplars), Ok(found)) = (groups, series, exemplars, found)
+    else {
+        return Ok(false);
+    };
+    for (number, (history, expected)) in groups.into_iter().zip(told.expected(from_ms)).enumerate()
+    {
+        let mut found: OfGroup = Default::default();
+        for of_layout in history.layouts.into_values() {
+            found.0 = (of_layout.opening.count, of_layout.opening.sum_us);
+            found.1 = of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
+        }
+        if found != expected {
+            let of = |(opening, windows): &OfGroup| format!("{opening:?}, {}", windows.len());
+            return Err(format!("group {number} has {}, not {}", of(&found), of(&expected)));
+        }
+    }
+    for (number, (points, expected)) in
+        series.into_iter().zip(told.expected_points(from_ms)).enumerate()
+    {
+        if std::collections::BTreeMap::from_iter(points.iter().copied()) != expected {
+            return Err(format!("series {number} has {} points", points.len()));
+        }
+    }
+    for (id, found) in told.ids().iter().zip(exemplars) {
+        let mut expected = told.exemplars[id].clone();
+        expected.retain(|minute_ms| minute_ms > from_ms);
+        if found != expected {
+            return Err(format!("group {id} has {} exemplars", found.len()));
+        }
+    }
+    if found.len() != told.ids().len() {
+        return Err(format!("{} groups are found", found.len()));
+    }
+    Ok(true)
+}

@@ -1,0 +1,162 @@
+//! What one shard depends on is damaged: it is refused at most, and others go on. Then something else takes its place.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tributary_journal::disk::real::RealDisk;
+use tributary_model::{DeltaSet, Labels, SeriesId, Tenant};
+use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_store::Options;
+use tributary_store::export::ExportError;
+
+use crate::flipped_bits::copy;
+use crate::support::{RunningStore, batch_of};
+
+const SHARDS: u16 = 4;
+const HURT: ShardId = ShardId(2);
+/// Of each shard: in rows, and in the log alone.
+const ROWS: u64 = 3;
+const LOGGED: u64 = 2;
+
+struct Node {
+    store: RunningStore,
+}
+
+impl Node {
+    async fn open(folder: &Path) -> Self {
+        let disk = RealDisk::open(folder.to_owned(), Default::default()).expect("a folder");
+        let options = Options { shards: SHARDS, ..Options::default() };
+        Node { store: RunningStore::start(&disk, options).await.expect("some shard is sound") }
+    }
+
+    async fn end(self) {
+        self.store.stop().await;
+    }
+
+    async fn say(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
+        let (tenant, mut content) = (Tenant::default(), DeltaSet::default());
+        content.tenant(&tenant).sample(&tenant, series(shard), time_ms(seq), seq as f64);
+        self.store.propose(shard, batch_of(shard, seq, time_ms(seq), &content)).await
+    }
+
+    /// How many samples each shard has, that is not refused.
+    async fn told(&self) -> Vec<(ShardId, usize)> {
+        let mut told = Vec::new();
+        for view in self.store.views() {
+            let (tenant, shard) = (Tenant::default(), view.shard());
+            let id = SeriesId::of(&tenant, &series(shard));
+            let found = view.samples(&tenant, &[id], 0, i64::MAX).await.expect("reads");
+            told.push((shard, found[0].len()));
+        }
+        told
+    }
+}
+
+fn time_ms(seq: u64) -> i64 {
+    seq as i64 * 10_000
+}
+
+/// One that lives in the shard.
+fn series(shard: ShardId) -> Labels {
+    let named = |n: u32| Labels::from_pairs([("__name__", format!("m{n}"))]);
+    let is_home =
+        |labels: &Labels| SeriesId::of(&Tenant::default(), labels).shard(SHARDS) == shard.0;
+    (0..).map(named).find(is_home).expect("there are many")
+}
+
+async fn filled(folder: &Path) {
+    let node = Node::open(folder).await;
+    // So that its place is in a file.
+    node.store.drop_shard(HURT).await.expect("the disk is well");
+    for seq in 1..=ROWS + LOGGED {
+        for shard in (0..SHARDS).map(ShardId) {
+            assert_eq!(node.say(shard, seq).await, Ok(Ack::Applied));
+        }
+        if seq == ROWS {
+            let all: Vec<_> = (0..SHARDS).map(ShardId).collect();
+            node.store.export("rows", &all).await.expect("the disk is well");
+        }
+    }
+    let crashed = folder.with_extension("crashed");
+    copy(folder, &crashed);
+    node.end().await;
+    fs::remove_dir_all(folder).expect("it is ours");
+    fs::rename(crashed, folder).expect("it is ours");
+}
+
+fn only(folder: PathBuf, name: &str) -> PathBuf {
+    let files = fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path());
+    let is_it =
+        |path: &PathBuf| path.file_name().is_some_and(|n| n.to_string_lossy().contains(name));
+    files.into_iter().find(is_it).expect("it is there")
+}
+
+/// A byte of the record in which the shard's last sample is.
+fn in_log(bytes: &[u8]) -> usize {
+    let name = series(HURT);
+    let name = name.get("__name__").expect("it has one").as_bytes().to_vec();
+    bytes.windows(name.len()).rposition(|part| part == name).expect("it is there")
+}
+
+#[tokio::test]
+async fn what_is_damaged_of_one_shard_refuses_no_other() {
+    let all = tempfile::tempdir().expect("a folder");
+    let sound = all.path().join("sound");
+    filled(&sound).await;
+    let shard = PathBuf::from(format!("shards/{:05}.1", HURT.0));
+    type Place = fn(&[u8]) -> usize;
+    let middle: Place = |bytes| bytes.len() / 2;
+    let cases = [
+        ("CURRENT", only(sound.join(&shard), "CURRENT"), middle, true),
+        ("MANIFEST", only(sound.join(&shard), "MANIFEST"), middle, true),
+        ("log", only(sound.join("log"), ""), in_log as Place, true),
+        // What these say is found otherwise.
+        ("place", only(sound.join("shards"), ".place"), middle, false),
+        ("count", only(sound.join("shards"), "COUNT"), middle, false),
+    ];
+    for (what, path, place, is_refused) in cases {
+        let folder = all.path().join(what);
+        copy(&sound, &folder);
+        let path = folder.join(path.strip_prefix(&sound).expect("it is in there"));
+        let mut bytes = fs::read(&path).expect("reads");
+        let at = place(&bytes);
+        bytes[at] ^= 4;
+        fs::write(&path, &bytes).expect("writes");
+
+        let node = Node::open(&folder).await;
+        let refused: Vec<_> =
+            node.store.failed_shards().iter().map(|refused| refused.shard).collect();
+        assert_eq!(refused, if is_refused { vec![HURT] } else { vec![] }, "{what}");
+        let each = (ROWS + LOGGED) as usize;
+        let expected = |hurt: Option<usize>| -> Vec<_> {
+            let all = (0..SHARDS).map(ShardId);
+            let held =
+                |shard| if shard == HURT { Some((shard, hurt?)) } else { Some((shard, each)) };
+            all.filter_map(held).collect()
+        };
+        if !is_refused {
+            assert_eq!(node.told().await, expected(Some(each)), "{what}");
+            node.end().await;
+            continue;
+        }
+        assert_eq!(node.told().await, expected(None), "{what}");
+        let next = ROWS + LOGGED + 1;
+        let told = node.say(HURT, next).await.expect_err("it is refused").to_string();
+        assert!(told.contains("docs/guides/backup.md"), "{told}");
+        let other = node.store.replace(ShardId(0), None, false).await;
+        assert!(matches!(other, Err(ExportError::NotFailed { .. })), "{what}: {other:?}");
+        // The edge goes on where it is, with what was exported or with nothing.
+        let held = if what == "CURRENT" { Some("rows") } else { None };
+        node.store.replace(HURT, held, false).await.expect("the disk is well");
+        let before = held.map_or(0, |_| ROWS as usize);
+        assert_eq!(node.told().await, expected(Some(before)), "{what}");
+        assert_eq!(node.say(HURT, next).await, Ok(Ack::Applied), "{what}");
+        assert!(node.store.failed_shards().is_empty(), "{what}");
+        node.end().await;
+        let node = Node::open(&folder).await;
+        assert_eq!(node.told().await, expected(Some(before + 1)), "{what}");
+        assert_eq!(node.say(HURT, next + 1).await, Ok(Ack::Applied), "{what}");
+        assert_eq!(node.say(HURT, next + 1).await, Ok(Ack::Duplicate), "{what}");
+        node.end().await;
+    }
+}

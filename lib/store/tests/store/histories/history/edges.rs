@@ -1,0 +1,309 @@
+//! Edges as shards see them: what was not answered is said again, in order, before anything new.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tributary_model::DeltaSet;
+use tributary_proto::{
+    Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+};
+use tributary_store::{
+    DeleteCommand, DeleteId, ExpireSeries, RetentionCutoffs, SetRetention, ShardCommand, TimeRange,
+};
+
+use super::{Said, Word};
+use crate::histories::calendar::MINUTE_MS;
+use crate::histories::names::{Names, SHARDS, producer};
+use crate::histories::oracle::plain::{Deletion, Plain};
+use crate::histories::wire;
+
+/// While a disk is ill an edge says again no more than this at a time: each may count or not.
+const CAREFUL: usize = 2;
+
+/// An entry, and what it says in plain integers.
+#[derive(Clone, Debug)]
+pub(crate) struct Proposal {
+    pub(crate) shard: usize,
+    pub(crate) entry: ShardCommand,
+    pub(crate) says: Arc<Plain>,
+    pub(crate) deletes: Arc<Deletion>,
+    /// By the clock of whom it came through.
+    pub(crate) came_ms: i64,
+    /// Whether a shard takes it when it is next in sequence.
+    pub(crate) is_sound: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Edges {
+    /// By shard and edge.
+    all: BTreeMap<(usize, usize), Edge>,
+}
+
+#[derive(Default)]
+struct Edge {
+    boot: u64,
+    is_closed: bool,
+    /// Every batch of this boot.
+    made: Vec<Proposal>,
+    /// How many of them were answered, and how many were sent in this step.
+    answered: usize,
+    sent: usize,
+}
+
+impl Edges {
+    pub(crate) fn resolve(
+        &mut self,
+        said: &Said,
+        names: &Names,
+        is_careful: bool,
+    ) -> Vec<Proposal> {
+        let edge = self.all.entry((said.shard, said.edge)).or_default();
+        if edge.is_closed && matches!(said.word, Word::DeltaBatch { .. } | Word::Promise { .. }) {
+            *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
+        }
+        let mut proposals = Vec::new();
+        if matches!(said.word, Word::DeltaBatch { .. } | Word::Promise { .. } | Word::Close) {
+            proposals = edge.waiting(if is_careful { CAREFUL } else { usize::MAX });
+            if is_careful && !proposals.is_empty() {
+                return proposals;
+            }
+        }
+        proposals.extend(edge.speak(said, names));
+        proposals
+    }
+
+    /// What every edge still has to be answered.
+    pub(crate) fn rest(&mut self, is_careful: bool) -> Vec<Proposal> {
+        let most = if is_careful { CAREFUL } else { usize::MAX };
+        self.all.values_mut().flat_map(|edge| edge.waiting(most)).collect()
+    }
+
+    pub(crate) fn heard(&mut self, proposal: &Proposal, answer: &Result<Ack, ProposeError>) {
+        let Some(said_by) = proposal.entry.producer() else { return };
+        let number = usize::from(said_by.edge.0[0]);
+        let Some(edge) = self.all.get_mut(&(proposal.shard, number)) else { return };
+        // Not what is answered to an earlier life.
+        if producer(number, edge.boot) == said_by
+            && let Ok(answer) = answer
+        {
+            edge.heard(proposal, *answer);
+        }
+    }
+
+    /// A shard does not know any more what it answered: edges go on under other names.
+    pub(crate) fn begin_anew(&mut self, shard: usize) {
+        for (_, edge) in self.all.iter_mut().filter(|((of, _), _)| *of == shard) {
+            *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
+        }
+    }
+
+    /// Every answer of a step has come.
+    pub(crate) fn settle(&mut self) {
+        self.all.values_mut().for_each(|edge| edge.sent = 0);
+    }
+}
+
+impl Edge {
+    fn waiting(&mut self, most: usize) -> Vec<Proposal> {
+        let from = self.sent.max(self.answered);
+        let waiting: Vec<_> = self.made[from..].iter().take(most).cloned().collect();
+        self.sent = from + waiting.len();
+        waiting
+    }
+
+    fn heard(&mut self, proposal: &Proposal, answer: Ack) {
+        let is_done = matches!(answer, Ack::Applied | Ack::Duplicate);
+        let ShardCommand::FromEdge(entry) = &proposal.entry else { return };
+        match entry {
+            _ if answer == Ack::ProducerClosed => self.is_closed = true,
+            ProducerMessage::Close { .. } => self.is_closed |= is_done,
+            ProducerMessage::Batch(batch) if is_done => {
+                // A shard that lost something takes one that is too far ahead.
+                let answered = self.answered.max(batch.seq.0 as usize);
+                self.answered = answered.min(self.made.len());
+            }
+            _ => {}
+        }
+    }
+
+    fn speak(&mut self, said: &Said, names: &Names) -> Option<Proposal> {
+        let producer = producer(said.edge, self.boot);
+        let made = self.made.len() as u64;
+        let counted = |back: &u64| (self.answered as u64).checked_sub(*back).filter(|seq| *seq > 0);
+        let batch = |seq, says: &Plain| Proposal::batch(producer, said.shard, seq, says, names);
+        let entry = match &said.word {
+            Word::DeltaBatch { says, promise_ms } => {
+                let mut proposal = batch(made + 1, says);
+                proposal.change(|batch| batch.watermark_ms = *promise_ms);
+                self.made.push(proposal.clone());
+                self.sent = self.made.len();
+                return Some(proposal);
+            }
+            Word::Repeat { back } => return Some(self.made[counted(back)? as usize - 1].clone()),
+            Word::Fork { back, says } => return Some(batch(counted(back)?, says)),
+            Word::Gap { ahead, says } => return Some(batch(made + 1 + ahead, says)),
+            Word::WrongDigest { says } => {
+                return Some(batch(made + 1, says).spoiled(|batch| batch.digest.0 ^= 1));
+            }
+            Word::Stray { says, strays } => {
+                let mut content = DeltaSet::default();
+                wire::add(&mut content, names, said.shard, says);
+                wire::add(&mut content, names, (said.shard + 1) % SHARDS, strays);
+                let sent = |batch: &mut DeltaBatch| {
+                    batch.digest = Digest(content.digest());
+                    batch.payload = Bytes::from(content.encode());
+                };
+                return Some(batch(made + 1, says).spoiled(sent));
+            }
+            Word::WrongShard { says } => {
+                let other = ShardId(((said.shard + 1) % SHARDS) as u16);
+                return Some(batch(made + 1, says).spoiled(|batch| batch.shard = other));
+            }
+            Word::Garbage { bytes } => {
+                let payload = Bytes::copy_from_slice(bytes);
+                let proposal = batch(made + 1, &Plain::default());
+                return Some(proposal.spoiled(|batch| batch.payload = payload));
+            }
+            Word::Promise { promise_ms } => sealed(producer, made, *promise_ms),
+            Word::OldPromise { back, promise_ms } => {
+                sealed(producer, made.saturating_sub(*back), *promise_ms)
+            }
+            Word::EarlyPromise { ahead, promise_ms } => sealed(producer, made + ahead, *promise_ms),
+            Word::Exemplars { says } => {
+                let payload = wire::exemplars(names, said.shard, says).into();
+                let proposal = Proposal::of(
+                    said.shard,
+                    ProducerMessage::Exemplars { producer, payload }.into(),
+                );
+                return Some(Proposal { says: Arc::new(says.clone()), ..proposal });
+            }
+            Word::Cut { tenant, cuts_ms } => {
+                let tenant = names.tenants[*tenant].as_str().to_owned();
+                let [raw_ms, minutes_ms, hours_ms, exemplars_ms] = *cuts_ms;
+                let kept = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms };
+                let entry = SetRetention { tenant, cutoffs: kept }.into();
+                return Some(Proposal::of(said.shard, entry));
+            }
+            Word::DeleteCommand { number, deletes } => {
+                return Some(Proposal::delete(said.shard, *number, deletes, names));
+            }
+            Word::ExpireSeries { forgets } => {
+                return Some(Proposal::forget(said.shard, forgets, names));
+            }
+            Word::ForgetSources { until_ms } => {
+                let forget = ShardCommand::ExpireProducers { until_ms: *until_ms };
+                return Some(Proposal::of(said.shard, forget));
+            }
+            Word::Close => ProducerMessage::Close { producer },
+        };
+        Some(Proposal::of(said.shard, entry.into()))
+    }
+}
+
+impl Proposal {
+    fn of(shard: usize, entry: ShardCommand) -> Self {
+        let (says, deletes) = (Arc::default(), Arc::default());
+        Proposal { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
+    }
+
+    pub(crate) fn replaced(shard: usize) -> Self {
+        Proposal::of(shard, ShardCommand::DataReplaced)
+    }
+
+    fn delete(shard: usize, number: u128, deletes: &Deletion, names: &Names) -> Self {
+        let (groups, series) =
+            (names.groups(shard, deletes.tenant), names.series(shard, deletes.tenant));
+        let delete = DeleteCommand {
+            id: DeleteId(number),
+            tenant: names.tenants[deletes.tenant].clone(),
+            groups: deletes.groups.iter().map(|group| groups[*group].0).collect(),
+            series: deletes.series.iter().map(|series_of| series[*series_of].0).collect(),
+            range: TimeRange { from_ms: deletes.from, to_ms: deletes.to },
+        };
+        Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::of(shard, delete.into()) }
+    }
+
+    fn forget(shard: usize, forgets: &Deletion, names: &Names) -> Self {
+        let (groups, series) =
+            (names.groups(shard, forgets.tenant), names.series(shard, forgets.tenant));
+        let forget = ExpireSeries {
+            tenant: names.tenants[forgets.tenant].clone(),
+            groups: forgets.groups.iter().map(|group| groups[*group].0).collect(),
+            series: forgets.series.iter().map(|series_of| series[*series_of].0).collect(),
+            until_ms: forgets.to,
+            after: None,
+        };
+        Proposal { deletes: Arc::new(forgets.clone()), ..Proposal::of(shard, forget.into()) }
+    }
+
+    pub(crate) fn batch(
+        producer: ProducerId,
+        shard: usize,
+        seq: u64,
+        says: &Plain,
+        names: &Names,
+    ) -> Self {
+        let mut content = DeltaSet::default();
+        wire::add(&mut content, names, shard, says);
+        let entry = ProducerMessage::Batch(DeltaBatch {
+            producer,
+            shard: ShardId(shard as u16),
+            seq: Seq(seq),
+            digest: Digest(content.digest()),
+            watermark_ms: 0,
+            payload: Bytes::from(content.encode()),
+        });
+        // Now and then a clock is behind, so that all samples but the first are ahead.
+        let first_ms = says.points.keys().map(|(.., time_ms)| *time_ms).min();
+        let first_ms = first_ms.filter(|_| content.digest() % 8 == 0);
+        let came_ms = first_ms.map_or(i64::MAX, |first_ms| first_ms.saturating_sub(10 * MINUTE_MS));
+        Proposal { says: Arc::new(says.clone()), came_ms, ..Proposal::of(shard, entry.into()) }
+    }
+
+    fn change(&mut self, change: impl FnOnce(&mut DeltaBatch)) {
+        if let ShardCommand::FromEdge(ProducerMessage::Batch(batch)) = &mut self.entry {
+            change(batch);
+        }
+    }
+
+    /// Nothing of it may ever count.
+    fn spoiled(mut self, spoil: impl FnOnce(&mut DeltaBatch)) -> Self {
+        self.change(spoil);
+        Proposal { is_sound: false, says: Arc::default(), ..self }
+    }
+}
+
+fn sealed(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessage {
+    ProducerMessage::Watermark { producer, after: Seq(after), watermark_ms }
+}
+
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = match &self.entry {
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::SetRetention(cut) => return write!(f, "{cut:?} to shard {}", self.shard),
+            ShardCommand::DeleteCommand(delete) => {
+                return write!(f, "delete {} to shard {}", delete.id.0, self.shard);
+            }
+            ShardCommand::ExpireSeries(_) => {
+                return write!(f, "forget some of shard {}", self.shard);
+            }
+            ShardCommand::ExpireProducers { .. } => {
+                return write!(f, "forget sources of shard {}", self.shard);
+            }
+            ShardCommand::DataReplaced => {
+                return write!(f, "the data of shard {} was replaced", self.shard);
+            }
+            ShardCommand::FromEdge(ProducerMessage::Watermark { after, .. }) => {
+                format!("a promise after {after}")
+            }
+            ShardCommand::FromEdge(ProducerMessage::Exemplars { .. }) => "exemplars".to_owned(),
+            ShardCommand::FromEdge(ProducerMessage::Close { .. }) => "the end".to_owned(),
+            ShardCommand::FromEdge(ProducerMessage::Batch(batch)) => format!("slice {}", batch.seq),
+        };
+        let number = self.entry.producer().map_or(0, |producer| producer.edge.0[0]);
+        write!(f, "{what} of edge {number} to shard {}", self.shard)
+    }
+}

@@ -1,0 +1,270 @@
+//! What batches say: windows and samples around an event time that moves on.
+
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use tributary_model::SampleValue;
+
+use super::Word;
+use crate::histories::calendar::{DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, month_start};
+use crate::histories::names::Names;
+use crate::histories::oracle::plain::{Cell, Deletion, Plain};
+
+const LATEST_MS: i64 = 40 * DAY_MS;
+/// What one partition of time is today, and a day: where rows begin and end.
+const SEAMS_MS: [i64; 2] = [8 * HOUR_MS, DAY_MS];
+
+pub(super) struct Values<'a> {
+    names: &'a Names,
+    clock_ms: i64,
+    /// The layout of each tenant; it changes now and then.
+    layouts: Vec<usize>,
+    /// The groups of each tenant that have traffic; others come back later.
+    active: Vec<Vec<usize>>,
+}
+
+impl<'a> Values<'a> {
+    pub(super) fn new(names: &'a Names, rng: &mut StdRng) -> Self {
+        // Soon a month turns. Some begin where time does, and what is late there is from before.
+        let turn_ms = match rng.gen_range(0..8) {
+            0 => 0,
+            1 => month_start(2024, 3),
+            _ => month_start(2025, rng.gen_range(1..24)),
+        };
+        let clock_ms = turn_ms - rng.gen_range(-HOUR_MS..DAY_MS);
+        let tenants = Names::SPOKEN.0;
+        let mut values = Values { names, clock_ms, layouts: vec![0; tenants], active: vec![] };
+        values.active = (0..tenants).map(|_| some_groups(rng)).collect();
+        values
+    }
+
+    /// Between two batches.
+    pub(super) fn move_on(&mut self, rng: &mut StdRng) {
+        self.clock_ms += match rng.gen_range(0..60) {
+            0 => rng.gen_range(0..20 * DAY_MS),
+            1..4 => rng.gen_range(0..12 * HOUR_MS),
+            4..20 => rng.gen_range(0..10 * MINUTE_MS),
+            20..50 => rng.gen_range(0..30 * SECOND_MS),
+            _ => 0,
+        };
+        let tenant = rng.gen_range(0..self.layouts.len());
+        if rng.gen_ratio(1, 25) {
+            self.layouts[tenant] = rng.gen_range(0..self.names.layouts.len());
+        }
+        if rng.gen_ratio(1, 10) {
+            self.active[tenant] = some_groups(rng);
+        }
+    }
+
+    /// Mostly a little behind the clock.
+    pub(super) fn promise(&self, rng: &mut StdRng) -> i64 {
+        let behind_ms = if rng.gen_ratio(1, 8) { HOUR_MS } else { 10 * SECOND_MS };
+        self.clock_ms - rng.gen_range(0..behind_ms)
+    }
+
+    /// Mostly a while ago, coarser tiers longer ago; some come out of order.
+    pub(super) fn cut(&self, rng: &mut StdRng) -> Word {
+        let tenant = rng.gen_range(0..self.layouts.len());
+        if rng.gen_ratio(1, 3) {
+            // All of the month before is gone soon, and may be forgotten.
+            return Word::Cut { tenant, cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 4] };
+        }
+        let mut at_ms = self.clock_ms - rng.gen_range(0..LATEST_MS);
+        let cuts_ms = [(); 4].map(|()| {
+            let cut_ms = at_ms;
+            at_ms -= if rng.r#gen() { 0 } else { rng.gen_range(-DAY_MS..LATEST_MS) };
+            cut_ms
+        });
+        Word::Cut { tenant, cuts_ms }
+    }
+
+    /// Mostly around what came lately, from a few seconds to days; some of all time, or without an end.
+    pub(super) fn delete(&self, rng: &mut StdRng) -> Word {
+        let length_ms = match rng.gen_range(0..10) {
+            0..3 => MINUTE_MS,
+            3..6 => 2 * HOUR_MS,
+            6..8 => 3 * DAY_MS,
+            _ => LATEST_MS,
+        };
+        let from = self.time(rng) - rng.gen_range(0..=length_ms);
+        let to = from + rng.gen_range(0..=2 * length_ms);
+        let deletes = Deletion {
+            tenant: rng.gen_range(0..self.layouts.len()),
+            groups: some_groups(rng),
+            series: (0..Names::SPOKEN.2).filter(|_| rng.r#gen()).collect(),
+            from: if rng.gen_ratio(1, 6) { i64::MIN } else { from },
+            to: if rng.gen_ratio(1, 6) { i64::MAX } else { to },
+        };
+        Word::DeleteCommand { number: rng.gen_range(0..20), deletes }
+    }
+
+    /// Mostly all that may be.
+    pub(super) fn forget(&self, rng: &mut StdRng) -> Word {
+        let late_ms = if rng.gen_ratio(1, 4) { LATEST_MS } else { 1 };
+        let to = self.clock_ms - rng.gen_range(0..late_ms);
+        let forgets = Deletion {
+            tenant: rng.gen_range(0..self.layouts.len()),
+            groups: if rng.gen_ratio(1, 8) { Vec::new() } else { some_groups(rng) },
+            series: (0..Names::SPOKEN.2).filter(|_| rng.r#gen()).collect(),
+            from: i64::MIN,
+            to,
+        };
+        Word::ExpireSeries { forgets }
+    }
+
+    pub(super) fn plain(&self, rng: &mut StdRng) -> Plain {
+        let mut plain = Plain::default();
+        if rng.gen_ratio(1, 8) {
+            return plain;
+        }
+        for _ in 0..rng.gen_range(0..5) {
+            let many = if rng.gen_ratio(1, 30) { rng.gen_range(20..60) } else { 1 };
+            self.windows(rng, many, &mut plain);
+        }
+        for _ in 0..rng.gen_range(0..4) {
+            self.point(rng, &mut plain);
+        }
+        if rng.gen_ratio(1, 400) {
+            self.every_day_of_a_year(rng, &mut plain);
+        }
+        plain
+    }
+
+    /// A sample of one series and a window of one group on each day.
+    fn every_day_of_a_year(&self, rng: &mut StdRng, plain: &mut Plain) {
+        let (tenant, series) =
+            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
+        let (group, layout) = (self.active[tenant][0], self.layouts[tenant]);
+        let last_ms = self.clock_ms - self.clock_ms.rem_euclid(MINUTE_MS);
+        for time_ms in (0..366).map(|day| last_ms - day * DAY_MS) {
+            plain.points.insert((tenant, series, time_ms), bits(rng));
+            plain.cells.insert(
+                (tenant, group, layout, time_ms),
+                cell(rng, self.names.layouts[layout].buckets()),
+            );
+        }
+    }
+
+    /// A million samples of one series within about a quarter of an hour, in batches that fit into an entry.
+    pub(super) fn dense_series(&self, rng: &mut StdRng) -> Vec<Plain> {
+        let (tenant, series) =
+            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
+        let point =
+            |back: i64| ((tenant, series, self.clock_ms - back), ((back % 7) as f64).to_bits());
+        let batch = |first| Plain {
+            points: (first..first + 25_000).map(point).collect(),
+            ..Plain::default()
+        };
+        (0..1_000_000).step_by(25_000).map(batch).collect()
+    }
+
+    /// Of minutes, some of them late; few durations, so that some are alike.
+    pub(super) fn exemplars(&self, rng: &mut StdRng) -> Plain {
+        let mut plain = Plain::default();
+        for _ in 0..rng.gen_range(1..6) {
+            let tenant = rng.gen_range(0..self.layouts.len());
+            let group = *self.active[tenant].choose(rng).expect("some");
+            let end_ms = self.time(rng);
+            let minute_ms = (end_ms.div_euclid(MINUTE_MS) + 1) * MINUTE_MS;
+            let slowest = (rng.gen_range(1..5), end_ms, rng.gen_range(1..9));
+            plain.exemplars.insert((tenant, group, minute_ms), slowest);
+        }
+        plain
+    }
+
+    /// At least something.
+    pub(super) fn some_plain(&self, rng: &mut StdRng) -> Plain {
+        let mut plain = self.plain(rng);
+        self.windows(rng, 1, &mut plain);
+        plain
+    }
+
+    fn windows(&self, rng: &mut StdRng, many: i64, plain: &mut Plain) {
+        let tenant = rng.gen_range(0..self.layouts.len());
+        let group = *self.active[tenant].choose(rng).expect("some");
+        let is_old_layout = rng.gen_ratio(1, 15);
+        let layout = if is_old_layout {
+            rng.gen_range(0..self.names.layouts.len())
+        } else {
+            self.layouts[tenant]
+        };
+        let width_ms = i64::from(self.names.layouts[layout].window_ms());
+        let first_ms = self.time(rng).div_euclid(width_ms) * width_ms;
+        // Together they leave 64 bits, though not in an hour, which may come to be one window.
+        let (more, step_ms) =
+            if many > 1 && rng.gen_ratio(1, 3) { (1 << 59, HOUR_MS) } else { (0, width_ms) };
+        for number in 0..many {
+            let end_ms = first_ms + number * step_ms;
+            let mut cell = cell(rng, self.names.layouts[layout].buckets());
+            cell.count += more;
+            cell.buckets[0] += more;
+            plain.cells.insert((tenant, group, layout, end_ms), cell);
+        }
+    }
+
+    fn point(&self, rng: &mut StdRng, plain: &mut Plain) {
+        let tenant = rng.gen_range(0..self.layouts.len());
+        let series = rng.gen_range(0..Names::SPOKEN.2);
+        let time_ms = self.time(rng);
+        // On a grid, so that some meet.
+        let time_ms = if rng.r#gen() { time_ms - time_ms.rem_euclid(MINUTE_MS) } else { time_ms };
+        plain.points.insert((tenant, series, time_ms), bits(rng));
+    }
+
+    /// Now or late.
+    fn time(&self, rng: &mut StdRng) -> i64 {
+        let late_ms = match rng.gen_range(0..20) {
+            0..11 => rng.gen_range(0..10 * SECOND_MS),
+            11..14 => rng.gen_range(0..HOUR_MS),
+            14..17 => rng.gen_range(0..2 * DAY_MS),
+            _ => rng.gen_range(0..=LATEST_MS),
+        };
+        let time_ms = self.clock_ms - late_ms;
+        if rng.gen_ratio(3, 4) {
+            return time_ms;
+        }
+        let seam_ms = SEAMS_MS.choose(rng).expect("some");
+        let around_ms = [-1, 0, 0, 1].choose(rng).expect("some") * 10 * SECOND_MS;
+        time_ms - time_ms.rem_euclid(*seam_ms) + around_ms
+    }
+}
+
+fn some_groups(rng: &mut StdRng) -> Vec<usize> {
+    let mut groups: Vec<_> = (0..Names::SPOKEN.1).collect();
+    groups.shuffle(rng);
+    groups.truncate(rng.gen_range(1..=Names::SPOKEN.1));
+    groups
+}
+
+/// Of any size, as long as no sum of a history's leaves its integer.
+fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
+    let mut cell = Cell { buckets: vec![0; buckets], ..Cell::default() };
+    let most_bits = if rng.gen_ratio(1, 6) { 48 } else { 6 };
+    for _ in 0..rng.gen_range(1..4) {
+        let most = 1u64 << rng.gen_range(0..most_bits);
+        let units = rng.gen_range(1..=most) * 1024;
+        cell.buckets[rng.gen_range(0..buckets)] += units / 4;
+        cell.count += units / 4;
+    }
+    // No edge says so, and yet a shard takes it and its digest covers it.
+    if rng.gen_ratio(1, 15) {
+        cell.count = rng.gen_range(0..1 << 20);
+    }
+    let sum_bits = if rng.gen_ratio(1, 6) { 100 } else { 30 };
+    let most = 1u128 << rng.gen_range(0..sum_bits);
+    cell.sum_us = rng.gen_range(0..=most);
+    cell
+}
+
+fn bits(rng: &mut StdRng) -> u64 {
+    const STALE: u64 = SampleValue::STALE.0;
+    match rng.gen_range(0..9) {
+        // A histogram, as `wire` has it.
+        8 => rng.r#gen::<u64>() | 0xfff << 40,
+        0 => STALE,
+        1 => f64::NAN.to_bits(),
+        2 => (-0.0f64).to_bits(),
+        3 => rng.r#gen(),
+        _ => f64::from(rng.gen_range(-3..100)).to_bits(),
+    }
+}

@@ -1,0 +1,242 @@
+//! What one shard holds and what it answers, as a person with a notebook would say.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tributary_proto::{Ack, Digest, ProducerId, ProducerMessage, Seq};
+use tributary_store::{DeleteId, RetentionCutoffs, SetRetention, ShardCommand};
+
+use super::plain::{Cuts, Deletion, Plain};
+use crate::histories::calendar::start_of_month;
+use crate::histories::history::edges::Proposal;
+use crate::histories::names::TENANTS;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct State {
+    /// All that was ever said.
+    pub(crate) plain: Plain,
+    /// By tenant.
+    cuts: BTreeMap<usize, Cuts>,
+    deleted: Vec<(DeleteId, Arc<Deletion>)>,
+    producers: BTreeMap<ProducerId, Source>,
+    /// The data was replaced while edges went on.
+    was_replaced: bool,
+    /// Producers that promised no more are forgotten, and what the furthest of them had promised.
+    forgotten: Option<(i64, Option<i64>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Source {
+    last: u64,
+    /// Of every batch that counts, since the producer last skipped some.
+    digests: BTreeMap<u64, Digest>,
+    promised_ms: Option<i64>,
+    is_closed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expected {
+    /// It counts, and the answer is `Applied`.
+    Taken,
+    Answered(Ack),
+    Malformed,
+}
+
+/// What is complete, and each live producer's promise.
+pub(crate) type Completeness = (Option<i64>, Vec<(ProducerId, i64)>);
+
+impl State {
+    pub(crate) fn expect(&self, proposal: &Proposal) -> Expected {
+        use Ack::{DigestMismatch, Duplicate, OutOfSequence, ProducerClosed};
+        let unheard = Source::default();
+        let entry = match &proposal.entry {
+            ShardCommand::FromEdge(entry) => entry,
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::SetRetention(cut) => {
+                let (tenant, moved) = self.moved(cut);
+                let is_known = moved == self.cuts(tenant);
+                return if is_known { Expected::Answered(Duplicate) } else { Expected::Taken };
+            }
+            ShardCommand::DeleteCommand(delete) => {
+                let is_known = self.deleted.iter().any(|(id, _)| *id == delete.id);
+                return if is_known { Expected::Answered(Duplicate) } else { Expected::Taken };
+            }
+            ShardCommand::DataReplaced | ShardCommand::ExpireSeries(_) => return Expected::Taken,
+            ShardCommand::ExpireProducers { until_ms } => {
+                let is_new = self.forgets_until(*until_ms).is_some();
+                return if is_new { Expected::Taken } else { Expected::Answered(Duplicate) };
+            }
+        };
+        if !self.producers.contains_key(&entry.producer()) && self.is_forgotten(entry) {
+            return Expected::Answered(ProducerClosed);
+        }
+        let producer = self.producers.get(&entry.producer()).unwrap_or(&unheard);
+        let last = producer.last;
+        let answer = match entry {
+            ProducerMessage::Close { .. } if producer.is_closed => Duplicate,
+            _ if producer.is_closed && !self.was_replaced => ProducerClosed,
+            ProducerMessage::Close { .. } | ProducerMessage::Exemplars { .. } => {
+                return Expected::Taken;
+            }
+            ProducerMessage::Watermark { after: seq, .. } if seq.0 > last && !self.was_replaced => {
+                OutOfSequence(Seq(last + 1))
+            }
+            ProducerMessage::Watermark { after: seq, .. } if seq.0 < last => Duplicate,
+            ProducerMessage::Batch(batch) if batch.seq.0 > last + 1 && !self.was_replaced => {
+                OutOfSequence(Seq(last + 1))
+            }
+            ProducerMessage::Batch(batch) if batch.seq.0 <= last => {
+                let is_known = producer.digests.get(&batch.seq.0) == Some(&batch.digest);
+                if is_known { Duplicate } else { DigestMismatch }
+            }
+            _ if !proposal.is_sound => return Expected::Malformed,
+            _ => return Expected::Taken,
+        };
+        Expected::Answered(answer)
+    }
+
+    /// Only what is expected to be taken.
+    pub(crate) fn take(&mut self, proposal: &Proposal) {
+        let entry = match &proposal.entry {
+            ShardCommand::FromEdge(entry) => entry,
+            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::SetRetention(cut) => {
+                let (tenant, cuts) = self.moved(cut);
+                self.cuts.insert(tenant, cuts);
+                return self.let_go_of_gone(tenant);
+            }
+            ShardCommand::ExpireSeries(_) => {
+                let gone = start_of_month(self.cuts(proposal.deletes.tenant).hours);
+                let until = start_of_month(proposal.deletes.to).min(gone);
+                return self.plain.forget(&proposal.deletes, until);
+            }
+            ShardCommand::ExpireProducers { until_ms } => return self.forget_producers(*until_ms),
+            ShardCommand::DeleteCommand(delete) => {
+                let cuts = self.cuts(proposal.deletes.tenant);
+                self.plain.delete(&proposal.deletes, &cuts);
+                self.deleted.push((delete.id, proposal.deletes.clone()));
+                return self.let_go_of_gone(proposal.deletes.tenant);
+            }
+            ShardCommand::DataReplaced => {
+                self.was_replaced = true;
+                self.producers.values_mut().for_each(|producer| producer.is_closed = true);
+                return;
+            }
+        };
+        let says = match entry {
+            ProducerMessage::Batch(_) => proposal.says.timely(proposal.came_ms, |of| self.cuts(of)),
+            ProducerMessage::Exemplars { .. } => (*proposal.says).clone(),
+            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => Plain::default(),
+        };
+        let producer = self.producers.entry(entry.producer()).or_default();
+        let promised_ms = match entry {
+            ProducerMessage::Batch(batch) => {
+                producer.skip_to(batch.seq.0 - 1);
+                producer.last = batch.seq.0;
+                producer.digests.insert(batch.seq.0, batch.digest);
+                Some(batch.watermark_ms)
+            }
+            ProducerMessage::Watermark { after, watermark_ms, .. } => {
+                producer.skip_to(after.0);
+                Some(*watermark_ms)
+            }
+            ProducerMessage::Exemplars { .. } => None,
+            ProducerMessage::Close { .. } => {
+                producer.is_closed = true;
+                producer.digests.clear();
+                None
+            }
+        };
+        producer.promised_ms = producer.promised_ms.max(promised_ms);
+        self.plain.add(&says);
+    }
+
+    /// The ranges in which a group was deleted.
+    pub(crate) fn deleted(&self, tenant: usize, group: usize) -> Vec<(i64, i64)> {
+        let deletions = self.deleted.iter().map(|(_, deletion)| deletion);
+        let of_group = deletions.filter(|of| of.tenant == tenant && of.groups.contains(&group));
+        of_group.map(|of| (of.from, of.to)).collect()
+    }
+
+    pub(crate) fn cuts(&self, tenant: usize) -> Cuts {
+        self.cuts.get(&tenant).copied().unwrap_or(Cuts::NONE)
+    }
+
+    /// What can be read of all that was said.
+    pub(crate) fn kept(&self) -> Plain {
+        self.plain.kept(|tenant| self.cuts(tenant))
+    }
+
+    /// The tenant of the command, and its cutoffs afterwards.
+    fn moved(&self, cut: &SetRetention) -> (usize, Cuts) {
+        let tenant = TENANTS.iter().position(|name| *name == cut.tenant).expect("one of them");
+        let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } = cut.cutoffs;
+        let cuts = [raw_ms, minutes_ms, hours_ms, exemplars_ms];
+        (tenant, self.cuts(tenant).moved(cuts))
+    }
+
+    /// Of what is gone nothing can be deleted.
+    fn let_go_of_gone(&mut self, tenant: usize) {
+        let cuts = self.cuts(tenant);
+        let gone = cuts.hours.min(cuts.exemplars);
+        self.deleted.retain(|(_, of)| of.tenant != tenant || of.to > gone);
+    }
+
+    /// Not what a live producer may still bring; `None`: it is known.
+    fn forgets_until(&self, until_ms: i64) -> Option<i64> {
+        let live = self.producers.values().filter(|producer| !producer.is_closed);
+        let live = live.map(|producer| producer.promised_ms.unwrap_or(i64::MIN));
+        let until_ms = live.min().map_or(until_ms, |live_ms| live_ms.min(until_ms));
+        let before_ms = self.forgotten.map_or(i64::MIN, |(before_ms, _)| before_ms);
+        (until_ms > before_ms).then_some(until_ms)
+    }
+
+    fn forget_producers(&mut self, until_ms: i64) {
+        let until_ms = self.forgets_until(until_ms).expect("it was taken");
+        let mut max_watermark_ms =
+            self.forgotten.and_then(|(_, max_watermark_ms)| max_watermark_ms);
+        self.producers.retain(|_, producer| {
+            let has_time = producer.promised_ms > Some(i64::MIN) || producer.last == 0;
+            let is_gone = producer.is_closed && has_time && producer.promised_ms <= Some(until_ms);
+            if is_gone {
+                max_watermark_ms = max_watermark_ms.max(producer.promised_ms);
+            }
+            !is_gone
+        });
+        self.forgotten = Some((until_ms, max_watermark_ms));
+    }
+
+    fn is_forgotten(&self, entry: &ProducerMessage) -> bool {
+        let promised_ms = match entry {
+            ProducerMessage::Batch(batch) => batch.watermark_ms,
+            ProducerMessage::Watermark { watermark_ms, .. } => *watermark_ms,
+            _ => return false,
+        };
+        let is_old = |(until_ms, _)| promised_ms > i64::MIN && promised_ms <= until_ms;
+        self.forgotten.is_some_and(is_old)
+    }
+
+    pub(crate) fn completeness(&self) -> Completeness {
+        let live = self.producers.iter().filter(|(_, producer)| !producer.is_closed);
+        let live: Vec<_> =
+            live.map(|(id, producer)| (*id, producer.promised_ms.unwrap_or(i64::MIN))).collect();
+        let slowest = live.iter().map(|(_, promised_ms)| *promised_ms).min();
+        // Before all time nothing is complete.
+        let promised = self.producers.values().filter_map(|producer| producer.promised_ms);
+        let promised =
+            promised.chain(self.forgotten.and_then(|(_, max_watermark_ms)| max_watermark_ms));
+        let furthest = promised.filter(|promised_ms| *promised_ms > i64::MIN).max();
+        (slowest.or(furthest), live)
+    }
+}
+
+impl Source {
+    /// The next batch follows this one; those between were acknowledged before the data was replaced.
+    fn skip_to(&mut self, seq: u64) {
+        self.is_closed = false;
+        if seq > self.last {
+            self.last = seq;
+            self.digests.clear();
+        }
+    }
+}

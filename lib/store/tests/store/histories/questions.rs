@@ -1,0 +1,401 @@
+//! What is asked of a shard, what it tells, and what a state of the oracle would tell.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use tributary_journal::disk;
+use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
+use tributary_store::{CounterSum, DeltaColumns, GroupHistory, MatchOp, Matcher, Projection, View};
+
+use crate::histories::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
+use crate::histories::names::Names;
+use crate::histories::oracle::plain::{MinuteKey, Opening, Plain, Slowest, Told};
+use crate::histories::oracle::state::{Completeness, State};
+use crate::histories::wire;
+
+/// Of one shard.
+#[derive(Clone, Debug)]
+pub(crate) enum Question {
+    Groups {
+        tenant: usize,
+        groups: Vec<usize>,
+        from: i64,
+        to: i64,
+    },
+    Series {
+        tenant: usize,
+        series: Vec<usize>,
+        from: i64,
+        to: i64,
+    },
+    Exemplars {
+        tenant: usize,
+        groups: Vec<usize>,
+        from: i64,
+        to: i64,
+    },
+    /// Who matches, and has something in a range.
+    Find {
+        tenant: usize,
+        matchers: Vec<(&'static str, MatchOp, &'static str)>,
+        from: i64,
+        to: i64,
+    },
+    Completeness,
+    /// Every group and series with what it stands for, and completeness.
+    Everything,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    Groups(Vec<OfGroup>),
+    Series(Vec<BTreeMap<i64, u64>>),
+    Exemplars(Vec<BTreeMap<i64, Slowest>>),
+    Found(BTreeSet<usize>),
+    Completeness(Completeness),
+    Everything(Plain, Completeness),
+    /// What no state would tell.
+    Wrong(String),
+}
+
+/// By layout, and the ranges in which it was deleted.
+type OfGroup = (BTreeMap<usize, Told>, Vec<(i64, i64)>);
+
+/// An error in place of an answer: the shard cannot be read now.
+pub(crate) type Asked = Result<Answer, String>;
+
+impl Question {
+    pub(crate) fn draw(rng: &mut StdRng, state: &State) -> Self {
+        let tenant = rng.gen_range(0..=Names::SPOKEN.0);
+        let (from, to) = range(rng, &state.plain);
+        match rng.gen_range(0..11) {
+            0 => Question::Completeness,
+            10 => Question::Exemplars { tenant, groups: some(rng, Names::SPOKEN.1 + 1), from, to },
+            4..6 => Question::Find { tenant, matchers: matchers(rng), from, to },
+            1..4 => Question::Series { tenant, series: some(rng, Names::SPOKEN.2 + 1), from, to },
+            _ => Question::Groups { tenant, groups: some(rng, Names::SPOKEN.1 + 1), from, to },
+        }
+    }
+
+    pub(crate) async fn ask(&self, view: &View, shard: usize, names: &Names) -> Asked {
+        let unreadable = |error: tributary_journal::disk::DiskError| error.to_string();
+        let answer = match self {
+            Question::Groups { tenant, groups, from, to } => {
+                let known = names.groups(shard, *tenant);
+                let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
+                let (tenant, range) = (&names.tenants[*tenant], (*from, *to));
+                let asked = view.group_histories(tenant, &ids, range, Projection::Sums).await;
+                let asked = asked.map_err(unreadable)?;
+                for depth in [Projection::Counts, Projection::Buckets] {
+                    let less = view.group_histories(tenant, &ids, range, depth).await;
+                    if of_depth(&less.map_err(unreadable)?, depth) != of_depth(&asked, depth) {
+                        return Ok(Answer::Wrong(format!("{depth:?} alone say something else")));
+                    }
+                }
+                let told: Result<_, _> =
+                    asked.into_iter().map(|told| of_group(told, names)).collect();
+                told.map_or_else(Answer::Wrong, Answer::Groups)
+            }
+            Question::Series { tenant, series, from, to } => {
+                let known = names.series(shard, *tenant);
+                let ids: Vec<_> = series.iter().map(|series| known[*series].0).collect();
+                let asked = view.samples(&names.tenants[*tenant], &ids, *from, *to).await;
+                let asked = asked.map_err(unreadable)?;
+                let found = view.find_series(&names.tenants[*tenant], &[], *from, *to).await;
+                let found = found.map_err(unreadable)?;
+                let mut told = ids.iter().zip(&asked);
+                if !told.all(|(id, points)| points.is_empty() || found.contains_key(id)) {
+                    return Ok(Answer::Wrong("a series with samples is not found".into()));
+                }
+                let bits = asked.into_iter().map(|points| {
+                    points.into_iter().map(|(time, value)| (time, value.0)).collect()
+                });
+                Answer::Series(bits.collect())
+            }
+            Question::Exemplars { tenant, groups, from, to } => {
+                let known = names.groups(shard, *tenant);
+                let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
+                let asked = view.exemplars(&names.tenants[*tenant], &ids, *from, *to).await;
+                let asked = asked.map_err(unreadable)?;
+                let told = asked.iter().map(wire::slowest);
+                Answer::Exemplars(told.collect())
+            }
+            Question::Find { tenant, matchers, from, to } => {
+                let matchers: Vec<_> = matchers.iter().map(matcher).collect();
+                let known = names.groups(shard, *tenant);
+                let found =
+                    find(view, known, &names.tenants[*tenant], &matchers, (*from, *to)).await;
+                found.map_err(unreadable)?.map_or_else(Answer::Wrong, Answer::Found)
+            }
+            Question::Completeness => Answer::Completeness(completeness(view)),
+            Question::Everything => {
+                let content = view.content().await.map_err(unreadable)?;
+                match wire::read(&content, names, shard) {
+                    Ok(mut plain) => {
+                        let exemplars = all_exemplars(view, names, shard).await;
+                        plain.exemplars = exemplars.map_err(unreadable)?;
+                        Answer::Everything(plain, completeness(view))
+                    }
+                    Err(wrong) => Answer::Wrong(wrong),
+                }
+            }
+        };
+        Ok(answer)
+    }
+
+    pub(crate) fn expected(&self, state: &State, shard: usize, names: &Names) -> Answer {
+        match self {
+            Question::Find { tenant, matchers, from, to } => {
+                let matchers: Vec<_> = matchers.iter().map(matcher).collect();
+                let groups = names.groups(shard, *tenant).iter().enumerate();
+                let found = groups.filter(|(number, (_, group))| {
+                    let told =
+                        state.plain.group(*tenant, *number, (*from, *to), &state.cuts(*tenant));
+                    let has_windows = told.values().any(|told| !told.windows.is_empty());
+                    has_windows && matches(&matchers, group)
+                });
+                Answer::Found(found.map(|(number, _)| number).collect())
+            }
+            Question::Groups { tenant, groups, from, to } => {
+                let cuts = state.cuts(*tenant);
+                let told = |group: &usize| {
+                    let told = state.plain.group(*tenant, *group, (*from, *to), &cuts);
+                    (told, state.deleted(*tenant, *group))
+                };
+                Answer::Groups(groups.iter().map(told).collect())
+            }
+            Question::Series { tenant, series, from, to } => {
+                let from = state.cuts(*tenant).raw.max(*from);
+                let told = |series: &usize| state.plain.series(*tenant, *series, from, *to);
+                Answer::Series(series.iter().map(told).collect())
+            }
+            Question::Exemplars { tenant, groups, from, to } => {
+                let from = state.cuts(*tenant).exemplars.max(*from);
+                let told = |group: &usize| state.plain.exemplars(*tenant, *group, from, *to);
+                Answer::Exemplars(groups.iter().map(told).collect())
+            }
+            Question::Completeness => Answer::Completeness(state.completeness()),
+            Question::Everything => Answer::Everything(state.kept(), state.completeness()),
+        }
+    }
+}
+
+/// Services are called `s0`, `s1`, …, and their routes `/0`, `/1`, …
+fn matchers(rng: &mut StdRng) -> Vec<(&'static str, MatchOp, &'static str)> {
+    use MatchOp::{Equal, NotEqual, NotRegex, Regex};
+    const ALL: [(&str, MatchOp, &str); 10] = [
+        ("service_name", Equal, "s1"),
+        ("service_name", NotEqual, "s2"),
+        ("service_name", Regex, "s[0-4]|s7"),
+        ("service_name", Regex, "s1.*"),
+        ("service_name", NotRegex, "s.|t"),
+        ("route", Equal, "/3"),
+        ("route", NotRegex, "/1|/2|/5"),
+        ("span_name", Equal, "GET /"),
+        ("exported_route", Equal, ""),
+        ("region", NotEqual, "eu"),
+    ];
+    (0..rng.gen_range(0..3)).map(|_| *ALL.choose(rng).expect("some")).collect()
+}
+
+fn matcher((label, op, value): &(&str, MatchOp, &str)) -> Matcher {
+    Matcher::new(*label, *op, *value).expect("valid")
+}
+
+fn matches(matchers: &[Matcher], group: &Group) -> bool {
+    Matcher::all_match(matchers, &Naming::default().labels(group))
+}
+
+/// As a query does: who may match is looked at more closely.
+async fn find(
+    view: &View,
+    known: &[(GroupId, Group)],
+    tenant: &Tenant,
+    matchers: &[Matcher],
+    (from, to): (i64, i64),
+) -> disk::Result<Result<BTreeSet<usize>, String>> {
+    let matchers_of: Vec<_> = matchers.iter().collect();
+    let found = view.find_groups(tenant, &matchers_of, &Naming::default(), from, to).await?;
+    let found: Vec<_> = found.into_iter().filter(|(_, group)| matches(matchers, group)).collect();
+    let ids: Vec<_> = found.iter().map(|(id, _)| *id).collect();
+    let histories = view.group_histories(tenant, &ids, (from, to), Projection::Counts).await?;
+    let mut numbers = BTreeSet::new();
+    for (group, history) in found.iter().zip(histories) {
+        if history.layouts.values().any(|of_layout| !of_layout.windows.is_empty()) {
+            let Some(number) = known.iter().position(|known| known == group) else {
+                return Ok(Err(format!("group {} is unheard of", group.0)));
+            };
+            numbers.insert(number);
+        }
+    }
+    Ok(Ok(numbers))
+}
+
+async fn all_exemplars(
+    view: &View,
+    names: &Names,
+    shard: usize,
+) -> disk::Result<BTreeMap<MinuteKey, Slowest>> {
+    let mut all = BTreeMap::new();
+    for (number, tenant) in names.tenants.iter().enumerate() {
+        let ids: Vec<_> = names.groups(shard, number).iter().map(|(id, _)| *id).collect();
+        let told = view.exemplars(tenant, &ids, i64::MIN, i64::MAX).await?;
+        for (group, told) in told.iter().enumerate() {
+            let slowest = wire::slowest(told).into_iter();
+            all.extend(slowest.map(|(minute_ms, slowest)| ((number, group, minute_ms), slowest)));
+        }
+    }
+    Ok(all)
+}
+
+/// What may be looked at when no more was asked for.
+fn of_depth(
+    histories: &[GroupHistory],
+    depth: Projection,
+) -> Vec<(usize, LayoutId, i64, Vec<u128>)> {
+    let mut said = Vec::new();
+    for (number, history) in histories.iter().enumerate() {
+        for (id, of_layout) in &history.layouts {
+            let mut say = |end: i64, count: u128, buckets: Vec<u128>| {
+                let units = if depth == Projection::Counts { vec![count] } else { buckets };
+                if units.iter().any(|units| *units > 0) {
+                    said.push((number, *id, end, units));
+                }
+            };
+            say(i64::MIN, of_layout.opening.count, of_layout.opening.buckets.clone());
+            let mut all = CounterSum::default();
+            of_layout.windows.add_to(0..of_layout.windows.len(), &mut all);
+            say(i64::MAX, all.count, all.buckets);
+            for (end, delta) in of_layout.windows.deltas() {
+                let buckets = delta.buckets.into_iter().map(u128::from).collect();
+                say(end.0, delta.count.into(), buckets);
+            }
+        }
+    }
+    said
+}
+
+fn completeness(view: &View) -> Completeness {
+    let told = view.completeness();
+    (told.complete_to_ms, told.live.to_vec())
+}
+
+fn of_group(told: GroupHistory, names: &Names) -> Result<OfGroup, String> {
+    let mut by_layout = BTreeMap::new();
+    for (id, of_layout) in told.layouts {
+        let number = names.layout_number(id, &of_layout.layout);
+        let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
+        let cells = |windows: &DeltaColumns| {
+            windows.deltas().map(|(end, delta)| (end.0, wire::cell(&delta))).collect()
+        };
+        let told = Told {
+            opening: opening(of_layout.opening),
+            windows: cells(&of_layout.windows),
+            hidden: cells(&of_layout.hidden),
+        };
+        // That there are rows of which nothing is to be told is no answer.
+        if told != Told::default() {
+            by_layout.insert(layout, told);
+        }
+    }
+    let deleted = told.deleted.into_iter().map(|range| (range.from_ms, range.to_ms));
+    Ok((by_layout, deleted.collect()))
+}
+
+fn opening(totals: CounterSum) -> Opening {
+    let CounterSum { count, sum_us, buckets } = totals;
+    let mut opening = Opening { count, sum_us, buckets };
+    opening.trim();
+    opening
+}
+
+fn some(rng: &mut StdRng, of: usize) -> Vec<usize> {
+    let mut some: Vec<_> = (0..of).collect();
+    some.shuffle(rng);
+    some.truncate(rng.gen_range(1..=of));
+    some
+}
+
+fn range(rng: &mut StdRng, plain: &Plain) -> (i64, i64) {
+    if rng.gen_ratio(1, 5) {
+        return (i64::MIN, i64::MAX);
+    }
+    let (one, other) = (time(rng, plain), time(rng, plain));
+    (one.min(other), one.max(other))
+}
+
+/// At and around what was said, where partitions, days and months turn, and the ends of time.
+fn time(rng: &mut StdRng, plain: &Plain) -> i64 {
+    let said = plain.cells.keys().map(|key| key.3).chain(plain.points.keys().map(|key| key.2));
+    let many = plain.cells.len() + plain.points.len();
+    let near = said.clone().nth(rng.gen_range(0..many.max(1))).unwrap_or_default();
+    let around = *[-1, 0, 0, 1].choose(rng).expect("some");
+    let turn = |every: i64| near - near.rem_euclid(every);
+    let (year, month) = month_of(near);
+    around
+        + match rng.gen_range(0..12) {
+            0 => return i64::MIN,
+            1 => return i64::MAX,
+            2 => turn(DAY_MS),
+            3 | 4 => turn(8 * HOUR_MS),
+            5 => turn(8 * HOUR_MS) + 8 * HOUR_MS,
+            6 => month_start(year, month),
+            7 => month_start(year, month + 1),
+            8 => near + rng.gen_range(-HOUR_MS..HOUR_MS),
+            _ => near,
+        }
+}
+
+impl fmt::Display for Question {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Question::Groups { tenant, groups, from, to } => {
+                write!(f, "groups {groups:?} of tenant {tenant}, {} to {}", text(*from), text(*to))
+            }
+            Question::Series { tenant, series, from, to } => {
+                write!(f, "series {series:?} of tenant {tenant}, {} to {}", text(*from), text(*to))
+            }
+            Question::Exemplars { tenant, groups, from, to } => {
+                let range = format!("{} to {}", text(*from), text(*to));
+                write!(f, "exemplars of groups {groups:?} of tenant {tenant}, {range}")
+            }
+            Question::Find { tenant, matchers, from, to } => {
+                let matchers =
+                    matchers.iter().map(|of| matcher(of).to_string()).collect::<Vec<_>>();
+                let matchers = matchers.join(",");
+                write!(f, "{{{matchers}}} of tenant {tenant}, {} to {}", text(*from), text(*to))
+            }
+            Question::Completeness => write!(f, "completeness"),
+            Question::Everything => write!(f, "everything"),
+        }
+    }
+}
+
+impl Answer {
+    /// Where two answers differ.
+    pub(crate) fn against(&self, told: &Answer) -> String {
+        match (self, told) {
+            (Answer::Everything(expected, _), Answer::Everything(told, _)) if expected != told => {
+                let mut lines = differences(&expected.cells, &told.cells);
+                lines.extend(differences(&expected.points, &told.points));
+                lines.extend(differences(&expected.exemplars, &told.exemplars));
+                lines.join("\n")
+            }
+            _ => format!("expected {self:?}\ntold     {told:?}"),
+        }
+    }
+}
+
+/// The first few.
+fn differences<K: Ord + fmt::Debug, V: PartialEq + fmt::Debug>(
+    expected: &BTreeMap<K, V>,
+    told: &BTreeMap<K, V>,
+) -> Vec<String> {
+    let keys: std::collections::BTreeSet<_> = expected.keys().chain(told.keys()).collect();
+    let differ = keys.into_iter().filter(|key| expected.get(key) != told.get(key)).take(5);
+    let line = |key| format!("{key:?}: expected {:?}, told {:?}", expected.get(key), told.get(key));
+    differ.map(line).collect()
+}

@@ -1,0 +1,106 @@
+//! Sends proposals to the store, and reads the shards while the proposals are under way.
+
+use std::cell::Cell;
+
+use futures::future::join_all;
+use rand::Rng;
+use rand::rngs::StdRng;
+use tokio::task::{unconstrained, yield_now};
+use tributary_proto::{Ack, ProposeError};
+
+use crate::histories::history::edges::{Edges, Proposal};
+use crate::histories::history::{Pace, Said};
+use crate::histories::names::{Names, SHARDS};
+use crate::histories::oracle::state::State;
+use crate::histories::questions::{Asked, Question};
+use crate::histories::subject::Subject;
+
+/// While a disk is ill, more would leave too much in doubt.
+const CAREFUL: usize = 4;
+const GLIMPSES: usize = 4;
+
+pub(crate) type Answered = (Proposal, Result<Ack, ProposeError>);
+
+/// Seen while proposals were on their way, when at least so many of those to the shard were answered.
+pub(crate) struct Glimpse {
+    pub(crate) shard: usize,
+    pub(crate) answered: usize,
+    pub(crate) question: Question,
+    pub(crate) told: Asked,
+}
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    answered: [Cell<usize>; SHARDS],
+    is_over: Cell<bool>,
+}
+
+/// All that `said` comes to, with the answers, in the order that each shard gets them.
+pub(crate) async fn send(
+    subject: &Subject,
+    edges: &mut Edges,
+    names: &Names,
+    said: &[Said],
+    pace: Pace,
+    is_careful: bool,
+    progress: &Progress,
+) -> Vec<Answered> {
+    let said = if is_careful { &said[..said.len().min(CAREFUL)] } else { said };
+    let at_a_time = if pace == Pace::AtOnce { said.len().max(1) } else { 1 };
+    let mut answered = Vec::new();
+    for said in said.chunks(at_a_time) {
+        let resolve = |said| edges.resolve(said, names, is_careful);
+        let proposals: Vec<_> = said.iter().flat_map(resolve).collect();
+        if pace == Pace::AtOnce {
+            answered.extend(propose_all(subject, proposals, progress).await);
+        } else {
+            for proposal in proposals {
+                answered.extend(propose_all(subject, vec![proposal], progress).await);
+            }
+        }
+        answered.iter().for_each(|(proposal, answer)| edges.heard(proposal, answer));
+        edges.settle();
+    }
+    progress.is_over.set(true);
+    answered
+}
+
+pub(crate) async fn propose_all(
+    subject: &Subject,
+    proposals: Vec<Proposal>,
+    progress: &Progress,
+) -> Vec<Answered> {
+    let proposal = |proposal: Proposal| async {
+        // Or the runtime would let others go first now and then.
+        let answer = unconstrained(subject.propose(&proposal)).await;
+        let answered = &progress.answered[proposal.shard];
+        answered.set(answered.get() + 1);
+        (proposal, answer)
+    };
+    join_all(proposals.into_iter().map(proposal)).await
+}
+
+/// Asks until all is answered. `states`: what each shard held before, to draw questions from.
+pub(crate) async fn watch(
+    subject: &Subject,
+    names: &Names,
+    states: &[State],
+    rng: &mut StdRng,
+    progress: &Progress,
+) -> Vec<Glimpse> {
+    let mut glimpses = Vec::new();
+    while !progress.is_over.get() && glimpses.len() < GLIMPSES {
+        for _ in 0..rng.gen_range(0..30) {
+            yield_now().await;
+        }
+        let shard = rng.gen_range(0..SHARDS);
+        let is_all = rng.gen_ratio(1, 2);
+        let question =
+            if is_all { Question::Everything } else { Question::draw(rng, &states[shard]) };
+        let answered = progress.answered[shard].get();
+        let view = subject.view(shard);
+        let told = question.ask(&view, shard, names).await;
+        glimpses.push(Glimpse { shard, answered, question, told });
+    }
+    glimpses
+}

@@ -1,0 +1,234 @@
+//! The store under test, with the disk under it. Whatever of the store's interface changes, changes here.
+
+use std::sync::Arc;
+
+use tributary_journal::disk::Files;
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_journal::log::streams;
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_store::export::ExportError;
+use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle, StoreMetrics, View};
+
+use crate::histories::history::edges::Proposal;
+use crate::histories::history::{Crash, Ill, Trouble};
+use crate::histories::names::SHARDS;
+use crate::support::RunningStore;
+
+pub(crate) enum Ground {
+    Memory(MemoryDisk),
+    #[cfg(feature = "rocksdb")]
+    RocksDb(tempfile::TempDir),
+}
+
+pub(crate) struct Subject {
+    ground: Ground,
+    options: Options,
+    life: Option<Life>,
+    /// Of the lives before.
+    pub(crate) counted: Counted,
+}
+
+struct Life {
+    files: Arc<dyn Files>,
+    store: RunningStore,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counted {
+    pub(crate) commits: u64,
+    pub(crate) checkpoints: u64,
+    pub(crate) compactions: u64,
+    pub(crate) reopened: u64,
+}
+
+impl Subject {
+    pub(crate) async fn open(ground: Ground, head_bytes: usize) -> Result<Self, String> {
+        // Segments of a few entries, so that the log is trimmed and copied forward.
+        let log = streams::Options {
+            segment_bytes: 256 << 10,
+            max_bytes: 8 << 20,
+            ..streams::Options::default()
+        };
+        let options = Options { shards: SHARDS as u16, head_bytes, log };
+        let mut subject = Subject { ground, options, life: None, counted: Counted::default() };
+        subject.begin().await?;
+        Ok(subject)
+    }
+
+    /// Whether the disk can be told to fail, and can crash.
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.memory_disk().is_some()
+    }
+
+    fn memory_disk(&self) -> Option<&MemoryDisk> {
+        match &self.ground {
+            Ground::Memory(disk) => Some(disk),
+            #[cfg(feature = "rocksdb")]
+            Ground::RocksDb(_) => None,
+        }
+    }
+
+    pub(crate) async fn propose(&self, proposal: &Proposal) -> Result<Ack, ProposeError> {
+        let handle = self.handle().with_clock(Arc::new(ManualClock::at_ms(proposal.came_ms)));
+        handle.propose(ShardId(proposal.shard as u16), proposal.entry.clone()).await
+    }
+
+    pub(crate) async fn checkpoint(&self) -> Result<(), ProposeError> {
+        self.handle().checkpoint().await
+    }
+
+    pub(crate) fn view(&self, shard: usize) -> View {
+        self.handle().views().remove(shard)
+    }
+
+    /// Of all shards.
+    pub(crate) async fn export(&self, name: &str) -> Result<(), ExportError> {
+        let all: Vec<_> = (0..SHARDS as u16).map(ShardId).collect();
+        self.handle().export(name, &all).await.map(drop)
+    }
+
+    pub(crate) async fn exports(&self) -> Result<Vec<String>, String> {
+        let listed = self.handle().exports().await.map_err(|error| error.to_string())?;
+        Ok(listed.into_iter().map(|(name, _)| name).collect())
+    }
+
+    pub(crate) async fn release(&self, name: &str) -> Result<(), ExportError> {
+        self.handle().release(name).await
+    }
+
+    pub(crate) async fn import(
+        &self,
+        shard: usize,
+        from: &Subject,
+        name: &str,
+    ) -> Result<(), ExportError> {
+        let (files, dir) = (from.life().files.clone(), format!("exports/{name}"));
+        self.handle().import(ShardId(shard as u16), files, &dir).await
+    }
+
+    pub(crate) async fn replace(
+        &self,
+        shard: usize,
+        with: Option<&str>,
+    ) -> Result<(), ExportError> {
+        self.handle().replace(ShardId(shard as u16), with, true).await
+    }
+
+    /// Waits until a shard whose data was replaced has applied its new log, by proposing a command that changes nothing.
+    /// Returns false if the shard does not answer.
+    pub(crate) async fn has_restarted(&self, shard: usize) -> bool {
+        let nothing =
+            SetRetention { tenant: "unused".into(), cutoffs: RetentionCutoffs::default() };
+        let propose = || self.handle().propose(ShardId(shard as u16), nothing.clone());
+        // The first attempt may reach the Raft group of the old data, which is ending.
+        propose().await.is_ok() || propose().await.is_ok()
+    }
+
+    pub(crate) async fn drop_shard(&self, shard: usize) -> Result<(), ExportError> {
+        self.handle().drop_shard(ShardId(shard as u16)).await
+    }
+
+    /// An empty store on such a disk.
+    pub(crate) async fn another(&self) -> Result<Subject, String> {
+        let ground = match &self.ground {
+            Ground::Memory(_) => Ground::Memory(MemoryDisk::new()),
+            #[cfg(feature = "rocksdb")]
+            Ground::RocksDb(_) => Ground::RocksDb(tempfile::tempdir().expect("a folder")),
+        };
+        Subject::open(ground, self.options.head_bytes).await
+    }
+
+    /// Nobody may read any more.
+    pub(crate) async fn restart(&mut self) -> Result<(), String> {
+        self.end().await;
+        self.begin().await
+    }
+
+    /// What was begun before goes wrong from here on, until it is [`Subject::restart`]ed.
+    pub(crate) fn crash(&self, crash: Crash) {
+        match self.memory_disk() {
+            Some(disk) if crash.power => disk.crash(crash.seed),
+            Some(disk) => disk.kill(crash.seed),
+            None => {}
+        }
+    }
+
+    pub(crate) fn trouble(&self, trouble: Trouble) {
+        let Some(disk) = self.memory_disk() else { return };
+        match trouble.what {
+            Ill::NoRoom => disk.set_capacity(Some(0)),
+            Ill::Fails { on, kind, after, times } => {
+                let of_shard = trouble.shard.map(|shard| format!("shards/{shard:05}"));
+                let under = match on {
+                    Operation::Write | Operation::Flush | Operation::Read => {
+                        of_shard.unwrap_or("shards/".into())
+                    }
+                    Operation::Name | Operation::Replace | Operation::SyncDir => {
+                        of_shard.unwrap_or("exports".into())
+                    }
+                    _ => "log".to_owned(),
+                };
+                disk.fail(Fault { on, under, after, times, kind });
+            }
+        }
+    }
+
+    pub(crate) fn heal(&self) {
+        let Some(disk) = self.memory_disk() else { return };
+        disk.clear_faults();
+        disk.set_capacity(None);
+    }
+
+    pub(crate) async fn end(&mut self) {
+        let Some(Life { store, .. }) = self.life.take() else { return };
+        self.counted.add(store.metrics());
+        store.stop().await;
+    }
+
+    pub(crate) async fn begin(&mut self) -> Result<(), String> {
+        let (opened, files): (_, Arc<dyn Files>) = match &mut self.ground {
+            Ground::Memory(disk) => {
+                *disk = disk.reopen();
+                (RunningStore::start(disk, self.options).await, Arc::new(disk.clone()))
+            }
+            #[cfg(feature = "rocksdb")]
+            Ground::RocksDb(folder) => {
+                let disk = rocksdb::disk(folder)?;
+                (RunningStore::start(&disk, self.options).await, Arc::new(disk))
+            }
+        };
+        let store = opened.map_err(|error| format!("it does not open: {error}"))?;
+        self.life = Some(Life { files, store });
+        Ok(())
+    }
+
+    fn handle(&self) -> &StoreHandle {
+        &self.life().store
+    }
+
+    fn life(&self) -> &Life {
+        self.life.as_ref().expect("between a beginning and an end")
+    }
+}
+
+impl Counted {
+    fn add(&mut self, metrics: &StoreMetrics) {
+        self.commits += metrics.commits.get();
+        self.checkpoints += metrics.checkpoints.get();
+        self.compactions += metrics.compactions.get();
+        self.reopened += metrics.reopened.get();
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+mod rocksdb {
+    use tributary_journal::disk::real::{Options, RealDisk};
+
+    /// With so little memory for rows that RocksDB flushes on its own as well.
+    pub(super) fn disk(folder: &tempfile::TempDir) -> Result<RealDisk, String> {
+        let options = Options { memtable_bytes: 64 << 10, ..Options::default() };
+        let disk = RealDisk::open(folder.path().to_owned(), options);
+        disk.map_err(|error| format!("the folder does not open: {error}"))
+    }
+}

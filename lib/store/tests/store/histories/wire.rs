@@ -1,0 +1,99 @@
+//! Between plain integers and the content that batches carry and shards dump.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{
+    Delta, DeltaSet, Exemplar, Exemplars, ExemplarsByGroup, GroupContent, SampleValue,
+    SeriesContent, SpanIds, TenantContent, WindowEnd, encode_exemplars,
+};
+
+use crate::histories::names::Names;
+use crate::histories::oracle::plain::{Cell, Plain, Slowest};
+
+/// What `plain` says, of groups and series that live in `shard`. Nothing of it may be there yet.
+pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &Plain) {
+    for ((tenant, group, layout, end_ms), cell) in &plain.cells {
+        let (id, group) = &names.groups(shard, *tenant)[*group];
+        let layout = &names.layouts[*layout];
+        let of_layout = content.tenant(&names.tenants[*tenant]).layout(layout.id(), layout);
+        let empty = || GroupContent { group: group.clone(), windows: BTreeMap::new() };
+        let windows = &mut of_layout.groups.entry(*id).or_insert_with(empty).windows;
+        windows.insert(WindowEnd(*end_ms), delta(cell));
+    }
+    for ((tenant, series, time_ms), bits) in &plain.points {
+        let (id, labels) = &names.series(shard, *tenant)[*series];
+        let empty = || SeriesContent { labels: labels.clone(), points: BTreeMap::new() };
+        let samples = &mut content.tenant(&names.tenants[*tenant]).samples;
+        let points = &mut samples.entry(*id).or_insert_with(empty).points;
+        points.insert(*time_ms, SampleValue(*bits));
+    }
+}
+
+pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
+    let mut by_group = ExemplarsByGroup::new();
+    for ((tenant, group, _), (duration_ns, end_ms, id)) in &plain.exemplars {
+        let (id_of_group, _) = names.groups(shard, *tenant)[*group];
+        let ids = SpanIds { trace: [*id; 16], span: [*id; 8] };
+        let of_tenant = by_group.entry(names.tenants[*tenant].clone()).or_default();
+        let exemplar = Exemplar { duration_ns: *duration_ns, end_ms: *end_ms, ids };
+        of_tenant.entry(id_of_group).or_default().add(exemplar);
+    }
+    encode_exemplars(&by_group)
+}
+
+pub(crate) fn slowest(exemplars: &Exemplars) -> BTreeMap<i64, Slowest> {
+    let slowest = |exemplar: &Exemplar| {
+        let Exemplar { duration_ns, end_ms, ids } = exemplar;
+        (*duration_ns, *end_ms, ids.span[0])
+    };
+    exemplars.iter().map(|(minute_ms, exemplar)| (minute_ms, slowest(exemplar))).collect()
+}
+
+/// An error names what nobody ever said.
+pub(crate) fn read(content: &DeltaSet, names: &Names, shard: usize) -> Result<Plain, String> {
+    let mut plain = Plain::default();
+    for (tenant, content) in &content.tenants {
+        let number = names.tenant_number(tenant);
+        let tenant = number.ok_or_else(|| format!("tenant {tenant} is unheard of"))?;
+        read_tenant(content, names, shard, tenant, &mut plain)?;
+    }
+    Ok(plain)
+}
+
+fn read_tenant(
+    content: &TenantContent,
+    names: &Names,
+    shard: usize,
+    tenant: usize,
+    plain: &mut Plain,
+) -> Result<(), String> {
+    for (id, of_layout) in &content.layouts {
+        let number = names.layout_number(*id, &of_layout.layout);
+        let layout = number.ok_or_else(|| format!("layout {id:?} is unheard of"))?;
+        for (id, of_group) in &of_layout.groups {
+            let known = names.groups(shard, tenant);
+            let number = known.iter().position(|known| *known == (*id, of_group.group.clone()));
+            let group = number.ok_or_else(|| format!("group {id} is unheard of"))?;
+            for (end, delta) in &of_group.windows {
+                plain.cells.insert((tenant, group, layout, end.0), cell(delta));
+            }
+        }
+    }
+    for (id, of_series) in &content.samples {
+        let known = names.series(shard, tenant);
+        let number = known.iter().position(|known| *known == (*id, of_series.labels.clone()));
+        let series = number.ok_or_else(|| format!("series {id:?} is unheard of"))?;
+        for (time_ms, value) in &of_series.points {
+            plain.points.insert((tenant, series, *time_ms), value.0);
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn cell(delta: &Delta) -> Cell {
+    Cell { count: delta.count, sum_us: delta.sum_us, buckets: delta.buckets.clone() }
+}
+
+fn delta(cell: &Cell) -> Delta {
+    Delta { count: cell.count, sum_us: cell.sum_us, buckets: cell.buckets.clone() }
+}

@@ -1,0 +1,12 @@
+//! Tests of whole stores. They are one binary, so that they are linked once.
+
+mod compaction;
+mod disk_space;
+mod expiry;
+mod failed_disk;
+mod flipped_bits;
+mod histories;
+mod moves;
+mod refused_start;
+mod scrub;
+mod support;

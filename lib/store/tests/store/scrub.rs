@@ -1,0 +1,178 @@
+//! The scrubber finds damaged rows. Their shard fails, until its data is replaced.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_journal::disk::{ErrorKind, Files};
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd};
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
+use tributary_store::{Options, Projection, ScrubHandle, Scrubber};
+
+use crate::support::{RunningStore, batch_of, producer};
+
+const PARTITION_MS: i64 = 8 * 3600 * 1000;
+const GROUPS: u8 = 6;
+const PATIENCE: Duration = Duration::from_secs(60);
+const SHARD_DIR: &str = "shards/00000";
+
+struct Running {
+    store: RunningStore,
+    scrub: ScrubHandle,
+    stop: watch::Sender<bool>,
+    scrubber: JoinHandle<()>,
+}
+
+impl Running {
+    async fn open(disk: &MemoryDisk) -> Self {
+        Self::open_with(disk, Options { shards: 1, head_bytes: 0, ..Options::default() }).await
+    }
+
+    async fn open_with(disk: &MemoryDisk, options: Options) -> Self {
+        let store = RunningStore::start(disk, options).await.expect("opens");
+        let clock = Arc::new(ManualClock::at_ms(1_000_000));
+        let (scrubber, scrub) =
+            Scrubber::new(store.clone(), Arc::new(disk.clone()), Duration::ZERO, clock);
+        let (stop, stopped) = Shutdown::channel();
+        Running { store, scrub, stop, scrubber: tokio::spawn(scrubber.run(stopped)) }
+    }
+
+    async fn end(self) {
+        self.stop.send_replace(true);
+        self.scrubber.await.expect("the scrubber does not panic");
+        self.store.stop().await;
+    }
+
+    async fn say(&self, seq: u64, partition: i64) {
+        assert_eq!(self.store.propose(ShardId(0), batch(seq, partition)).await, Ok(Ack::Applied));
+        self.store.checkpoint().await.expect("writes");
+    }
+
+    /// The spans of each group up to a time and after it.
+    async fn counts(&self, from_ms: i64) -> Vec<(u128, usize)> {
+        let ids: Vec<_> = (0..GROUPS).map(id).collect();
+        let view = self.store.views().remove(0);
+        let histories = view
+            .group_histories(&Tenant::default(), &ids, (from_ms, i64::MAX), Projection::Sums)
+            .await;
+        let histories = histories.expect("the shard can be read").into_iter();
+        histories
+            .map(|history| {
+                let of_layout = history.layouts.into_values().next().expect("it has spans");
+                (of_layout.opening.count / 1024, of_layout.windows.len())
+            })
+            .collect()
+    }
+}
+
+fn group(number: u8) -> Group {
+    Group { service: format!("s{number}"), ..Group::default() }
+}
+
+fn id(number: u8) -> GroupId {
+    group(number).id(&Tenant::default())
+}
+
+/// One span of each group.
+fn batch(seq: u64, partition: i64) -> ProducerMessage {
+    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let mut content = DeltaSet::default();
+    for number in 0..GROUPS {
+        let mut delta = Delta::empty(&layout);
+        delta.observe(&layout, 5_000_000);
+        let end = WindowEnd(partition * PARTITION_MS + seq as i64 * 10_000);
+        let of_group =
+            GroupContent { group: group(number), windows: BTreeMap::from([(end, delta)]) };
+        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
+        of_layout.groups.insert(id(number), of_group);
+    }
+    batch_of(ShardId(0), seq, seq as i64, &content)
+}
+
+/// The rows of a group in blocks of January 1970.
+fn blocks_of(number: u8) -> (Vec<u8>, Vec<u8>) {
+    let month = [&b"default\0\0"[..], &(1u64 << 63).to_be_bytes(), &id(number).0.to_be_bytes()];
+    let from = month.concat();
+    let to = [&from[..], &[0xff; 9]].concat();
+    (from, to)
+}
+
+async fn filled(disk: &MemoryDisk) -> Running {
+    let running = Running::open(disk).await;
+    for seq in 1..=24 {
+        running.say(seq, (seq as i64 - 1) / 8).await;
+    }
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    running
+}
+
+#[tokio::test]
+async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
+    let disk = MemoryDisk::new();
+    let running = filled(&disk).await;
+    running.store.export("before", &[ShardId(0)]).await.expect("the disk is well");
+    assert_eq!(running.counts(0).await, [(0, 24); GROUPS as usize]);
+    assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
+    assert!(running.store.failed_shards().is_empty(), "nobody has read it yet");
+    let progress = running.scrub.round(PATIENCE).await;
+    assert_eq!((progress.rounds, progress.shard, progress.ended_ms), (1, None, 1_000_000));
+    let failed = running.store.failed_shards();
+    let [failed] = &failed[..] else { panic!("{failed:?}") };
+    assert!(failed.to_string().contains("docs/guides/backup.md"), "{failed}");
+    let refused = running.store.propose(ShardId(0), batch(25, 3)).await.expect_err("it has failed");
+    assert!(refused.is_retryable(), "{refused}");
+    running.store.replace(ShardId(0), Some("before"), false).await.expect("the disk is well");
+    running.say(25, 3).await;
+    assert_eq!(running.counts(0).await, [(0, 25); GROUPS as usize]);
+    running.end().await;
+}
+
+#[tokio::test]
+async fn a_reader_that_meets_a_damaged_row_makes_the_shard_fail() {
+    let disk = MemoryDisk::new();
+    let running = filled(&disk).await;
+    assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
+    let (tenant, view) = (Tenant::default(), running.store.views().remove(0));
+    let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), Projection::Sums).await;
+    assert_eq!(read.map(drop).expect_err("it is damaged").kind, ErrorKind::Corrupt);
+    let failed = async {
+        while running.store.failed_shards().is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, failed).await.expect("the shard notices");
+    running.end().await;
+}
+
+#[tokio::test]
+async fn what_is_damaged_in_the_log_becomes_rows_while_memory_has_it() {
+    let disk = MemoryDisk::new();
+    let options = Options { shards: 1, ..Options::default() };
+    let running = Running::open_with(&disk, options).await;
+    assert_eq!(running.store.propose(ShardId(0), batch(1, 0)).await, Ok(Ack::Applied));
+    for name in disk.list("log").await.expect("it is there") {
+        let file = disk.open(&format!("log/{name}")).await.expect("opens");
+        let mut bytes = file.read_at(0, file.len() as usize).await.expect("reads").to_vec();
+        let in_batch = bytes.windows(16).rposition(|part| part == producer(1).edge.0);
+        bytes[in_batch.expect("the log has the batch")] ^= 1;
+        file.truncate(0).await.expect("empties");
+        file.append_sync(bytes.into()).await.expect("writes");
+    }
+    let checkpoints = || running.store.metrics().checkpoints.get();
+    assert_eq!(checkpoints(), 0);
+    running.scrub.round(PATIENCE).await;
+    let written = async {
+        while checkpoints() == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, written).await.expect("nobody else asked for it");
+    running.end().await;
+    let running = Running::open(&disk).await;
+    assert_eq!(running.counts(0).await, [(0, 1); GROUPS as usize]);
+    running.end().await;
+}

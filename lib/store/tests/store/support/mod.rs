@@ -1,0 +1,66 @@
+//! A store that runs as in a cluster of one core: each shard is a Raft group with one member.
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tributary_journal::disk::{self, Disk};
+use tributary_model::DeltaSet;
+use tributary_proto::{
+    BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+};
+use tributary_raft::ReplicatedStore;
+use tributary_store::{Options, StoreHandle};
+
+pub(crate) struct RunningStore {
+    handle: StoreHandle,
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+impl RunningStore {
+    /// Opens and starts a store, and waits until each shard has applied its log or has failed.
+    pub(crate) async fn start(disk: &(impl Disk + Clone), options: Options) -> disk::Result<Self> {
+        let (store, handle) = ReplicatedStore::open_alone(disk, options).await?;
+        let groups = store.groups().clone();
+        let (stop, stopped) = Shutdown::channel();
+        let task = tokio::spawn(store.run(stopped));
+        groups.ready().await;
+        Ok(RunningStore { handle, stop, task })
+    }
+
+    pub(crate) async fn stop(self) {
+        self.stop.send_replace(true);
+        self.task.await.expect("the store does not panic");
+    }
+}
+
+impl Deref for RunningStore {
+    type Target = StoreHandle;
+
+    fn deref(&self) -> &StoreHandle {
+        &self.handle
+    }
+}
+
+pub(crate) fn producer(boot: u8) -> ProducerId {
+    ProducerId { edge: EdgeId([1; 16]), boot: BootId([boot; 8]) }
+}
+
+/// A batch of the first producer.
+pub(crate) fn batch_of(
+    shard: ShardId,
+    seq: u64,
+    watermark_ms: i64,
+    content: &DeltaSet,
+) -> ProducerMessage {
+    ProducerMessage::Batch(DeltaBatch {
+        producer: producer(1),
+        shard,
+        seq: Seq(seq),
+        digest: Digest(content.digest()),
+        watermark_ms,
+        payload: Bytes::from(content.encode()),
+    })
+}
