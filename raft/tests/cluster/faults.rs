@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::sleep;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::encode_message;
@@ -120,8 +119,12 @@ async fn a_core_that_was_cut_off_deposes_no_leader() {
     let [first, second, third] = settled(&cluster).await;
     cluster.loss.send_replace(|cores, _| cores.contains(&3));
     send(&[&first], 4..=4).await;
-    // The third core would call several elections in this time.
-    sleep(Duration::from_secs(3)).await;
+    // The third core tries to call several elections.
+    let mut lost_votes = cluster.lost_votes.subscribe();
+    let tried =
+        tokio::time::timeout(Duration::from_secs(120), lost_votes.wait_for(|lost| *lost >= 40))
+            .await;
+    drop(tried.expect("the third core asks for votes"));
     let changes = first.metric("tributary_raft_leader_changes_total");
     // No leader can transfer its leadership, so each change would be by force.
     cluster.loss.send_replace(|_, request| matches!(request, RequestKind::Elect(_)));

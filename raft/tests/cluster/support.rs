@@ -43,6 +43,8 @@ pub(crate) struct TestCluster {
     pub(crate) options: CoreOptions,
     pub(crate) head_bytes: usize,
     pub(crate) loss: watch::Sender<Loss>,
+    /// The number of requests for a vote or a pre-vote that were lost.
+    pub(crate) lost_votes: watch::Sender<usize>,
     pub(crate) protocol_errors: ProtocolErrors,
 }
 
@@ -74,6 +76,7 @@ struct LossyService {
     number: usize,
     service: Arc<LinkedCore>,
     loss: watch::Receiver<Loss>,
+    lost_votes: watch::Sender<usize>,
 }
 
 #[async_trait]
@@ -87,6 +90,9 @@ impl LinkService for LossyService {
         if let PeerName::Core(name) = &peer.name
             && is_lost([name.parse().expect("names are numbers"), self.number], &request)
         {
+            if matches!(request, RequestKind::PreVote(_) | RequestKind::RequestVote(_)) {
+                self.lost_votes.send_modify(|lost| *lost += 1);
+            }
             return AnswerKind::Unavailable("the request was lost".into());
         }
         self.service.answer(peer, request, bulk).await
@@ -128,6 +134,7 @@ impl TestCluster {
             },
             head_bytes: Options::default().head_bytes,
             loss: watch::Sender::new(|_, _| false),
+            lost_votes: watch::Sender::new(0),
             protocol_errors: ProtocolErrors::default(),
         }
     }
@@ -185,7 +192,12 @@ impl TestCluster {
             ..self.options.clone()
         };
         let core = LinkedCore::open(Arc::new(disk.clone()), options, Some(links)).await?;
-        let service = LossyService { number, service: core.clone(), loss: self.loss.subscribe() };
+        let service = LossyService {
+            number,
+            service: core.clone(),
+            loss: self.loss.subscribe(),
+            lost_votes: self.lost_votes.clone(),
+        };
         let ((stop_store, store_stops), (stop_server, server_stops)) =
             (Shutdown::channel(), Shutdown::channel());
         let server = tokio::spawn(LinkServer::new(endpoint, Arc::new(service)).run(server_stops));

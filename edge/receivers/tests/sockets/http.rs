@@ -504,10 +504,9 @@ async fn an_export_in_progress_is_counted_even_if_the_client_disconnects() {
     stream.write_all(&head("POST /v1/traces", &[PROTOBUF], body.len())).await.unwrap();
     stream.write_all(&body).await.unwrap();
     until(|| rig.metrics().buffered_bytes.get() > 0).await;
-    drop(stream);
-    // Gives hyper time to notice the disconnect. If the export did not run in its own task, it
-    // would be dropped by now.
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    stream.shutdown().await.unwrap();
+    // The server closes its side once it has noticed the disconnect and dropped the request's handler.
+    assert_eq!(soon(stream.read(&mut [0])).await.unwrap_or(0), 0);
     gate.add_permits(1);
     until(|| rig.edge_metrics().spans_accepted.get() == 1).await;
     until(|| rig.metrics().connections.get() == 0).await;

@@ -68,6 +68,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     handle.checkpoint().await.expect("the disk is well");
     let before = table_bytes(folder.path());
     let reader = handle.views().remove(0);
+    let compactions = handle.metrics().compactions.get();
     let until_ms = i64::from(DAYS - 1) * DAY_MS;
     let kept = RetentionCutoffs { raw_ms: until_ms, ..RetentionCutoffs::default() };
     let cut = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs: kept };
@@ -78,8 +79,8 @@ async fn a_month_that_is_gone_gives_its_room_back() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    // Long enough for it to be tried.
-    sleep(Duration::from_secs(2)).await;
+    // A compaction deletes the expired month while the reader is still open.
+    crate::support::compactions_beyond(&handle, compactions).await;
     let tenant = Tenant::default();
     let ids: Vec<_> = reader.series(&tenant).await.expect("reads").into_keys().collect();
     let read = reader.samples(&tenant, &ids, -1, i64::MAX).await.expect("reads");

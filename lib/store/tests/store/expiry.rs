@@ -137,9 +137,7 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     let deletion = DeleteRequest { id, tenant, groups: None, naming, series, range: all };
     running.store.delete(deletion).await.expect("the shard answers");
     running.store.checkpoint().await.expect("writes");
-    while running.store.metrics().compactions.get() == 0 {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    crate::support::compactions_beyond(&running.store, 0).await;
     running.cut(MARCH - 14).await;
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (1, 0));

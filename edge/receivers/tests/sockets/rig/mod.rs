@@ -253,7 +253,7 @@ pub(crate) async fn reply(mut stream: TcpStream) -> Reply {
 }
 
 pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(10), what).await.expect("finished within 10 s")
+    timeout(Duration::from_secs(120), what).await.expect("it finishes")
 }
 
 pub(crate) async fn until(holds: impl Fn() -> bool) {

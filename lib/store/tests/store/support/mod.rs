@@ -1,6 +1,7 @@
 //! A store that runs as in a cluster of one core: each shard is a Raft group with one member.
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -42,6 +43,16 @@ impl Deref for RunningStore {
     fn deref(&self) -> &StoreHandle {
         &self.handle
     }
+}
+
+/// Waits until the store has finished more than `count` compactions.
+pub(crate) async fn compactions_beyond(store: &StoreHandle, count: u64) {
+    let finished = async {
+        while store.metrics().compactions.get() <= count {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), finished).await.expect("a compaction finishes");
 }
 
 pub(crate) fn producer(boot: u8) -> ProducerId {
