@@ -301,3 +301,7 @@ fn start_again() -> std::io::Error {
     let mut words = std::env::args_os();
     std::process::Command::new(words.next().unwrap_or_default()).args(words).exec()
 }
+
+#[cfg(test)]
+#[path = "main_test.rs"]
+mod tests;
