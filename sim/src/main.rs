@@ -1,4 +1,4 @@
-//! `tributary-sim --seeds N [--start S] [--bug NAME] [--print]`: runs the scenario from many seeds.
+//! The simulator's command: it runs scenarios from many seeds. `make sim ARGS=--help` lists its flags.
 
 #[cfg(madsim)]
 mod arguments;
@@ -9,7 +9,7 @@ mod runner;
 
 #[cfg(madsim)]
 fn main() -> anyhow::Result<std::process::ExitCode> {
-    let arguments = arguments::Arguments::parse(std::env::args().skip(1))?;
+    let arguments = <arguments::Arguments as clap::Parser>::parse();
     match arguments.one {
         Some(seed) => Ok(runner::one(seed, &arguments)),
         None => runner::many(&arguments),

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-/// Runs with fewer seeds are not checked, because a kind of fault may be missing by chance.
-const SEEDS: u64 = 20;
+/// A kind of fault is checked only if its minimum over all seeds of a run is at least this. A rarer one may be missing by chance.
+const LEAST_CHECKED: u64 = 6;
 
 /// The minimum averages per seed, which are about a third of the usual ones.
 const WHOLE: [(&str, f64); 12] = [
@@ -43,15 +43,13 @@ impl Happened {
 
     /// What happened too rarely.
     pub(crate) fn too_rare(&self, is_damaged: bool) -> Vec<String> {
-        if self.seeds < SEEDS {
-            return Vec::new();
-        }
         let damaged: &[_] = if is_damaged { &DAMAGED } else { &[] };
         let minima = WHOLE.iter().chain(damaged);
         let told = minima.filter_map(|(name, least)| {
             let there = self.counts.get(*name).copied().unwrap_or_default();
             let wanted = (least * self.seeds as f64).ceil() as u64;
-            (there < wanted).then(|| format!("{there} {name} of at least {wanted}"))
+            (wanted >= LEAST_CHECKED && there < wanted)
+                .then(|| format!("{there} {name} of at least {wanted}"))
         });
         told.collect()
     }
@@ -71,12 +69,13 @@ mod tests {
                          19 troubles, 8 steps, 0 damaged, 30 registry-changes, 566 trimmed, 5 forgotten";
 
     #[test]
-    fn what_hardly_happens_is_told_once_there_are_enough_seeds() {
+    fn rare_faults_are_reported_unless_chance_explains_them() {
         assert_eq!(happened(20, USUAL).too_rare(false), [""; 0]);
         assert_eq!(happened(20, USUAL).too_rare(true), ["0 damaged of at least 10"]);
         let calm = USUAL.replace("19 troubles", "0 troubles");
         assert_eq!(happened(20, &calm).too_rare(false), ["0 troubles of at least 100"]);
-        assert_eq!(happened(19, &calm).too_rare(false), [""; 0]);
+        assert_eq!(happened(4, &calm).too_rare(false), ["0 troubles of at least 20"]);
+        assert_eq!(happened(4, USUAL).too_rare(true), [""; 0]);
         assert_eq!(happened(20, "panicked: and said nothing").too_rare(false).len(), WHOLE.len());
     }
 }

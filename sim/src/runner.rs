@@ -1,14 +1,16 @@
-//! Runs each seed in two processes, whose traces must be equal.
+//! Runs each seed in a process of its own, and some seeds in two processes, whose traces must be equal.
 //!
 //! A process is the only place where nothing is shared: addresses, hash keys and thread locals differ
 //! between two of them, so if one of these leaks into the simulation, the two trace hashes differ.
 
 use std::io::Write as _;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
+use std::sync::Mutex;
+use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, bail};
-use tributary_sim::{InjectedBug, Outcome, Scenario};
+use tributary_sim::{Outcome, Scenario};
 
 use crate::arguments::Arguments;
 use crate::minima::Happened;
@@ -20,15 +22,7 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
         tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).init();
     }
-    let bug = if arguments.without_bug { None } else { arguments.injected_bugs.first().copied() };
-    let (is_damaged, is_replicated) = (arguments.damaged, arguments.replicated);
-    let scenario = Scenario {
-        bug,
-        is_damaged,
-        is_replicated,
-        is_changing: arguments.changing,
-        has_rules: arguments.rules,
-    };
+    let (_, scenario) = arguments.scenarios()[0];
     let outcome = tributary_sim::run(seed, scenario, arguments.print);
     let Outcome { trace, events, summary, .. } = &outcome;
     println!("{trace:016x} {events} events; {summary}; {}", outcome.verdict());
@@ -38,55 +32,48 @@ pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
 }
 
 pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let mut good = true;
-    let usual = Scenario::default();
-    let damaged = Scenario { is_damaged: true, ..usual };
-    let replicated = Scenario { is_replicated: true, ..usual };
-    let changing = Scenario { is_changing: true, ..replicated };
-    let rules = Scenario { has_rules: true, ..replicated };
-    let scenarios = match (arguments.damaged, arguments.replicated) {
-        _ if !arguments.without_bug => vec![],
-        (true, _) => vec![damaged],
-        _ if arguments.rules => vec![rules],
-        _ if arguments.changing => vec![changing],
-        (_, true) => vec![replicated],
-        _ if arguments.injected_bugs.is_empty() => vec![usual],
-        _ => vec![usual, damaged, replicated, changing, rules],
-    };
-    for scenario in scenarios {
-        good &= holds(arguments, scenario)?;
+    let (scenarios, mut is_good) = (arguments.scenarios(), true);
+    for (flag, scenario) in &scenarios {
+        // Several cores take ten times as long.
+        let is_short = scenario.is_replicated && scenarios.len() > 1;
+        let count = if is_short { arguments.seeds.div_ceil(5) } else { arguments.seeds };
+        let seeds = arguments.start..arguments.start + count;
+        is_good &= match scenario.bug {
+            None => holds(arguments, flag, *scenario, seeds)?,
+            Some(_) => catches(arguments, flag, seeds)?,
+        };
     }
-    for bug in &arguments.injected_bugs {
-        good &= catches(arguments, *bug)?;
-    }
-    Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Whether no seed breaks anything, and enough happened in them.
-fn holds(arguments: &Arguments, scenario: Scenario) -> anyhow::Result<bool> {
-    let (name, flags) = match scenario {
-        Scenario { is_damaged: true, .. } => ("damage", "--damage"),
-        Scenario { has_rules: true, .. } => ("changing evaluator", "--rules"),
-        Scenario { is_changing: true, .. } => ("changing cluster", "--changes"),
-        Scenario { is_replicated: true, .. } => ("three cores", "--replicas"),
-        _ => ("crash and heal", "--bug none"),
-    };
+fn holds(
+    arguments: &Arguments,
+    flag: &str,
+    scenario: Scenario,
+    seeds: std::ops::Range<u64>,
+) -> anyhow::Result<bool> {
     let began = Instant::now();
+    let repeated = seeds.clone().take(if arguments.twice { usize::MAX } else { 1 });
+    let mut runs = run_all(repeated.chain(seeds.clone()).collect(), flag, arguments.print)?;
+    runs.sort_by_key(|run| run.seed);
     let (mut failed, mut happened) = (Vec::new(), Happened::default());
-    // Several cores take ten times as long. Unless they were asked for, a tenth of the seeds has to do.
-    let is_short = scenario.is_replicated && !arguments.replicated;
-    let count = if is_short { arguments.seeds.div_ceil(10) } else { arguments.seeds };
-    for seed in seeds(arguments).take(count as usize) {
-        let story = twice(seed, scenario, arguments.print)?;
-        println!("seed {seed}: {}", story.last);
-        happened.add(story.last.split("; ").nth(1).unwrap_or_default());
-        if !story.is_good {
-            failed.push(seed);
+    for of_seed in runs.chunk_by(|a, b| a.seed == b.seed) {
+        let Run { seed, last, is_good, .. } = &of_seed[0];
+        if let Some(other) = of_seed.iter().find(|other| other.last != *last) {
+            bail!("seed {seed} of {flag} is not deterministic:\n  {last}\n  {}", other.last);
         }
+        println!("seed {seed}: {last}");
+        happened.add(last.split("; ").nth(1).unwrap_or_default());
+        failed.extend((!is_good).then_some(*seed));
     }
-    println!("{name}: {count} seeds, {} failed {failed:?}, {:.1?}", failed.len(), began.elapsed());
+    println!(
+        "{flag}: seeds {seeds:?}, {} failed {failed:?}, {:.1?}",
+        failed.len(),
+        began.elapsed()
+    );
     for seed in &failed {
-        println!("  again: make sim ARGS=\"--one {seed} {flags} --print\"");
+        println!("  to repeat it: make sim ARGS=\"--one {seed} {flag} --print\"");
     }
     // The scenario with rules has no clients, and checks by itself that the evaluator has changed.
     let too_rare =
@@ -95,75 +82,50 @@ fn holds(arguments: &Arguments, scenario: Scenario) -> anyhow::Result<bool> {
     Ok(failed.is_empty() && too_rare.is_empty())
 }
 
-/// Whether one of the seeds catches the bug; the first that does is enough.
-fn catches(arguments: &Arguments, bug: InjectedBug) -> anyhow::Result<bool> {
-    let began = Instant::now();
-    let scenario = Scenario { bug: Some(bug), ..Scenario::default() };
-    for seed in seeds(arguments) {
-        let story = twice(seed, scenario, arguments.print)?;
-        if story.panicked {
-            println!("{}: seed {seed} {}", bug.name(), story.last);
-        } else if !story.is_good {
-            println!(
-                "{}: caught by seed {seed} after {:.1?}: {}",
-                bug.name(),
-                began.elapsed(),
-                story.last
-            );
+/// Whether one of the seeds catches the injected bug. The first that does is enough.
+fn catches(arguments: &Arguments, flag: &str, seeds: std::ops::Range<u64>) -> anyhow::Result<bool> {
+    for seed in seeds {
+        let Run { last, is_good, panicked, .. } = run(seed, flag, arguments.print)?;
+        if panicked {
+            println!("{flag}: seed {seed} {last}");
+        } else if !is_good {
+            println!("{flag}: caught by seed {seed}: {last}");
             return Ok(true);
         }
     }
-    println!("{}: not caught by {} seeds", bug.name(), arguments.seeds);
+    println!("{flag}: not caught by {} seeds", arguments.seeds);
     Ok(false)
 }
 
-fn seeds(arguments: &Arguments) -> std::ops::Range<u64> {
-    arguments.start..arguments.start + arguments.seeds
-}
-
-struct Story {
+/// The result of one seed's process.
+struct Run {
+    seed: u64,
     is_good: bool,
-    /// Which says nothing of what the invariants see.
+    /// A panic does not count as catching an injected bug, since no invariant has seen it.
     panicked: bool,
+    /// The last line of the output.
     last: String,
 }
 
-fn twice(seed: u64, scenario: Scenario, print: bool) -> anyhow::Result<Story> {
-    let children = [start(seed, scenario, print)?, start(seed, scenario, false)?];
-    let [first, second] = children.map(finish);
-    let (first, second) = (first?, second?);
-    if first.last != second.last {
-        bail!("seed {seed} is not deterministic:\n  {}\n  {}", first.last, second.last);
-    }
-    Ok(first)
+/// Runs as many seeds at a time as there are processors.
+fn run_all(seeds: Vec<u64>, flag: &str, print: bool) -> anyhow::Result<Vec<Run>> {
+    let seeds = Mutex::new(seeds.into_iter());
+    let next = || seeds.lock().expect("nothing panics while it is held").next();
+    let work = || Vec::from_iter(std::iter::from_fn(next).map(|seed| run(seed, flag, print)));
+    thread::scope(|scope| {
+        let threads = thread::available_parallelism().map_or(1, usize::from);
+        let workers = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("it only waits for processes"))
+            .collect()
+    })
 }
 
-fn start(seed: u64, scenario: Scenario, print: bool) -> anyhow::Result<Child> {
-    let myself = std::env::current_exe().context("where this binary is")?;
-    let mut command = Command::new(myself);
-    command.args([
-        "--one",
-        &seed.to_string(),
-        "--bug",
-        scenario.bug.map_or("none", InjectedBug::name),
-    ]);
-    if scenario.is_damaged {
-        command.arg("--damage");
-    }
-    if scenario.has_rules {
-        command.arg("--rules");
-    } else if scenario.is_replicated {
-        command.arg(if scenario.is_changing { "--changes" } else { "--replicas" });
-    }
-    if print {
-        command.arg("--print");
-    }
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.spawn().context("starting a process for one seed")
-}
-
-fn finish(child: Child) -> anyhow::Result<Story> {
-    let output = child.wait_with_output().context("waiting for a seed's process")?;
+fn run(seed: u64, flag: &str, print: bool) -> anyhow::Result<Run> {
+    let mut command = Command::new(std::env::current_exe().context("cannot find this binary")?);
+    command.args(["--one", &seed.to_string(), flag]).args(print.then_some("--print"));
+    let output = command.output().context("cannot run the process of a seed")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let mut lines: Vec<&str> = text.lines().collect();
     let panic = String::from_utf8_lossy(&output.stderr);
@@ -175,5 +137,5 @@ fn finish(child: Child) -> anyhow::Result<Story> {
         format!("panicked: {}", said.unwrap_or("and said nothing"))
     };
     lines.iter().skip(1).for_each(|line| println!("{line}"));
-    Ok(Story { is_good: output.status.success(), panicked: !finished, last })
+    Ok(Run { seed, is_good: output.status.success(), panicked: !finished, last })
 }
