@@ -1,8 +1,9 @@
-"""Requests that are small or well-formed, and that once destroyed a shard, ended a node or held up other tenants.
+"""Small or well-formed requests that can damage a shard, end a node or delay other tenants unless a limit stops them.
 
-Each function takes a node as the attacking tenant's client sees it, and returns the last answer. The suite `limits` checks
-that the node survives them, and the benchmark `noisy-neighbour` sends all of them at once.
+Each function takes the attacking tenant's client of a node, and returns the reply. The e2e suite checks that the node
+survives each of them, and a benchmark measures what all of them together cost another tenant.
 """
+
 import contextlib
 import http.client
 import itertools
@@ -10,12 +11,10 @@ import socket
 import ssl
 import struct
 import time
-import urllib.parse
 
-import lib
-import otlp
-from fleet import ADMIN
-from otlp import field, varint
+from testing.harness import otlp, remote_write
+from testing.harness.ports import ADMIN, API
+from testing.harness.waiting import DEADLINE_SECONDS
 
 DAY_MS = 86_400_000
 DENSE_SAMPLES = 270_000  # more than the 2^18 values of a page of the column codec
@@ -23,20 +22,7 @@ FRESH = itertools.count()
 
 
 def series(labels, times_ms):
-    pairs = b"".join(field(1, field(1, name) + field(2, value)) for name, value in sorted(labels.items()))
-    samples = (field(2, b"\x09" + struct.pack("<d", at % 1000) + otlp.number(2, at % 2**64)) for at in times_ms)
-    return field(1, pairs + b"".join(samples))
-
-
-def remote_write(core, message):
-    """Sends the message as a snappy block that is one literal."""
-    block = varint(len(message)) + b"\xfc" + struct.pack("<I", len(message) - 1) + message
-    return core.request(lib.API, "POST", "/api/v1/write", block, {"Content-Type": "application/x-protobuf"})
-
-
-def form(core, path, pairs):
-    headers = {"Content-Type": "application/x-www-form-urlencoded"}
-    return core.request(lib.API, "POST", f"/api/v1/{path}", urllib.parse.urlencode(pairs), headers)
+    return remote_write.series(labels, ((at, at % 1000) for at in times_ms))
 
 
 def now_ms():
@@ -46,48 +32,54 @@ def now_ms():
 def dense_series(core):
     first = (now_ms() // (DAY_MS // 3) - 1) * (DAY_MS // 3) + 1  # all in one time partition
     times = range(first, first + 100 * DENSE_SAMPLES, 100)
-    return remote_write(core, b"".join(series({"__name__": "dense"}, times[at : at + 10_000]) for at in range(0, len(times), 10_000)))
+    return remote_write.post(
+        core, b"".join(series({"__name__": "dense"}, times[at : at + 10_000]) for at in range(0, len(times), 10_000))
+    )
 
 
 def long_labels_on_every_day(core):
     year = range(now_ms() - 359 * DAY_MS, now_ms(), DAY_MS)
-    return remote_write(core, b"".join(series({"__name__": "long", "a": str(number) * 2_000_000}, year) for number in range(8)))
+    return remote_write.post(
+        core, b"".join(series({"__name__": "long", "a": str(number) * 2_000_000}, year) for number in range(8))
+    )
 
 
 def many_label_names(core):
     at = [now_ms()]
-    return remote_write(core, b"".join(series({"__name__": "names", f"l{next(FRESH)}": "1"}, at) for _ in range(30_000)))
+    return remote_write.post(
+        core, b"".join(series({"__name__": "names", f"l{next(FRESH)}": "1"}, at) for _ in range(30_000))
+    )
 
 
 def before_1970(core):
-    return remote_write(core, series({"__name__": "old"}, [-DAY_MS]))
+    return remote_write.post(core, series({"__name__": "old"}, [-DAY_MS]))
 
 
 def growing_label(core):
     query = 'label_replace(vector(1), "a", "0123456789", "", "")'
     for _ in range(9):
         query = f'label_join({query}, "a", ""' + ', "a"' * 10 + ")"
-    return form(core, "query", {"query": query})
+    return core.post_form("query", {"query": query})
 
 
 def deep_query(core):
-    return form(core, "format_query", {"query": ":1e+" * 16_000 + "1"})
+    return core.post_form("format_query", {"query": ":1e+" * 16_000 + "1"})
 
 
 def slow_regex(core):
-    return form(core, "format_query", {"query": "{a=~`(?i)" + r"\p{Any}" * 3000 + "`}"})
+    return core.post_form("format_query", {"query": "{a=~`(?i)" + r"\p{Any}" * 3000 + "`}"})
 
 
 def large_regexes(core):
-    return form(core, "labels", [("match[]", "m{" + "a=~`x{20000}`," * 64 + "}")] * 100)
+    return core.post_form("labels", [("match[]", "m{" + "a=~`x{20000}`," * 64 + "}")] * 100)
 
 
 def slow_query(core):
-    return form(core, "query", {"query": "max_over_time(quantile_over_time(0.5, vector(time())[3d:1s])[3d:1s])"})
+    return core.post_form("query", {"query": "max_over_time(quantile_over_time(0.5, vector(time())[3d:1s])[3d:1s])"})
 
 
 def many_deletes(core):
-    return form(core, "admin/tsdb/delete_series", [("match[]", "a")] * 5000)
+    return core.post_form("admin/tsdb/delete_series", [("match[]", "a")] * 5000)
 
 
 def large_groups(edge):
@@ -101,7 +93,9 @@ def idle_connections(core, count=540):
     """Opens more connections than the API's port has, each with one request that shows the key."""
     with contextlib.ExitStack() as held:
         for _ in range(count):
-            connection = http.client.HTTPSConnection(core.host, core.port(lib.API), timeout=20, context=core.tls)
+            connection = http.client.HTTPSConnection(
+                core.host, core.port(API), timeout=DEADLINE_SECONDS, context=core.tls
+            )
             held.callback(connection.close)
             connection.request("GET", "/api/v1/status/buildinfo", headers=core.headers)
             connection.getresponse().read()
@@ -111,6 +105,7 @@ def idle_connections(core, count=540):
 @contextlib.contextmanager
 def unread_downloads(core, connections=50):
     """Asks for the release 200 times on each HTTP/2 connection, without a key, and with a window of one byte."""
+
     def frame(kind, flags, stream, payload):
         return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
 

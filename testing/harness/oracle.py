@@ -1,8 +1,9 @@
-"""Computes the span metrics that tests in Python expect, without the code of the product. Tests in Rust use testing/oracle.
+"""Computes the span metrics that a test expects, without the product's code. Tests in Rust use testing/oracle.
 
 A span counts in the window of its end, and in the first bucket whose bound is at least its duration. Its duration is
 rounded half up to a microsecond before it is added to the sum.
 """
+
 import bisect
 import collections
 import itertools

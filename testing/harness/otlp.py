@@ -1,14 +1,23 @@
-"""OTLP as bytes, written apart from the product and from any SDK: what is sent is known to the last field."""
+"""OTLP requests that are encoded without the product's code and without an SDK, so that a test knows every field."""
+
+import itertools
 import json
 import struct
 import time
 from dataclasses import dataclass
 
-from lib import OTLP_HTTP
+import grpc
+
+from testing.harness.ports import OTLP_GRPC, OTLP_HTTP
+from testing.harness.waiting import DEADLINE_SECONDS
 
 KINDS = ("UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER")
 JSON, PROTOBUF = "application/json", "application/x-protobuf"
-ids = iter(range(1, 1 << 62))
+GRPC_TRACES = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+GRPC_METRICS = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
+GRPC_LOGS = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+# The trace and span IDs of the spans, in the order in which they are encoded.
+ids = itertools.count(1)
 
 
 @dataclass
@@ -33,18 +42,21 @@ def by_service(batch):
     return services.items()
 
 
-def as_json(batch):
+def as_json(batch, span_attributes=None, resource_attributes=None):
+    def attributes(pairs):
+        return [{"key": key, "value": {"stringValue": value}} for key, value in pairs.items()]
+
     def one(span):
         n = next(ids)
         return {
             "traceId": f"{n:032x}", "spanId": f"{n:016x}", "name": span.name, "kind": span.kind,
             "startTimeUnixNano": str(span.end_ns - span.duration_ns), "endTimeUnixNano": str(span.end_ns),
             "status": {"code": span.status},
-        }  # fmt: skip
+        } | ({"attributes": attributes(span_attributes)} if span_attributes else {})  # fmt: skip
 
     return json.dumps({
         "resourceSpans": [{
-            "resource": {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]},
+            "resource": {"attributes": attributes({"service.name": service} | (resource_attributes or {}))},
             "scopeSpans": [{"scope": {"name": "e2e"}, "spans": [one(s) for s in batch]}],
         } for service, batch in by_service(batch)]
     }).encode()  # fmt: skip
@@ -105,7 +117,7 @@ def field(tag, content):
 
 
 def decode(message):
-    """{tag: last value} of a message without fixed fields, as the answers are."""
+    """Decodes a message without fixed-width fields, such as a response, into {tag: last value}."""
     found, at = {}, 0
 
     def read():
@@ -133,9 +145,9 @@ def decode(message):
     return found
 
 
-def partial_success(reply, content_type):
-    """(how many were rejected, why) of an answer in the request's own encoding."""
-    if content_type == JSON:
+def partial_success(reply):
+    """The number of rejected items and the reason for it, from an HTTP reply in either encoding."""
+    if reply.headers["content-type"].startswith(JSON):
         partial = reply.json().get("partialSuccess") or {}
         rejected = [int(n) for key, n in partial.items() if key.startswith("rejected")]
         return sum(rejected), partial.get("errorMessage", "")
@@ -147,12 +159,25 @@ def partial_success_bytes(body):
     return partial.get(1, 0), partial.get(2, b"").decode()
 
 
-def post(server, body, content_type=JSON, path="/v1/traces", **headers):
-    return server.request(OTLP_HTTP, "POST", path, body, {"Content-Type": content_type, **headers})
+def post(client, body, content_type=JSON, path="/v1/traces", **headers):
+    return client.request(OTLP_HTTP, "POST", path, body, {"Content-Type": content_type, **headers})
 
 
-def send(server, batch, content_type=JSON):
-    """Sends and expects that all of it is taken."""
-    reply = post(server, as_json(batch) if content_type == JSON else as_protobuf(batch), content_type)
-    assert reply.status == 200, f"spans were not taken: {reply}"
-    assert partial_success(reply, content_type) == (0, ""), f"spans were rejected: {reply}"
+def send(client, batch, content_type=JSON):
+    """Sends spans over HTTP, and asserts that all of them are accepted."""
+    reply = post(client, as_json(batch) if content_type == JSON else as_protobuf(batch), content_type)
+    assert reply.status == 200, f"the request was refused: {reply}"
+    assert partial_success(reply) == (0, "")
+
+
+def grpc_call(client, method, message, **options):
+    """Calls a gRPC method without TLS. Returns the name of the status code, and the response or the error's text."""
+    with grpc.insecure_channel(f"{client.host}:{client.port(OTLP_GRPC)}") as channel:
+        return grpc_call_on(channel, method, message, **options)
+
+
+def grpc_call_on(channel, method, message, **options):
+    try:
+        return "OK", channel.unary_unary(method)(message, timeout=DEADLINE_SECONDS, **options)
+    except grpc.RpcError as error:
+        return error.code().name, error.details()

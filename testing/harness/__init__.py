@@ -1,0 +1,30 @@
+"""Starts nodes and clusters, sends them data, and queries them. It knows only the binary's public interfaces.
+
+server         `Server`: one process of the binary, and `ctl` for it
+cluster        `Cluster`: cores and edges that a test adds, stops and starts one by one
+local_cluster  the cluster of `deploy/cluster`, as `make cluster` starts it
+client         `Client`: HTTP requests and PromQL queries to a node or to a Prometheus
+otlp           spans as OTLP/JSON and protobuf, sent over HTTP or gRPC
+remote_write   samples as remote write requests
+attacks        small requests that are expensive for a node
+oracle         the span metrics that given spans must produce
+prometheus     a real Prometheus
+alerts         rule groups, and a stand-in for an Alertmanager
+ports          the standard ports, and port offsets that no other test uses
+processes      other programs, in the foreground and in the background
+tools          installs other projects' programs into the cache folder
+waiting        `eventually`
+"""
+
+import json
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def write_file(directory, name, content):
+    """Writes a text as it is, and anything else as JSON, which is also YAML. Returns the file's path."""
+    path = Path(directory, name)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(content if isinstance(content, str) else json.dumps(content, indent=1, default=str))
+    return path

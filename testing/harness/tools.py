@@ -1,0 +1,114 @@
+"""Installs other projects' programs, in pinned versions, into the cache folder. Each is installed on first use."""
+
+import fcntl
+import hashlib
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from testing.harness import ROOT, processes, write_file
+
+OTEL_CLI = "0.4.5"
+
+
+def folder():
+    path = Path(os.environ["TRIBUTARY_CACHE"], "tools")
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def run(command, timeout=None, **options):
+    """Runs a step of an installation, which may take any time."""
+    return processes.run(command, timeout=timeout, **options)
+
+
+def installed(name, install):
+    """The folder `name` in the cache. `install(folder)` fills it once, while other processes that need it wait."""
+    home = folder() / name
+    with open(folder() / f"{name}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (home / "ready").exists():
+            print(f"Installing {name} into {folder()}", file=sys.stderr, flush=True)
+            shutil.rmtree(home, ignore_errors=True)
+            home.mkdir()
+            install(home)
+            (home / "ready").touch()
+    return home
+
+
+def digest(*parts):
+    """A short hash, for the name of an installation that depends on these values."""
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:12]
+
+
+def require(*programs, **packages):
+    """Installs the Debian packages of missing programs: `require("curl", nft="nftables")`."""
+    packages |= {program: program for program in programs}
+    if missing := [package for program, package in packages.items() if not shutil.which(program)]:
+        with open(folder() / "packages.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            run([ROOT / ".ci/setup", "packages", *missing])
+
+
+def venv(name, packages):
+    """The folder with the programs of a virtual environment that has these Python packages."""
+    python = os.path.realpath(sys.executable)
+
+    def install(home):
+        run([python, "-m", "venv", home])
+        run([home / "bin/python", "-m", "pip", "install", "--quiet", "--no-input", *packages])
+
+    return installed(f"{name}-{digest(packages, python, sys.version)}", install) / "bin"
+
+
+def go_program(name, module, version, package=""):
+    """Builds a Go program as a dependency of an empty module, because `go install` refuses `replace` directives."""
+
+    def install(home):
+        require(go="golang-go")
+        write_file(home, "go.mod", f"module tools\n\ngo 1.21\n\nrequire {module} v{version}\n")
+        run(["go", "build", "-mod=mod", "-o", name, f"{module}/{package}".rstrip("/")], cwd=home)
+
+    return installed(f"{name}-v{version}", install) / name
+
+
+def debian_program(package, name):
+    """A program of a Debian package that is only unpacked, because installing it would start a server."""
+
+    def install(home):
+        with tempfile.TemporaryDirectory() as download:
+            command = ["apt-get", "download", "-q", package]
+            if run(command, cwd=download, fails=None).returncode:  # The package lists may be missing or old.
+                run(["apt-get", "update", "-q"])
+                run(command, cwd=download)
+            run(["dpkg", "-x", *Path(download).glob("*.deb"), home])
+
+    return installed(f"debian-{package}", install) / "usr/bin" / name
+
+
+def otel_cli():
+    return os.environ.get("OTEL_CLI") or go_program("otel-cli", "github.com/equinix-labs/otel-cli", OTEL_CLI)
+
+
+def promtool():
+    return os.environ.get("PROMTOOL") or debian_program("prometheus", "promtool")
+
+
+def prometheus():
+    return os.environ.get("PROMETHEUS_BIN") or debian_program("prometheus", "prometheus")
+
+
+def node_exporter():
+    return debian_program("prometheus-node-exporter", "prometheus-node-exporter")
+
+
+def self_signed_certificate(directory):
+    """Writes a new certificate for 127.0.0.1 and its private key, and returns the paths of both."""
+    require("openssl")
+    certificate, key = Path(directory, "certificate.pem"), Path(directory, "key.pem")
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test"
+    extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    run([*command.split(), *extensions.split(), "-out", certificate, "-keyout", key])
+    return certificate, key

@@ -1,0 +1,1 @@
+"""One folder for each suite. A folder's name is the pytest marker of its tests."""
