@@ -6,7 +6,7 @@ from pathlib import Path
 
 from testing.harness import write_file
 from testing.harness.server import Server
-from testing.harness.waiting import DEADLINE_SECONDS
+from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 # The section `listen` of a node that demands TLS and API keys.
 EXPOSED = {"address": "0.0.0.0", "names": ["localhost"]}
@@ -70,6 +70,17 @@ class Cluster:
 
     def create_key(self, name, *flags):
         return self.cores[0].ctl("key", "create", name, *flags)["key"]
+
+    def await_tenant_registry(self):
+        """Waits until all edges know the latest tenants and API keys."""
+        eventually(lambda: not any(edge["behind"] for edge in self.cores[0].ctl("edge", "list")))
+
+    def tenant_clients(self, name, **fields):
+        """Creates a tenant and an API key with all scopes. Returns the tenant's client of each core and edge."""
+        self.apply_tenant(name, **fields)
+        key = self.create_key(name, "--tenant", name, "--scope", "write,read,delete")
+        self.await_tenant_registry()
+        return [node.with_key(key, self.tls()) for node in (*self.cores, *self.edges)]
 
 
 class Node(Server):

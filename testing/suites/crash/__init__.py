@@ -1,0 +1,1 @@
+"""Many rounds of kill -9 under load."""

@@ -1,0 +1,1 @@
+"""What a node accepts, what it refuses, and what survives a crash."""

@@ -1,0 +1,1 @@
+"""One node as a process: the first steps, configuration, logs, start and stop."""

@@ -1,0 +1,1 @@
+"""What a node answers: queries, scrapes, rules and the web UI's API."""

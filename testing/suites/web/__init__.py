@@ -1,0 +1,1 @@
+"""The checks and browser tests of the web UI."""
