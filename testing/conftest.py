@@ -1,5 +1,6 @@
 """The options, markers and fixtures that all suites share."""
 
+import os
 import random
 from pathlib import Path
 
@@ -16,10 +17,22 @@ LOG_LINES = 25
 def pytest_addoption(parser):
     parser.addoption("--seed", type=int, help="the seed of randomised tests; by default a new one, which they print")
     parser.addoption("--rounds", type=int, help="the number of rounds in tests that repeat a fault")
+    parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and durations of the long suites")
 
 
 def pytest_itemcollected(item):
     item.add_marker(item.path.relative_to(SUITES).parts[0])
+    if not item.get_closest_marker("timeout"):
+        # Fixtures are not timed, because they may have to build or install a program.
+        seconds = float(item.config.getini("timeout")) * item.config.getoption("--scale")
+        item.add_marker(pytest.mark.timeout(seconds, func_only=True))
+
+
+def pytest_runtest_setup(item):
+    if (marker := item.get_closest_marker("root")) and os.geteuid() != 0:
+        pytest.skip(f"needs root, because it {marker.args[0]}")
+    if (marker := item.get_closest_marker("long")) and item.config.getoption("--scale") < 2:
+        pytest.skip(f"takes about {marker.kwargs['minutes']} minutes, so it runs only with --scale 2 or more")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -52,3 +65,8 @@ def seed(request):
     chosen = random.getrandbits(32) if chosen is None else chosen
     print(f"To repeat this run, add --seed {chosen}")
     return chosen
+
+
+@pytest.fixture(scope="session")
+def scale(request):
+    return request.config.getoption("--scale")

@@ -9,6 +9,9 @@ remote_write   samples as remote write requests
 attacks        small requests that are expensive for a node
 oracle         the span metrics that given spans must produce
 prometheus     a real Prometheus
+peers          the Collector, the SDKs, VictoriaMetrics and Prometheus 3
+traffic        millions of spans, with random counts
+faults         network partitions, lost responses, paused processes and full disks
 alerts         rule groups, and a stand-in for an Alertmanager
 ports          the standard ports, and port offsets that no other test uses
 processes      other programs, in the foreground and in the background

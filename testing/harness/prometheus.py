@@ -10,7 +10,7 @@ from testing.harness.waiting import eventually
 
 @contextlib.contextmanager
 def prometheus(directory, config, *flags, binary=None):
-    """Runs a Prometheus with this configuration, and yields a client of its API."""
+    """Runs a Prometheus with this configuration, and yields a client of its API with the attribute `process`."""
     home, client = Path(directory, "prometheus"), Client(ports.free_offset())
     command = [
         binary or tools.prometheus(),
@@ -19,9 +19,9 @@ def prometheus(directory, config, *flags, binary=None):
         f"--web.listen-address=127.0.0.1:{client.port(ports.API)}",
         *flags,
     ]
-    with processes.background(command, home / "server.log") as process:
-        eventually(lambda: client.is_up() or process.poll() is not None)
-        assert process.poll() is None, f"Prometheus has ended: see {home}/server.log"
+    with processes.background(command, home / "server.log") as client.process:
+        eventually(lambda: client.is_up() or client.process.poll() is not None)
+        assert client.process.poll() is None, f"Prometheus has ended: see {home}/server.log"
         yield client
 
 

@@ -74,6 +74,34 @@ def go_program(name, module, version, package=""):
     return installed(f"{name}-v{version}", install) / name
 
 
+def node_modules(name, packages):
+    """The folder with these npm packages."""
+
+    def install(home):
+        require("npm", node="nodejs")
+        run(["npm", "install", "--prefix", home, "--ignore-scripts", "--no-audit", "--no-fund", *packages])
+
+    return installed(f"{name}-{digest(packages)}", install) / "node_modules"
+
+
+def cargo(command, *arguments, **options):
+    """Runs cargo in the workspace, with the lock file as it is."""
+    run([ROOT / ".ci/setup"])
+    return run(["cargo", command, "--locked", *arguments], cwd=ROOT, **options)
+
+
+def workspace_program(variable, name, *arguments, folder=""):
+    """The program that an environment variable names, or else the result of `cargo build` with these arguments.
+
+    A build with other features needs a `folder` of its own, so that it does not replace the usual binary.
+    """
+    if variable in os.environ:
+        return os.path.abspath(os.environ[variable])
+    target = Path(os.environ["CARGO_TARGET_DIR"], folder)
+    cargo("build", "--target-dir", target, *arguments)
+    return target / ("release" if "--release" in arguments else "debug") / name
+
+
 def debian_program(package, name):
     """A program of a Debian package that is only unpacked, because installing it would start a server."""
 

@@ -1,0 +1,48 @@
+"""Runs one benchmark. `NAME --help` lists its options."""
+
+import argparse
+import contextlib
+import importlib
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from testing.benchmarks.common import print_header
+from testing.harness import ROOT, tools
+
+NAMES = "spans", "queries", "storage", "remote-write", "failover", "noisy-neighbour"
+# The benchmarks of the crate testing/bench.
+IN_RUST = {
+    "hot-path": "Decoding and counting spans on one thread, without a network.",
+    "store-bytes": "Bytes on disk of the store alone, by kind of file.",
+}
+
+
+def main():
+    if sys.argv[1:] and sys.argv[1] in IN_RUST:
+        tools.run([ROOT / ".ci/setup"])
+        command = ["cargo", "bench", "--locked", "-p", "tributary-bench", "--bench", sys.argv[1].replace("-", "_")]
+        return subprocess.call([*command, "--", *sys.argv[2:]], cwd=ROOT)
+
+    parser = argparse.ArgumentParser(prog="python -m testing.benchmarks", description=__doc__)
+    choices = parser.add_subparsers(dest="name", metavar="NAME")
+    modules = {name: importlib.import_module(f"{__package__}.{name.replace('-', '_')}") for name in NAMES}
+    for name, module in modules.items():
+        own = choices.add_parser(name, help=module.__doc__.splitlines()[0], description=module.__doc__)
+        if hasattr(module, "add_arguments"):
+            module.add_arguments(own)
+    for name, text in IN_RUST.items():
+        choices.add_parser(name, help=text)
+    options = parser.parse_args()
+    if not options.name:
+        return parser.print_help()
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Also ends the processes of the benchmark.
+    print_header(" ".join(sys.argv[1:]))
+    with tempfile.TemporaryDirectory(prefix="tributary-benchmark-") as directory, contextlib.ExitStack() as running:
+        return modules[options.name].main(options, Path(directory), running)
+
+
+sys.exit(main())

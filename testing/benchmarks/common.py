@@ -1,0 +1,73 @@
+"""The load generator, its expected totals, and the output of the benchmarks."""
+
+import collections
+import functools
+import json
+import os
+import platform
+import re
+import time
+from pathlib import Path
+
+from testing.harness import ROOT, oracle, processes, tools
+from testing.harness.client import CALLS, LATENCY, by_label
+from testing.harness.ports import OTLP_GRPC, OTLP_HTTP
+
+
+@functools.cache
+def generator():
+    return tools.workspace_program("TRIBUTARY_BENCH_BIN", "tributary-bench", "--release", "-p", "tributary-bench")
+
+
+def load(client, seconds, *flags, fails=False):
+    """Sends spans with `tributary-bench load`, and returns its report."""
+    address = f"127.0.0.1:{client.port(OTLP_HTTP if 'http' in flags else OTLP_GRPC)}"
+    command = [generator(), "load", "--to", address, "--seconds", str(seconds), *flags]
+    return json.loads(processes.run(command, fails, timeout=None).stdout)
+
+
+def expected_totals(tallies):
+    """The spans of the generator's tallies, by service and by the upper bound of each bucket."""
+    totals = collections.Counter()
+    for tally in tallies:
+        totals.update(tally["services"] | oracle.cumulative(tally["buckets"]))
+    return totals
+
+
+def stored_totals(client, at=None):
+    """The same as `expected_totals`, from a query API."""
+    services = by_label(client.query(f"sum by (service_name) ({CALLS})", at), "service_name")
+    buckets = by_label(client.query(f"sum by (le) ({LATENCY})", at), "le")
+    return collections.Counter(services | {float(bound): count for bound, count in buckets.items()})
+
+
+def print_header(arguments):
+    commit = processes.run(["git", "describe", "--always", "--dirty"], cwd=ROOT, fails=None).stdout.strip()
+    model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M)
+    print(f"## {arguments}\n\n{time.strftime('%Y-%m-%d %H:%M UTC', time.gmtime())}, commit {commit or 'unknown'}.")
+    print(f"{os.cpu_count()} × {model[1] if model else platform.machine()}, Linux {platform.release()}.")
+    print(f"The load average before the run was {os.getloadavg()[0]:.1f}.", flush=True)
+
+
+def print_head(*columns):
+    print()
+    print_row(*columns)
+    print("|---" * len(columns) + "|")
+
+
+def print_row(*cells):
+    """Floats get three significant digits, or all digits before the point."""
+
+    def text(cell):
+        return (f"{cell:,.0f}" if cell >= 100 else f"{cell:.3g}") if isinstance(cell, float) else str(cell)
+
+    print("|", " | ".join(map(text, cells)), "|", flush=True)
+
+
+def print_comparison(what, ours, theirs=None):
+    """A row with Tributary's figure, and if there is a peer, its figure and the ratio of both."""
+    print_row(what, ours, *([] if theirs is None else [theirs, theirs / ours if ours else ""]))
+
+
+def print_comparison_head(what, peer):
+    print_head(what, "Tributary", *([peer, f"{peer} ÷ Tributary"] if peer else []))

@@ -1,0 +1,144 @@
+"""Faults that last as long as a `with` block. Most of them need root."""
+
+import contextlib
+import ctypes
+import os
+import re
+import signal
+import socket
+import threading
+from pathlib import Path
+
+from testing.harness import tools
+from testing.harness.processes import run
+
+CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
+
+
+@contextlib.contextmanager
+def isolated():
+    """Moves this thread, and all that it starts, into new network and mount namespaces.
+
+    Only loopback exists there, so install programs beforehand. Firewall rules and mounts end with the namespaces.
+    """
+    tools.require(ip="iproute2", nft="nftables")
+    libc, directory = ctypes.CDLL(None, use_errno=True), os.getcwd()
+    with open("/proc/thread-self/ns/net") as network, open("/proc/thread-self/ns/mnt") as mounts:
+        if libc.unshare(CLONE_NEWNET | CLONE_NEWNS):
+            raise OSError(ctypes.get_errno(), "the namespaces cannot be created")
+        try:
+            run(["mount", "--make-rprivate", "/"])
+            run(["ip", "link", "set", "lo", "up"])
+            yield
+        finally:
+            # A thread can change its mount namespace only if it shares its working directory with no other thread.
+            if libc.unshare(CLONE_FS) or libc.setns(mounts.fileno(), 0) or libc.setns(network.fileno(), 0):
+                raise OSError(ctypes.get_errno(), "the namespaces cannot be left")
+            os.chdir(directory)
+
+
+@contextlib.contextmanager
+def killed(node):
+    node.kill()
+    yield
+    node.start()
+
+
+@contextlib.contextmanager
+def paused(node):
+    node.process.send_signal(signal.SIGSTOP)
+    yield
+    node.process.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def partitioned(node):
+    """Drops all packets between this node and the others, while clients still reach it. Use it inside `isolated`."""
+    ports = ", ".join(re.findall(rf":(\d+) .*pid={node.process.pid},", run(["ss", "-Huanp"]).stdout))
+    chain = f"type filter hook input priority 0; udp dport {{ {ports} }} drop; udp sport {{ {ports} }} drop;"
+    run(["nft", "-f", "-"], input=f"table inet partition {{ chain input {{ {chain} }}; }}\n")
+    yield
+    run(["nft", "delete", "table", "inet", "partition"])
+
+
+def mount_small_disk(node, mib):
+    """Puts the data folder of a new node on a file system in memory. Use it inside `isolated`."""
+    disk = node.directory / "disk"
+    disk.mkdir(parents=True)
+    run(["mount", "-t", "tmpfs", "-o", f"size={mib}m", "tmpfs", disk])
+    node.data = disk / "data"
+
+
+@contextlib.contextmanager
+def disk_full(node):
+    """Fills the disk of `mount_small_disk`, and keeps taking whatever space the node frees."""
+    ballast, over = Path(node.directory, "disk", "ballast"), threading.Event()
+
+    def keep_full():
+        with ballast.open("wb") as file:
+            while not over.wait(0.015):
+                space = os.statvfs(ballast)
+                with contextlib.suppress(OSError):  # The disk is already full.
+                    os.posix_fallocate(file.fileno(), ballast.stat().st_size, space.f_bavail * space.f_frsize)
+
+    filler = threading.Thread(target=keep_full)
+    filler.start()
+    try:
+        yield
+    finally:
+        over.set()
+        filler.join()
+        ballast.unlink()
+
+
+class LossyProxy:
+    """A TCP proxy that can hold back responses and then lose them.
+
+    A request whose response is lost is on disk but not acknowledged. A kill at a random time rarely produces one.
+    """
+
+    def __init__(self, port, to_port):
+        self.port, self.to_port, self.sockets = port, to_port, []
+        self.passing, self.has_held = threading.Event(), threading.Event()
+
+    def open(self):
+        self.passing.set()
+        self.sockets.append(listener := socket.create_server(("127.0.0.1", self.port)))
+        threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
+
+    def hold_responses(self):
+        self.has_held.clear()
+        self.passing.clear()
+
+    def close(self):
+        """Closes all connections and stops listening, as a node that is down would."""
+        while self.sockets:
+            _close(self.sockets.pop(0))
+        self.passing.set()
+
+    def _accept(self, listener):
+        with contextlib.suppress(OSError):  # The proxy is closed, or the node is down and the proxy about to close.
+            while True:
+                self.sockets.append(client := listener.accept()[0])
+                self.sockets.append(node := socket.create_connection(("127.0.0.1", self.to_port)))
+                for direction in ((client, node, False), (node, client, True)):
+                    threading.Thread(target=self._copy, args=direction, daemon=True).start()
+
+    def _copy(self, source, sink, is_response):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while chunk := source.recv(1 << 16):
+                if is_response and not self.passing.is_set():
+                    self.has_held.set()
+                    self.passing.wait()
+                sink.sendall(chunk)
+        if is_response:
+            self.passing.wait()
+        _close(source)
+        _close(sink)
+
+
+def _close(connection):
+    with contextlib.suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)
+    connection.close()

@@ -1,0 +1,7 @@
+"""Other projects' programs that Tributary is tested with and compared to.
+
+collector   the OpenTelemetry Collector
+exporters   SDKs and Collectors that send spans and record what they have sent (with sdk.py and sdk.cjs)
+comparison  compares those records with a node's answers
+stores      VictoriaMetrics and Prometheus 3
+"""

@@ -1,0 +1,50 @@
+"""VictoriaMetrics and Prometheus 3 as stores that accept remote write. Both are built from their Go modules."""
+
+import contextlib
+import os
+from pathlib import Path
+
+from testing.harness import ports, processes, tools
+from testing.harness.client import Client
+from testing.harness.prometheus import prometheus
+from testing.harness.waiting import eventually
+
+VICTORIA_METRICS = "github.com/VictoriaMetrics/VictoriaMetrics", "1.150.0"
+PROMETHEUS = "github.com/prometheus/prometheus", "0.312.0"  # The module's version of Prometheus 3.12.
+
+
+def victoria_binary(name="victoria-metrics"):
+    """VICTORIA_METRICS_BIN and VMAGENT_BIN name existing binaries."""
+    named = os.environ.get(f"{name.upper().replace('-', '_')}_BIN")
+    return named or tools.go_program(name, *VICTORIA_METRICS, f"app/{name}")
+
+
+def prometheus_3_binary():
+    """Debian's Prometheus is version 2, in which a range also includes the sample at its start."""
+    return os.environ.get("PROMETHEUS_BIN") or tools.go_program("prometheus", *PROMETHEUS, "cmd/prometheus")
+
+
+def prometheus_3(directory):
+    flags = "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time=100y", "--query.max-samples=2000000000"
+    return prometheus(directory, {}, *flags, "--query.timeout=10m", binary=prometheus_3_binary())
+
+
+@contextlib.contextmanager
+def victoria_metrics(directory):
+    """Runs a VictoriaMetrics, and yields a client of its API with the attribute `process`."""
+    home, client = Path(directory, "victoria-metrics"), Client(ports.free_offset())
+    command = [
+        victoria_binary(),
+        f"-storageDataPath={home / 'data'}",
+        f"-httpListenAddr=127.0.0.1:{client.port(ports.API)}",
+        *"-retentionPeriod=100y -search.maxQueryDuration=10m -search.latencyOffset=0s -loggerLevel=WARN".split(),
+    ]
+    with processes.background(command, home / "server.log") as client.process:
+        eventually(lambda: client.is_up("/health") or client.process.poll() is not None)
+        assert client.process.poll() is None, f"VictoriaMetrics has ended: see {home}/server.log"
+        yield client
+
+
+def flush(victoria):
+    """Makes the latest samples in a VictoriaMetrics visible to queries."""
+    victoria.request(ports.API, "GET", "/internal/force_flush")

@@ -1,0 +1,1 @@
+"""Runs the hostile clients of testing/chaos."""

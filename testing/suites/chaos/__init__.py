@@ -1,0 +1,1 @@
+"""Runs testing/chaos: kills, power cuts and disk faults."""

@@ -1,0 +1,1 @@
+"""Runs the targets of testing/fuzz."""

@@ -1,0 +1,1 @@
+"""Runs many more of the store's random histories than `make test` does."""

@@ -1,0 +1,35 @@
+"""The archive under test, and others that are made from it."""
+
+import tarfile
+
+from testing.harness import ROOT, processes
+
+
+class Archives:
+    def __init__(self, dist, folder):
+        self.dist, self.folder, [self.first] = dist, folder, dist.glob("tributary-*-x86_64.tar.gz")
+        with tarfile.open(self.first) as archive:
+            archive.extractall(folder / "unpacked")
+        [self.release] = (folder / "unpacked").iterdir()
+        self.program = self.release / "bin/tributary"
+
+    def next(self):
+        return self._with_binary("next", self.program.read_bytes() + b"another release")
+
+    def truncated(self):
+        """Its binary fails the check that the installer makes before it stops the node."""
+        return self._with_binary("truncated", self.program.read_bytes()[:100_000])
+
+    def failing(self):
+        """Its binary passes that check, and exits when it should run."""
+        script = b'#!/bin/sh\ncase "$*" in *--print-config) ;; *) echo "tributary: injected bug" >&2; exit 1 ;; esac\n'
+        return self._with_binary("failing", script)
+
+    def _with_binary(self, name, content):
+        binary, folder = self.folder / f"{name}.binary", self.folder / name
+        if not folder.exists():
+            binary.write_bytes(content)
+            library = self.release / "lib/tributary/librocksdb.so"
+            processes.run([ROOT / "deploy/dist/pack", "--without-image", binary, library, folder], timeout=None)
+        [archive] = folder.glob("*.tar.gz")
+        return archive

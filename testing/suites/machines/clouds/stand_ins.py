@@ -1,0 +1,157 @@
+"""Applies an example with the real Terraform and the real providers, against stand-ins for both clouds.
+
+AWS is moto, where machines can use S3, STS and Secrets Manager. Its public addresses are in 198.18.0.0/16.
+Google is `google_server.py`, which only Terraform talks to. Its public addresses are in 198.19.0.0/16.
+"""
+
+import base64
+import contextlib
+import dataclasses
+import json
+import re
+from pathlib import Path
+
+import botocore.session
+
+from testing.harness import ports, processes, tools, write_file
+from testing.harness.client import Client
+from testing.harness.waiting import eventually
+from testing.suites.machines.clouds.google_server import GoogleServer
+from testing.suites.terraform import module
+
+PROJECT = "example-project"
+
+
+def install():
+    """Installs Terraform, the providers and moto. Returns the path of a Python that has moto."""
+    module.install()
+    return tools.venv("moto", ["moto[server]==5.2.7"]) / "python"
+
+
+@dataclasses.dataclass
+class MachineDescription:
+    cloud: str  # "aws" or "gcp"
+    address: str  # the public one
+    boot_script: str  # as read back from the instance
+    disk: str  # the path of the data disk on the machine
+    disk_id: str  # changes when the disk is replaced
+    instance_id: str  # changes when the machine is replaced
+    identity: str  # the ARN of the role, or the email of the service account
+    identity_id: str  # the name of the role, or the numeric id of the service account
+    instance_resource: str  # for `replace`
+    disk_resource: str
+
+
+class Clouds(contextlib.ExitStack):
+    def __init__(self, directory):
+        super().__init__()
+        self.moto, self.session = Client(ports.free_offset()), botocore.session.get_session()
+        port = str(self.moto.port(ports.API))
+        self.url, self.google = f"http://127.0.0.1:{port}", self.enter_context(GoogleServer())
+        self.callback(self.google.shutdown)
+        command = [install(), "-B", Path(__file__).with_name("aws_server.py"), "127.0.0.1", port]
+        settings = {"MOTO_IAM_LOAD_MANAGED_POLICIES": "true", "MOTO_PORT": port}
+        self.enter_context(processes.background(command, directory / "moto.log", env=settings))
+        eventually(lambda: self.moto.is_up("/moto-api/data.json"))
+
+    def environment(self):
+        """The variables that lead Terraform's providers to the stand-ins."""
+        return self.google.environment() | {
+            "AWS_ENDPOINT_URL": self.url,
+            "AWS_ACCESS_KEY_ID": "test",
+            "AWS_SECRET_ACCESS_KEY": "test",
+            "AWS_EC2_METADATA_DISABLED": "true",
+            # For a bucket's tags, the provider puts the account in front of the host name, so moto acts as a proxy.
+            "HTTP_PROXY": self.url,
+            "AWS_ENDPOINT_URL_S3_CONTROL": "http://s3-control.us-east-1.amazonaws.com",
+            "NO_PROXY": self.url.removeprefix("http://"),
+        }
+
+    def aws(self, service, region):
+        """A botocore client of one service."""
+        keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+        return self.session.create_client(service, region, endpoint_url=self.url, **keys)
+
+    def publish_aws_image(self, region):
+        assert self.moto.is_up(f"/stand-in/publish-image?region={region}")
+
+
+class Example(module.Module):
+    """One of terraform/examples in a working copy below `folder`. Keyword arguments are its variables."""
+
+    def __init__(self, clouds, name, folder, **variables):
+        super().__init__(module.copy_tree(folder) / "examples" / name, **clouds.environment())
+        self.clouds = clouds
+        self.variables = {
+            "allowed_cidrs": ["203.0.113.0/24"],
+            **({"project": PROJECT} if "gcp" in name else {}),
+            **variables,
+        }
+        self.terraform("get")
+
+    def apply(self, replace=(), **variables):
+        self.variables.update(variables)
+        return self.terraform("apply", "-auto-approve", *self.options(replace, {}))
+
+    def destroy(self):
+        return self.terraform("destroy", "-auto-approve", *self.options((), {}))
+
+    def plan(self, replace=(), **variables):
+        """Returns {address: "create" | "update" | "delete" | "replace"}. The variables hold for this plan only."""
+        self.terraform("plan", "-out=plan", *self.options(replace, variables))
+        changes = json.loads(self.terraform("show", "-json", "plan")).get("resource_changes", [])
+        actions = {change["address"]: change["change"]["actions"] for change in changes}
+        return {
+            address: "replace" if len(action) == 2 else action[0]
+            for address, action in actions.items()
+            if action[0] not in ("no-op", "read")
+        }
+
+    def options(self, replace, variables):
+        write_file(self.folder, "terraform.tfvars.json", self.variables | variables)
+        return ["-parallelism=30", *(f"-replace={address}" for address in replace)]
+
+    def state(self):
+        return json.loads((self.folder / "terraform.tfstate").read_text())
+
+    def outputs(self):
+        return {name: output["value"] for name, output in self.state()["outputs"].items()}
+
+    def resources(self):
+        """{address: attributes} of all that Terraform manages."""
+        found = {}
+        for resource in self.state()["resources"]:
+            for one in resource["instances"] if resource["mode"] == "managed" else ():
+                index = f"[{json.dumps(one['index_key'])}]" if "index_key" in one else ""
+                found[f"{resource['module']}.{resource['type']}.{resource['name']}{index}"] = one["attributes"]
+        return found
+
+    def machines(self):
+        """{node name: MachineDescription}"""
+        resources, machines = self.resources(), {}
+        for address, instance in resources.items():
+            if found := re.fullmatch(r'(.*)\.(aws|google_compute)_instance\.this\["(.*)"\]', address):
+                parent, kind, name = found.groups()
+                describe = self.aws_machine if kind == "aws" else self.google_machine
+                machines[name] = describe(resources, parent, name, instance, address)
+        return machines
+
+    def aws_machine(self, resources, parent, name, instance, address):
+        disk = f'{parent}.aws_ebs_volume.data["{name}"]'
+        volume, role = resources[disk]["id"], resources[f"{parent}.aws_iam_role.this"]
+        ec2 = self.clouds.aws("ec2", instance["region"])
+        script = ec2.describe_instance_attribute(InstanceId=instance["id"], Attribute="userData")["UserData"]["Value"]
+        public = resources[f'{parent}.aws_eip.this["{name}"]']["public_ip"]
+        device = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume.replace('-', '')}"
+        ids = volume, instance["id"], role["arn"], role["name"]
+        return MachineDescription("aws", public, base64.b64decode(script).decode(), device, *ids, address, disk)
+
+    def google_machine(self, resources, parent, name, instance, address):
+        disk, account = (
+            f'{parent}.google_compute_disk.data["{name}"]',
+            resources[f"{parent}.google_service_account.this"],
+        )
+        public = instance["network_interface"][0]["access_config"][0]["nat_ip"]
+        device = f"/dev/disk/by-id/google-{instance['attached_disk'][0]['device_name']}"
+        ids = resources[disk]["disk_id"], instance["instance_id"], account["email"], account["unique_id"]
+        return MachineDescription("gcp", public, instance["metadata"]["startup-script"], device, *ids, address, disk)

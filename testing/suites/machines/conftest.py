@@ -1,0 +1,28 @@
+import os
+from pathlib import Path
+
+import pytest
+
+from testing.harness import ROOT, faults, tools
+from testing.suites.machines import machine
+from testing.suites.machines.archives import Archives
+
+
+@pytest.fixture(scope="session")
+def archives(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("archives")
+    if not (dist := os.environ.get("TRIBUTARY_DIST")):
+        tools.run(["make", "dist", f"DIST={(dist := folder / 'dist')}"], cwd=ROOT)
+    return Archives(Path(dist).resolve(), folder)
+
+
+@pytest.fixture(scope="session")
+def installed_machines():
+    machine.install()
+
+
+@pytest.fixture
+def site(tmp_path_factory, installed_machines):
+    """Fixtures that need the network must have a wider scope, so that pytest runs them before this one."""
+    with faults.isolated(), machine.Site(tmp_path_factory.mktemp("site")) as site:
+        yield site

@@ -1,0 +1,1 @@
+"""Recording rules, alerts and SLOs, with a real Alertmanager."""
