@@ -4,6 +4,7 @@ Each function takes the attacking tenant's client of a node, and returns the rep
 survives each of them, and a benchmark measures what all of them together cost another tenant.
 """
 
+import concurrent.futures
 import contextlib
 import http.client
 import itertools
@@ -91,14 +92,16 @@ def large_groups(edge):
 @contextlib.contextmanager
 def idle_connections(core, count=540):
     """Opens more connections than the API's port has, each with one request that shows the key."""
+
+    def connect(_):
+        connection = http.client.HTTPSConnection(core.host, core.port(API), timeout=DEADLINE_SECONDS, context=core.tls)
+        held.callback(connection.close)
+        connection.request("GET", "/api/v1/status/buildinfo", headers=core.headers)
+        connection.getresponse().read()
+
     with contextlib.ExitStack() as held:
-        for _ in range(count):
-            connection = http.client.HTTPSConnection(
-                core.host, core.port(API), timeout=DEADLINE_SECONDS, context=core.tls
-            )
-            held.callback(connection.close)
-            connection.request("GET", "/api/v1/status/buildinfo", headers=core.headers)
-            connection.getresponse().read()
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(connect, range(count)))
         yield
 
 

@@ -2,6 +2,8 @@
 
 import base64
 import contextlib
+import functools
+import http.client
 import os
 import re
 import ssl
@@ -10,7 +12,6 @@ import grpc
 import pytest
 
 from testing.harness import ROOT, otlp, ports, processes, tools
-from testing.harness.client import http_request
 from testing.harness.cluster import EXPOSED
 from testing.harness.server import Server
 from testing.harness.waiting import eventually
@@ -110,11 +111,19 @@ def test_list_of_routes_has_all_that_are_documented():
 
 
 def test_each_http_route_admits_exactly_the_keys_that_it_should(exposed, keys):
-    tls, wrong = exposed.tls(), []
+    @functools.cache  # A TLS handshake for each of the 1,400 requests would take most of the time.
+    def connect(port, has_tls):
+        if has_tls:
+            return http.client.HTTPSConnection("127.0.0.1", port, context=exposed.tls())
+        return http.client.HTTPConnection("127.0.0.1", port)
+
+    wrong = []
     for node, port, method, path, allowed in http_routes(*exposed.cores, *exposed.edges):
         for kind in ALL:
-            own_tls = None if port == ports.HEALTH else tls
-            status = http_request(node.port(port), method, path, None, headers(keys, kind), tls=own_tls).status
+            connection = connect(node.port(port), port != ports.HEALTH)
+            connection.request(method, path, headers=headers(keys, kind))
+            with connection.getresponse() as response:
+                status, _ = response.status, response.read()
             found = status if status in (401, 403, 404, 405) or status >= 500 else "admitted"
             if found != expected(node, kind, allowed):
                 wrong.append(f"{node.name}:{port} {method} {path} with the key '{kind}': {found}")
