@@ -1,8 +1,8 @@
 """Which services /api/v1/services calls unusual.
 
 Twenty services send ten times as much by day as by night. The traffic of half of them follows a wave. That of the
-others follows office hours: it rises within two hours, and falls as quickly. The first day is compared with an hour
-ago, the next six with yesterday, and later ones (from --scale 4 on) with last week. The last hours have incidents.
+others follows office hours: it rises within two hours, and falls as quickly. Days 2 to 7 are compared with the day
+before, and later ones (from --scale 4 on) with the week before. The last hours have incidents.
 """
 
 import math
@@ -52,7 +52,8 @@ def test_incidents_are_reported_and_daily_patterns_are_not(tmp_path, scale):
                 counts = service.draw((second - midnight) % DAY / HOUR, end - second)
                 sender.add(service.resource, TEMPLATES, counts, second)
         sender.finish()
-        hours = range(midnight, midnight + days * DAY, HOUR)
+        # The first day is left out: without a day before it, the start of office hours is a change of traffic.
+        hours = range(midnight + DAY, midnight + days * DAY, HOUR)
         false_reports, last_hour = [report for start in hours for report in changes(start).items()], changes(end - HOUR)
 
     assert len(false_reports) <= MOST_UNUSUAL_SHARE * SERVICES * len(hours), false_reports

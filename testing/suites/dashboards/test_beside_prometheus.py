@@ -99,10 +99,11 @@ def normalised(metric):
 
 @pytest.mark.parametrize("query", QUERIES, ids=range(1, len(QUERIES) + 1))
 def test_query_has_the_same_result(sides, query):
+    """The steps lie between the ends of windows, from five minutes after the first one."""
     *clients, start, end = sides
     ours, theirs = (
         {(labels(normalised(dict(series))), at): value for series, points in answer.items() for at, value in points}
-        for answer in (client.query_range(query, start + 5 * MINUTE, end, MINUTE) for client in clients)
+        for answer in (client.query_range(query, start + 305, end, MINUTE) for client in clients)
     )
     assert theirs, "the traffic does not produce a result for this query"
     assert ours == pytest.approx(theirs, rel=1e-9, abs=1e-9, nan_ok=True), query

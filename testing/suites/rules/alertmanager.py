@@ -2,14 +2,10 @@
 
 import contextlib
 
-from testing.harness import ports, processes, tools, write_file
+from testing.harness import ports, processes, write_file
 from testing.harness.alerts import AlertRecorder
 from testing.harness.client import Client
 from testing.harness.waiting import eventually
-
-
-def alertmanager_binary():
-    return tools.debian_program("prometheus-alertmanager", "prometheus-alertmanager")
 
 
 @contextlib.contextmanager
@@ -21,7 +17,7 @@ def alertmanager(directory):
         route = {"receiver": "webhook", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s"}
         receivers = [{"name": "webhook", "webhook_configs": [{"url": webhook.url}]}]
         config = write_file(home, "config.yml", {"route": route, "receivers": receivers})
-        command = [alertmanager_binary(), f"--config.file={config}", f"--storage.path={home}"]
+        command = ["prometheus-alertmanager", f"--config.file={config}", f"--storage.path={home}"]
         command += ["--cluster.listen-address=", f"--web.listen-address={address}"]
         with processes.background(command, home / "server.log"):
             eventually(client.is_up)
@@ -40,4 +36,4 @@ def notifications(recorder, name, label, value):
 def evaluator(cluster):
     """The core that evaluates the rules."""
     name = eventually(lambda: cluster.running()[0].ctl("status")["evaluator"])
-    return next(core for core in cluster.cores if f"core/{core.name}" == name)
+    return next(core for core in cluster.cores if core.name == name.removeprefix("core/"))

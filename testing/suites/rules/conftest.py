@@ -1,8 +1,8 @@
 import pytest
 
-from testing.suites.rules.alertmanager import alertmanager_binary
+from testing.harness import tools
 
 
 @pytest.fixture(autouse=True, scope="package")
 def installed_alertmanager():
-    alertmanager_binary()
+    tools.require("prometheus-alertmanager")

@@ -54,8 +54,10 @@ def test_each_alert_is_notified_once_while_the_evaluator_fails(tmp_path, scale):
         eventually(lambda: statuses(0))
         for number, fault in enumerate(kinds, 1):
             core = evaluator(cluster)
-            set_fault(core, number, 1)
-            set_fault(core, number - 1, 0)
+            # Samples wait in the journal of the core that has accepted them, so they go to one that stays up.
+            other = next(one for one in cluster.cores if one is not core)
+            set_fault(other, number, 1)
+            set_fault(other, number - 1, 0)
             with fault(core):
                 eventually(lambda number=number: statuses(number) and "resolved" in statuses(number - 1))
             cluster.settle()

@@ -6,7 +6,7 @@ import pytest
 
 from testing.harness import otlp, traffic, write_file
 from testing.harness.client import CALLS
-from testing.harness.server import Server, quick
+from testing.harness.server import Server
 from testing.harness.traffic import DAY, HOUR, MINUTE
 
 TARGETS = {"availability": 99, "latency": 95}
@@ -24,7 +24,7 @@ def test_budgets_count_each_request_of_the_last_30_days(tmp_path, seed):
                 duration_ns = 3 * 10**9 if draw.random() < 5 * share else 40 * 10**6
                 sent.append(otlp.Span(service, "op", second * 10**9, duration_ns, kind, 2 * (draw.random() < share)))
 
-    with Server(tmp_path, config=quick()) as server:
+    with Server(tmp_path, config={"store": {"shards": 2}}) as server:
         server.start()
         for first in range(0, len(sent), 10_000):
             otlp.send(server, sent[first : first + 10_000], otlp.PROTOBUF)
