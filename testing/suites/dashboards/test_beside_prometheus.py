@@ -15,7 +15,6 @@ import pytest
 from testing.harness import ports, remote_write, traffic
 from testing.harness.client import labels
 from testing.harness.cluster import Cluster
-from testing.harness.oracle import WINDOW_SECONDS
 from testing.harness.peers import stores
 from testing.harness.peers.collector import collector, scrape
 from testing.harness.traffic import MINUTE
@@ -25,6 +24,7 @@ LINES = Path(__file__).with_name("queries.promql").read_text().splitlines()
 QUERIES = [line for line in LINES if line and not line.startswith("#")]
 DIMENSIONS = ["http.method", "http.route", "http.status_code"]
 CALLS = "traces_span_metrics_calls_total"
+WINDOW_SECONDS = 30  # Longer than the default, so that there are fewer windows to send.
 # Labels that describe the Collector instead of the spans.
 IGNORED = ("instance", "job", "collector_instance_id", "otel_scope_")
 # For each service: the span name, the span kind, the spans per window, and the attributes.
@@ -40,14 +40,18 @@ OPERATIONS = {
 @pytest.fixture(scope="module")
 def sides(directory, scale):
     """Tributary, Prometheus, and the first and last second of their data."""
-    config = {"names": "otel", "edge": {"dimensions": DIMENSIONS}, "store": {"shards": 2}}
+    config = {
+        "names": "otel",
+        "edge": {"dimensions": DIMENSIONS, "window": f"{WINDOW_SECONDS}s"},
+        "store": {"shards": 2},
+    }
     with Cluster(directory, "a", **config) as cluster, contextlib.ExitStack() as running:
         prometheus, senders = running.enter_context(stores.prometheus_3(directory)), {}
         for region in ("eu", "us"):
             edge = cluster.add_edge(region)
             edge.config["names"] = "otel"
             exporters = {"otlphttp": {"endpoint": f"http://127.0.0.1:{edge.port(ports.OTLP_HTTP)}"}}
-            counting = collector(directory, exporters, dimensions=DIMENSIONS, flush_interval="20ms")
+            counting = collector(directory, exporters, dimensions=DIMENSIONS, flush_interval="100ms")
             senders[region] = traffic.Sender(running.enter_context(counting))
         cluster.start()
         end = traffic.last_complete_minute()
@@ -82,7 +86,7 @@ def copy_metrics(sender, region, prometheus, second, known):
         return sum(value for metric, value in found if metric["__name__"] in names) == 2 * sender.sent and found
 
     message = b""
-    for metric, value in eventually(all_counted, every=0.01):
+    for metric, value in eventually(all_counted, every=0.05):
         metric = {name: text for name, text in metric.items() if text and not name.startswith(IGNORED)}
         metric = normalised(metric | {"region": region})
         # In Tributary a series begins with a zero, one window before its first span.
