@@ -26,7 +26,7 @@ INVALID_FILES = {
         "edge:\n  histogram:\n    bounds: [1ms, 2ms, 4ms, 3ms]\n",
         ["line 3", "edge.histogram.bounds[3]", "3ms", "more than 4ms"],
     ),
-    "number without a unit": ("edge: { grace: 5 }\n", ["edge.grace", '"5"', "ms, s, m"]),
+    "number without a unit": ("edge: { grace: 5 }\n", ["edge.grace", '"5"', "duration"]),
     "two invalid values": (
         "edge:\n  max_span_ahead: 9d\nreceivers:\n  max_buffered: 1KiB\n",
         ["line 2", "edge.max_span_ahead", "line 4", "receivers.max_buffered"],
