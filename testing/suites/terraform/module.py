@@ -56,8 +56,6 @@ class Module:
         self.folder, (self.program, configuration) = folder, install()
         kept = {name: os.environ[name] for name in ("PATH", "TMPDIR", "TF_LOG", "TF_LOG_PATH") if name in os.environ}
         self.environment = kept | environment | {"HOME": folder, "TF_CLI_CONFIG_FILE": configuration}
-        # The providers allocate much while they start. Collecting garbage less often makes that quicker.
-        self.environment |= {"TF_IN_AUTOMATION": "1", "GOGC": "400"}
 
     def terraform(self, command, *arguments):
         """Runs a command that must succeed, and returns its output."""
