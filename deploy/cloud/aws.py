@@ -1,4 +1,5 @@
 """S3 and Secrets Manager, with the role of a machine in AWS or the one that a machine in Google Cloud may assume."""
+
 import hashlib
 import hmac
 import json
@@ -15,7 +16,8 @@ METADATA = "http://169.254.169.254/latest"
 
 def read_object(machine, name):
     region = machine["region"]
-    return signed(credentials_of_machine(), region, "s3", "GET", f"{machine['bucket']}.s3.{region}.amazonaws.com", f"/{name}")
+    host = f"{machine['bucket']}.s3.{region}.amazonaws.com"
+    return signed(credentials_of_machine(), region, "s3", "GET", host, f"/{name}")
 
 
 def read_secret(secret):
@@ -37,7 +39,8 @@ def call_secrets_manager(secret, action, **fields):
     headers = {"content-type": "application/x-amz-json-1.1", "x-amz-target": f"secretsmanager.{action}"}
     body = json.dumps({"SecretId": secret["id"], **fields}).encode()
     region = secret["region"]
-    return json.loads(signed(credentials, region, "secretsmanager", "POST", f"secretsmanager.{region}.amazonaws.com", "/", headers, body))
+    host = f"secretsmanager.{region}.amazonaws.com"
+    return json.loads(signed(credentials, region, "secretsmanager", "POST", host, "/", headers, body))
 
 
 def credentials_of_machine():
@@ -57,7 +60,8 @@ def credentials_by_google(secret):
         "DurationSeconds": 900,
         "WebIdentityToken": gcp.identity_token(secret["audience"]),
     }
-    answer = ElementTree.fromstring(request("POST", f"https://sts.{secret['region']}.amazonaws.com/", body=urllib.parse.urlencode(form).encode()))
+    url = f"https://sts.{secret['region']}.amazonaws.com/"
+    answer = ElementTree.fromstring(request("POST", url, body=urllib.parse.urlencode(form).encode()))
     return tuple(answer.findtext(f".//{{*}}{name}") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
 
 
@@ -65,13 +69,18 @@ def signed(credentials, region, service, method, host, path, headers=None, body=
     """Makes a request with AWS's Signature Version 4. The path must need no escapes."""
     key_id, key, token = credentials
     now, payload = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body or b"").hexdigest()
-    headers = {**(headers or {}), "host": host, "x-amz-content-sha256": payload, "x-amz-date": now, "x-amz-security-token": token}
+    added = {"host": host, "x-amz-content-sha256": payload, "x-amz-date": now, "x-amz-security-token": token}
+    headers = {**(headers or {}), **added}
     names = sorted(headers)
-    canonical = "\n".join([method, path, "", *(f"{name}:{headers[name]}" for name in names), "", ";".join(names), payload])
+    header_lines = [f"{name}:{headers[name]}" for name in names]
+    canonical = "\n".join([method, path, "", *header_lines, "", ";".join(names), payload])
     scope = [now[:8], region, service, "aws4_request"]
     to_sign = "\n".join(["AWS4-HMAC-SHA256", now, "/".join(scope), hashlib.sha256(canonical.encode()).hexdigest()])
     signature = f"AWS4{key}".encode()
     for part in (*scope, to_sign):
         signature = hmac.digest(signature, part.encode(), "sha256")
-    headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={key_id}/{'/'.join(scope)}, SignedHeaders={';'.join(names)}, Signature={signature.hex()}"
+    headers["authorization"] = (
+        f"AWS4-HMAC-SHA256 Credential={key_id}/{'/'.join(scope)}, "
+        f"SignedHeaders={';'.join(names)}, Signature={signature.hex()}"
+    )
     return request(method, f"https://{host}{path}", headers, body)

@@ -1,4 +1,5 @@
 """The disk that holds the node's data folder, and outlives its machine."""
+
 import os
 import subprocess
 

@@ -4,6 +4,7 @@
 
 The first run installs the node, and tries again until its disk, its token and the cores are there.
 """
+
 import hashlib
 import json
 import os
@@ -78,7 +79,9 @@ def archive(cloud, machine, sha256):
                     return path
     content = cloud.read_object(machine, "tributary.tar.gz")
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise Failure("the archive in the bucket does not have the SHA-256 that settings.json names: Terraform may be replacing it")
+        raise Failure(
+            "the archive in the bucket does not have the SHA-256 in settings.json: Terraform may be replacing it"
+        )
     with open(FETCHED, "wb") as file:
         file.write(content)
     return FETCHED
@@ -86,7 +89,8 @@ def archive(cloud, machine, sha256):
 
 def install(settings, name, archive):
     own, token = settings["machines"][name], ""
-    arguments = [settings["role"], "--automatic", "--archive", archive, "--sha256", settings["sha256"], "--listen", "0.0.0.0"]
+    arguments = [settings["role"], "--automatic", "--archive", archive, "--sha256", settings["sha256"]]
+    arguments += ["--listen", "0.0.0.0"]
     if settings["role"] == "core":
         arguments += [word for host in own["hosts"] for word in ("--host", host)]
     if not is_installed() and not is_enrolled():

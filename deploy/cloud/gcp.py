@@ -1,4 +1,5 @@
 """Cloud Storage and Secret Manager, with the service account of a machine in Google Cloud."""
+
 import base64
 import json
 import urllib.parse
@@ -22,7 +23,8 @@ def read_secret(secret):
 def write_secret(secret, value):
     """Google bills each version until it is destroyed."""
     earlier = latest_version(secret)
-    call("POST", f"{SECRETS}/{secret['id']}:addVersion", {"payload": {"data": base64.b64encode(value.encode()).decode()}})
+    payload = {"data": base64.b64encode(value.encode()).decode()}
+    call("POST", f"{SECRETS}/{secret['id']}:addVersion", {"payload": payload})
     if earlier:
         call("POST", f"{SECRETS}/{earlier['name']}:destroy", {})
 
@@ -41,7 +43,10 @@ def latest_version(secret):
 
 
 def call(method, url, fields=None):
-    headers = {"Authorization": f"Bearer {json.loads(ask_metadata('token'))['access_token']}", "Content-Type": "application/json"}
+    headers = {
+        "Authorization": f"Bearer {json.loads(ask_metadata('token'))['access_token']}",
+        "Content-Type": "application/json",
+    }
     return request(method, url, headers, None if fields is None else json.dumps(fields).encode())
 
 

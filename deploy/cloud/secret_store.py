@@ -1,8 +1,9 @@
 """What the cores keep in the cloud's secret store: the operator's API key, and a token for each machine.
 
-A secret holds JSON: `{"key": ..., "ca": ...}`, or the tokens by the names of their machines. Each token has its machine's
-name, so a machine that has lost its disk rejoins the cluster under its earlier name.
+A secret holds JSON: `{"key": ..., "ca": ...}`, or the tokens by the names of their machines. Each token has its
+machine's name, so a machine that has lost its disk rejoins the cluster under its earlier name.
 """
+
 import hashlib
 import json
 import os
@@ -41,7 +42,8 @@ def keep_up(settings, name):
     usable = {token["id"]: token for token in ctl(key, "token", "list")}
     for wanted in settings["token_secrets"]:
         renew_tokens(key, wanted, usable)
-    forget_lost_disks(key, {f"edge/{name}" for wanted in settings["token_secrets"] if wanted["role"] == "edge" for name in wanted["machines"]})
+    of_edges = [wanted for wanted in settings["token_secrets"] if wanted["role"] == "edge"]
+    forget_lost_disks(key, {f"edge/{name}" for wanted in of_edges for name in wanted["machines"]})
 
 
 def operator_key(settings, name):
@@ -84,11 +86,13 @@ def renew_tokens(key, wanted, usable):
         if fits and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
             tokens[name] = stored[name]
             continue
-        place = ["--zone" if wanted["role"] == "core" else "--region", machine["location"], *(f"--host={host}" for host in machine["hosts"])]
+        place = ["--zone" if wanted["role"] == "core" else "--region", machine["location"]]
+        place += [f"--host={host}" for host in machine["hosts"]]
         tokens[name] = ctl(key, wanted["role"], "token", "--name", name, "--ttl", f"{TOKEN_DAYS}d", *place)["token"]
     if tokens != stored:
         write(wanted["secret"], tokens)
-        print(f"The secret store has new tokens for {', '.join(name for name in tokens if tokens[name] != stored.get(name))}.")
+        renewed = [name for name in tokens if tokens[name] != stored.get(name)]
+        print(f"The secret store has new tokens for {', '.join(renewed)}.")
 
 
 def forget_lost_disks(key, names):

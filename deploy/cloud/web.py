@@ -1,4 +1,5 @@
 """HTTP requests to a cloud. Only Python's own library is used, since a new machine has nothing else."""
+
 import http.client
 import urllib.error
 import urllib.parse
@@ -21,7 +22,8 @@ def request(method, url, headers=None, body=None):
     """Returns the body of a successful answer."""
     host = urllib.parse.urlsplit(url).netloc
     try:
-        with urllib.request.urlopen(urllib.request.Request(url, body, headers or {}, method=method), timeout=TIMEOUT_SECONDS) as answer:
+        prepared = urllib.request.Request(url, body, headers or {}, method=method)
+        with urllib.request.urlopen(prepared, timeout=TIMEOUT_SECONDS) as answer:
             return answer.read()
     except urllib.error.HTTPError as error:
         raise Refused(host, error.code, error.read().decode(errors="replace")) from None
