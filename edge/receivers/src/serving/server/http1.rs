@@ -63,7 +63,7 @@ pub(crate) async fn serve(
     let mut builder = Builder::new();
     // Hyper's own timeout would cover both reading a head and the idle time before it.
     builder.header_read_timeout(None).max_buf_size(BUFFER_BYTES);
-    let mut serving = pin!(builder.serve_connection(io, service_fn(answer)));
+    let mut serving = Box::pin(builder.serve_connection(io, service_fn(answer)));
     let mut timers = ConnectionTimers::new(service.timeouts, Instant::now(), age_jitter);
     let mut stop = pin!(service.shutdown.requested());
     let mut tick = pin!(sleep_until(timers.http1_deadline()));
@@ -120,6 +120,8 @@ pub(crate) async fn serve(
             service.metrics().connections_ended_malformed.add(1);
         }
     }
+    // The socket is closed at once. Requests that have been read are still processed to their end.
+    drop(serving);
     tasks.join().await;
 }
 
