@@ -216,7 +216,7 @@ fn restore(export: &Path, data: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. `make chaos-injected_bugs` uses such builds to check that the
+/// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such builds to check that the
 /// chaos tests find bugs.
 #[cfg(feature = "injected-bugs")]
 fn enable_test_bug() -> Result<()> {

@@ -230,7 +230,7 @@ mod tests {
             (put_key("second", "2", &["a"]), "no tenant a"),
             (put_key("second", "2", &["system"]), "only read"),
             (put_key("first", "2", &["default"]), "another name"),
-            (put_key("second", "1", &["default"]), "as first"),
+            (put_key("second", "1", &["default"]), "under the name first"),
         ] {
             assert!(tenant_registry.apply(change).unwrap_err().contains(reason), "{reason}");
         }

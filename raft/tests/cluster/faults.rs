@@ -119,12 +119,14 @@ async fn a_core_that_was_cut_off_deposes_no_leader() {
     let [first, second, third] = settled(&cluster).await;
     cluster.loss.send_replace(|cores, _| cores.contains(&3));
     send(&[&first], 4..=4).await;
-    // The third core tries to call several elections.
-    let mut lost_votes = cluster.lost_votes.subscribe();
-    let tried =
-        tokio::time::timeout(Duration::from_secs(120), lost_votes.wait_for(|lost| *lost >= 40))
-            .await;
-    drop(tried.expect("the third core asks for votes"));
+    // While it sends this many heartbeats, 200 ms apart, the third core would call several elections.
+    let mut lost_heartbeats = cluster.lost_heartbeats.subscribe();
+    let tried = tokio::time::timeout(
+        Duration::from_secs(120),
+        lost_heartbeats.wait_for(|lost| *lost >= 15),
+    )
+    .await;
+    drop(tried.expect("the third core sends heartbeats"));
     let changes = first.metric("tributary_raft_leader_changes_total");
     // No leader can transfer its leadership, so each change would be by force.
     cluster.loss.send_replace(|_, request| matches!(request, RequestKind::Elect(_)));

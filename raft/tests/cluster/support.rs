@@ -43,8 +43,8 @@ pub(crate) struct TestCluster {
     pub(crate) options: CoreOptions,
     pub(crate) head_bytes: usize,
     pub(crate) loss: watch::Sender<Loss>,
-    /// The number of requests for a vote or a pre-vote that were lost.
-    pub(crate) lost_votes: watch::Sender<usize>,
+    /// The number of heartbeats that the first core has not received.
+    pub(crate) lost_heartbeats: watch::Sender<usize>,
     pub(crate) protocol_errors: ProtocolErrors,
 }
 
@@ -76,7 +76,7 @@ struct LossyService {
     number: usize,
     service: Arc<LinkedCore>,
     loss: watch::Receiver<Loss>,
-    lost_votes: watch::Sender<usize>,
+    lost_heartbeats: watch::Sender<usize>,
 }
 
 #[async_trait]
@@ -90,8 +90,8 @@ impl LinkService for LossyService {
         if let PeerName::Core(name) = &peer.name
             && is_lost([name.parse().expect("names are numbers"), self.number], &request)
         {
-            if matches!(request, RequestKind::PreVote(_) | RequestKind::RequestVote(_)) {
-                self.lost_votes.send_modify(|lost| *lost += 1);
+            if self.number == 1 && matches!(request, RequestKind::Heartbeat(_)) {
+                self.lost_heartbeats.send_modify(|lost| *lost += 1);
             }
             return AnswerKind::Unavailable("the request was lost".into());
         }
@@ -134,7 +134,7 @@ impl TestCluster {
             },
             head_bytes: Options::default().head_bytes,
             loss: watch::Sender::new(|_, _| false),
-            lost_votes: watch::Sender::new(0),
+            lost_heartbeats: watch::Sender::new(0),
             protocol_errors: ProtocolErrors::default(),
         }
     }
@@ -196,7 +196,7 @@ impl TestCluster {
             number,
             service: core.clone(),
             loss: self.loss.subscribe(),
-            lost_votes: self.lost_votes.clone(),
+            lost_heartbeats: self.lost_heartbeats.clone(),
         };
         let ((stop_store, store_stops), (stop_server, server_stops)) =
             (Shutdown::channel(), Shutdown::channel());

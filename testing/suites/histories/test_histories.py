@@ -6,7 +6,7 @@ import pytest
 
 from testing.harness import tools
 
-TEST = "test", "-p", "tributary-store", "--features", "rocksdb", "--test", "histories"
+TEST = "test", "-p", "tributary-store", "--features", "rocksdb", "--test", "store", "histories"
 
 
 @pytest.fixture

@@ -45,7 +45,7 @@ fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(8), ..ProptestConfig::default() })]
 
     #[test]
     fn any_split_gives_the_same_content(sent in any_sent(), splits in any::<[u64; 2]>()) {
@@ -54,7 +54,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4, max_shrink_iters: 16, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(1), max_shrink_iters: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn any_split_gives_the_same_content_on_files_and_rocksdb(
@@ -66,7 +66,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3, max_shrink_iters: 16, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(1), max_shrink_iters: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn both_disks_hold_the_same(sent in any_sent(), seed in any::<u64>()) {

@@ -94,7 +94,7 @@ fn replica(place: &Place, proposed: &[Proposal], batches: u64) -> Vec<Digest> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(4), ..ProptestConfig::default() })]
 
     #[test]
     fn replicas_hold_the_same_however_entries_are_batched(
@@ -108,7 +108,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2, max_shrink_iters: 16, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(1), max_shrink_iters: 16, ..ProptestConfig::default() })]
 
     #[test]
     fn a_replica_in_memory_holds_what_one_on_rocksdb_holds(

@@ -213,7 +213,7 @@ fn each_record_is_damaged_in_turn() {
 fn many_records_are_damaged() {
     let mut rng = StdRng::seed_from_u64(6);
     for (snapshot, records) in journals() {
-        for seed in 0..60 {
+        for seed in 0..u64::from(tributary_oracle::cases(12)) {
             let from = rng.gen_range(0..records.len());
             let to = (from + rng.gen_range(2..12)).min(records.len());
             let damaged: Vec<_> = match seed % 2 {

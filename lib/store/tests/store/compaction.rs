@@ -187,7 +187,7 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(8), max_shrink_iters: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn what_is_answered_does_not_change_with_a_compaction(

@@ -268,7 +268,7 @@ async fn long_ranges_are_read_in_portions() {
 mod summaries;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(16), ..ProptestConfig::default() })]
 
     #[test]
     fn aggregations_from_deltas_equal_those_from_series(

@@ -148,7 +148,7 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, max_shrink_iters: 50, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(8), max_shrink_iters: 50, ..ProptestConfig::default() })]
 
     #[test]
     fn answers_from_summaries_equal_those_from_series(

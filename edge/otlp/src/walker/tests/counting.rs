@@ -199,9 +199,9 @@ fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
             .overflowed
     };
     assert_eq!(overflowed(0), 2);
-    assert_eq!(overflowed(2), 1);
-    assert_eq!(overflowed(2), 1);
-    assert_eq!(overflowed(3), 0);
+    assert_eq!(overflowed(1), 1);
+    assert_eq!(overflowed(1), 1);
+    assert_eq!(overflowed(2), 0);
 }
 
 #[test]

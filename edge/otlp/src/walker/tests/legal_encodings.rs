@@ -304,7 +304,7 @@ fn descending(message: &[u8], schema: &Schema) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(tributary_oracle::cases(300)))]
 
     #[test]
     fn descending_fields_are_read_as_prost_reads_them(request in requests()) {

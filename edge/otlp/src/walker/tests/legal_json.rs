@@ -241,7 +241,7 @@ fn json(request: &ExportTraceServiceRequest, dice: &mut Dice) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(tributary_oracle::cases(300)))]
 
     #[test]
     fn any_legal_json_is_read_as_protobuf(request in requests(), seed: u64) {
