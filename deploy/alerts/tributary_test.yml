@@ -202,3 +202,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="TributarySamplesRejected", tenant="shop", reason="active_series", severity="warning"}', value: 1 }
           - { labels: '{alertname="TributaryRulesUnreadable", tenant="shop", severity="critical"}', value: 1 }
+
+  - name: failing queries cause an alert, however many remote writes and health checks succeed
+    interval: 15s
+    input_series:
+      - series: 'tributary_api_requests_refused_total{reason="timeout"}'
+        values: 0+5x40
+      - series: 'tributary_api_requests_total{handler="/api/v1/query"}'
+        values: 0+10x40
+      - series: 'tributary_api_requests_total{handler="/api/v1/write"}'
+        values: 0+1000x40
+      - series: 'tributary_api_requests_total{handler="/health"}'
+        values: 0+1000x40
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TributaryQueriesFailing", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: "{}", value: 1 }
