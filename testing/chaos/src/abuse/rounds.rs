@@ -67,7 +67,7 @@ async fn measure(options: &Options, server: &Server) -> anyhow::Result<Report> {
     report.healthy = seen;
     let oracle = Oracle::new(server.api_port(), groups);
     let bounds = Bounds { least: tally.clone(), most: tally };
-    report.verdict = oracle.oracle(&bounds).await.context("asking the product")?;
+    report.verdict = oracle.verdict(&bounds).await.context("asking the product")?;
     report.peak_with_queries = edge.memory()?.peak;
     Ok(report)
 }

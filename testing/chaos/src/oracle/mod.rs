@@ -46,7 +46,7 @@ impl Oracle {
     }
 
     /// Waits until all that was sent must be visible, then compares. Nothing may be under way.
-    pub(crate) async fn oracle(&self, bounds: &Bounds) -> anyhow::Result<Verdict> {
+    pub(crate) async fn verdict(&self, bounds: &Bounds) -> anyhow::Result<Verdict> {
         let Some(last) = bounds.least.windows().last().copied() else {
             return Ok(Verdict::default());
         };

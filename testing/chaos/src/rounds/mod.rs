@@ -131,7 +131,7 @@ impl Run {
         self.report.cells = acked.deltas().count();
         let (least, most) = if self.at_least_once { tries } else { (acked.clone(), acked) };
         let bounds = Bounds { least, most };
-        let verdict = self.oracle.oracle(&bounds).await.context("asking the product")?;
+        let verdict = self.oracle.verdict(&bounds).await.context("asking the product")?;
         self.report.take(verdict);
         self.report.checks += 1;
         self.note_duplicates().await;

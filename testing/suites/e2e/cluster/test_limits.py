@@ -64,6 +64,7 @@ def test_rejected_otlp_logs_are_logged_once_and_shown_only_to_their_tenant(noisy
     assert noisy.log.read_text().count("otlp_logs") == 1
 
 
+@pytest.mark.long(minutes=1)
 def test_series_with_a_sample_every_100_ms_is_read_back_after_a_checkpoint(cluster, noisy):
     assert attacks.dense_series(noisy).status == 204
     noisy.await_total("count_over_time(dense[1d])", attacks.DENSE_SAMPLES)

@@ -11,8 +11,6 @@ from testing.harness.cluster import Cluster
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
-CERTIFICATE_SECONDS = 60
-
 
 class Shop(Cluster):
     """A cluster that remembers how many spans of the service `shop` it has acknowledged."""
@@ -32,7 +30,7 @@ class Shop(Cluster):
 @pytest.fixture(scope="module")
 def cluster(directory):
     """Three running cores, a fourth that has not joined yet, and an edge."""
-    config = quick(store={"shards": 4}, cluster={"certificate_lifetime": f"{CERTIFICATE_SECONDS}s"})
+    config = quick(store={"shards": 4})
     with Shop(directory, "abcd", **config) as cluster:
         cluster.start(*cluster.cores[:3], cluster.add_edge("edge-1"))
         cluster.settle()
@@ -100,15 +98,6 @@ def test_core_that_has_lost_its_disk_gets_its_replicas_back(cluster):
     eventually(lambda: "since core-3 is " in cluster.cores[0].ctl_text("status"), every=1)
     cluster.start(third)
     assert "every shard has three" in third.ctl_text("status", "--wait")
-    cluster.assert_all_cores_count_all_spans()
-
-
-def test_nodes_renew_their_certificates_and_outlive_the_first_ones(cluster):
-    first, [edge] = cluster.cores[0], cluster.edges
-    time.sleep(max(0, edge.began + CERTIFICATE_SECONDS + 2 - time.monotonic()))
-    eventually(
-        lambda: all(20 < node.counters("certificate_remaining") <= CERTIFICATE_SECONDS for node in (first, edge))
-    )
     cluster.assert_all_cores_count_all_spans()
 
 

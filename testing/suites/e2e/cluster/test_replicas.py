@@ -8,6 +8,8 @@ from testing.harness.local_cluster import local_cluster
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.long(minutes=2)
+
 SHARDS = 5
 QUERIES = (
     CALLS,
@@ -46,7 +48,9 @@ def test_all_cores_give_the_same_answers(nodes):
     for core in cores:
         core.await_total(f'{CALLS}{{service_name="shop"}}', 40)
     first, *others = ([core.query(query) for query in QUERIES] for core in cores)
-    assert all(first) and others == [first] * 4
+    assert all(first)
+    for number, query in enumerate(QUERIES):
+        assert [answers[number] for answers in others] == [first[number]] * 4, query
 
 
 def test_cluster_works_without_the_core_with_most_leaderships_which_catches_up_later(nodes):

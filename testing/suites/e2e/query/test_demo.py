@@ -54,12 +54,18 @@ def test_services_have_values(demo, expr, services):
 
 def test_new_version_of_payment_is_named_as_the_cause_of_the_incident(demo):
     hour = {"start": int(demo.ready_at) - 3600, "end": int(demo.ready_at)}
-    [payment] = [row for row in demo.api("services", **hour)["data"]["services"] if row["service"] == "payment"]
-    ages = {change["kind"]: (demo.ready_at - change["since"] / 1000) / 60 for change in payment["changes"]}
-    assert ages == pytest.approx({"failures": 20, "slow": 20}, abs=3)
-    causes = demo.api("causes", service="payment", **hour)["data"]["causes"]
     expected = {"span_name": "Payment/Charge", "region": "eu-west-1", "service_version": "2.4.0"}
-    assert [cause["labels"] | cause["implied"] for cause in causes] == [expected] * 2
+
+    # Some shards may still be receiving the past hour.
+    def is_explained():
+        [payment] = [row for row in demo.api("services", **hour)["data"]["services"] if row["service"] == "payment"]
+        ages = {change["kind"]: (demo.ready_at - change["since"] / 1000) / 60 for change in payment["changes"]}
+        assert ages == pytest.approx({"failures": 20, "slow": 20}, abs=3)
+        causes = demo.api("causes", service="payment", **hour)["data"]["causes"]
+        assert [cause["labels"] | cause["implied"] for cause in causes] == [expected] * 2, causes
+        return True
+
+    eventually(is_explained, every=1)
 
 
 def test_edges_of_the_demo_add_their_region_to_the_configured_labels(demo):
