@@ -42,8 +42,9 @@ fn decide(
         (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
     };
     let headers: HeaderMap = headers.lines().map(header).collect();
-    let decide = Authorizer { tenant_registry, probe_key: Fingerprint::of("probe"), now_ms: 10 };
-    decide.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
+    let authorizer =
+        Authorizer { tenant_registry, probe_key: Fingerprint::of("probe"), now_ms: 10 };
+    authorizer.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
 }
 
 fn check(policy: KeyPolicy, cases: &[(&str, Permission, Result<&str, Denied>)]) {

@@ -196,11 +196,11 @@ fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) 
     let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
     let failure = failure.map(ToString::to_string).unwrap_or_default();
     let node = id_text(group.node.id);
-    let leaderships = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
+    let is_leader = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
     ShardStatus {
         shard: group.id.0,
         entries,
-        leader: if leaderships { node.clone() } else { String::new() },
+        leader: if is_leader { node.clone() } else { String::new() },
         replicas: vec![ReplicaStatus {
             node,
             entries,
