@@ -71,11 +71,13 @@ impl Writer {
     }
 
     /// Writes a signed integer in zigzag encoding: values near zero are short.
+    #[inline]
     pub fn signed(&mut self, value: i64) {
         self.varint_u64(((value << 1) ^ (value >> 63)) as u64);
     }
 
     /// Writes bytes without a length, for content that shows where it ends.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }

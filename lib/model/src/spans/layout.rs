@@ -78,11 +78,13 @@ impl Layout {
     }
 
     /// The index of the first bucket whose bound is not below the duration.
+    #[inline]
     pub fn bucket(&self, duration_ns: u64) -> usize {
         self.bounds_ns.partition_point(|&bound| bound < duration_ns)
     }
 
     /// The window that contains `time_ns`. A time on a boundary belongs to the window that starts there.
+    #[inline]
     pub fn window(&self, time_ns: u64) -> WindowEnd {
         let width_ns = u64::from(self.window_ms) * 1_000_000;
         let windows_before = time_ns / width_ns;
