@@ -26,8 +26,6 @@ use crate::oracle::{FUTURE_S, LATENESS_S};
 use crate::udp;
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
-/// Small, so that segments are rolled and trimmed many times in every run.
-pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;
 /// Small, so that a disk that stalls has requests refused.
 const QUEUE_BYTES: usize = 32 << 10;
 /// Short, so that groups are retired while requests name them.
@@ -149,7 +147,7 @@ impl Setting {
             config,
             access: access.clone(),
             grace: GRACE,
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: invariants::SEGMENT_BYTES,
             queue_bytes: QUEUE_BYTES,
             group_idle: GROUP_IDLE,
             dedup_window: self.dedup_window,

@@ -1,13 +1,10 @@
 //! Once a shard has answered that a producer is closed, it accepts no more batches of it, and the producer's
 //! watermark no longer limits the completeness time. Crashes do not change that.
 
-use bytes::Bytes;
-use tributary_proto::{
-    Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
-};
-use tributary_store::{StoreHandle, View};
+use tributary_proto::{Ack, ProducerId, ProducerMessage, ProposeError, ShardId};
+use tributary_store::View;
 
-use super::{Observed, Violation, violated};
+use super::{Violation, violated};
 
 const NAME: &str = "a closed producer stays closed";
 
@@ -40,24 +37,4 @@ pub(crate) fn closed_is_not_live(
         }
     }
     Ok(())
-}
-
-/// A further batch in the name of each closed producer is refused.
-pub(crate) async fn closed_refuses_batches(
-    observed: &Observed,
-    store: &StoreHandle,
-) -> Result<(), Violation> {
-    for (shard, producer) in observed.closed() {
-        let batch = DeltaBatch {
-            producer,
-            shard,
-            seq: Seq(1),
-            digest: Digest(0),
-            watermark_ms: 0,
-            payload: Bytes::new(),
-        };
-        // The answer is checked like every other answer of a shard.
-        let _ = observed.propose(store, shard, ProducerMessage::Batch(batch)).await;
-    }
-    observed.check()
 }

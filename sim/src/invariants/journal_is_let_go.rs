@@ -7,8 +7,9 @@ use tokio::time::{Instant, sleep};
 use tributary_edge::EdgeMetrics;
 
 use super::{Violation, violated};
-use crate::cluster::SEGMENT_BYTES;
 
+/// Small, so that segments are rolled and trimmed many times in every run.
+pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;
 /// The last segment, one that is to be closed, and what a batch brings each beyond its length.
 const BYTES: u64 = 4 * SEGMENT_BYTES;
 /// The edge trims its journal once in each window.

@@ -5,6 +5,7 @@ use thiserror::Error;
 
 mod acked_batches_stay;
 mod at_most_once;
+mod closed_refuses_batches;
 mod closed_stays_closed;
 mod completeness_covers;
 mod exactly_once;
@@ -28,11 +29,12 @@ mod stays_readable;
 
 pub(crate) use acked_batches_stay::acked_batches_stay;
 pub(crate) use at_most_once::at_most_once;
-pub(crate) use closed_stays_closed::{closed_is_not_live, closed_refuses_batches};
+pub(crate) use closed_refuses_batches::closed_refuses_batches;
+pub(crate) use closed_stays_closed::closed_is_not_live;
 pub(crate) use completeness_covers::completeness_covers;
 pub(crate) use exactly_once::exactly_once;
 pub(crate) use heals::{Healed, heals};
-pub(crate) use journal_is_let_go::journal_is_let_go;
+pub(crate) use journal_is_let_go::{SEGMENT_BYTES, journal_is_let_go};
 pub(crate) use memory_survives::{Counted, memory_survives};
 pub(crate) use observed::Observed;
 pub(crate) use promql_agrees::promql_agrees;

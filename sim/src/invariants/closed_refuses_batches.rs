@@ -1,0 +1,27 @@
+//! A shard refuses the batches of a producer that it has closed.
+
+use bytes::Bytes;
+use tributary_proto::{DeltaBatch, Digest, ProducerMessage, Seq};
+use tributary_store::StoreHandle;
+
+use super::{Observed, Violation};
+
+/// A further batch in the name of each closed producer is refused.
+pub(crate) async fn closed_refuses_batches(
+    observed: &Observed,
+    store: &StoreHandle,
+) -> Result<(), Violation> {
+    for (shard, producer) in observed.closed() {
+        let batch = DeltaBatch {
+            producer,
+            shard,
+            seq: Seq(1),
+            digest: Digest(0),
+            watermark_ms: 0,
+            payload: Bytes::new(),
+        };
+        // The answer is checked like every other answer of a shard.
+        let _ = observed.propose(store, shard, ProducerMessage::Batch(batch)).await;
+    }
+    observed.check()
+}
