@@ -2,15 +2,14 @@
 //!
 //! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
 //! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
-//! - [`ctl`]: the operator's commands. [`identity`]: how a node joins, and renews its certificates.
+//! - [`identity`]: how a node joins a cluster, and renews its certificates.
 //! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
-//! - [`api`]: the Prometheus HTTP API. [`web`]: the web UI at `/`.
-//! - [`workers`]: the threads for queries and rules.
-//! - [`config`]: the configuration file. [`logs`]: the log on standard error.
+//! - `admin`: the admin port, which `tributary ctl` calls. [`web`]: the web UI at `/`.
+//! - `options`: turns the configuration into the options of each part. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
 //! - [`retention`]: the task that expires old data.
 //! - [`scrape`]: the span metrics as an endpoint that Prometheus can scrape.
-//! - [`health`], [`self_metrics`], [`probe`]: the node's own health and metrics. [`memory`]: its memory use.
+//! - [`health`], [`self_metrics`], [`probe`]: the node's own health and metrics.
 //! - [`demo`]: generated traffic of a small web shop.
 
 mod admin;

@@ -124,7 +124,7 @@ impl Gauge {
     }
 }
 
-/// A snapshot of a [`Histogram`].
+/// A snapshot of a [`Histogram`](crate::Histogram).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Distribution {
     /// Upper bounds with the cumulative count of observations at or below each; the last bound is

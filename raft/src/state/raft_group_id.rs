@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tributary_proto::ShardId;
 
-/// The number of a Raft group: that of its shard, or [`METADATA`](Self::META).
+/// The number of a Raft group: that of its shard, or [`METADATA`](Self::METADATA).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RaftGroupId(pub(crate) u32);
 
