@@ -10,7 +10,7 @@ use tributary_journal::log::streams;
 use tributary_memory as memory;
 use tributary_model::codec::Writer;
 use tributary_model::{Labels, Layout, SpanProcessing};
-use tributary_otlp::{Config as Rules, ConfigVersion};
+use tributary_otlp::{Config as CountingConfig, ConfigVersion};
 use tributary_query::MemoryCheck;
 use tributary_raft::CoreOptions;
 use tributary_receivers::serving::{Limits, Timeouts};
@@ -60,9 +60,9 @@ pub(crate) fn disk(edge: &Edge) -> real::Options {
 }
 
 /// The span processing configuration, which decides how spans are counted.
-fn counting(edge: &Edge, labels: &Labels) -> Rules {
+fn counting(edge: &Edge, labels: &Labels) -> CountingConfig {
     let configured = edge.external_labels.iter().map(|(n, v)| (n.as_str(), v.as_str()));
-    let mut rules = Rules {
+    let mut rules = CountingConfig {
         version: ConfigVersion(0),
         layout: layout(edge),
         dimensions: edge.dimensions.clone(),
@@ -166,7 +166,7 @@ pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
 }
 
 /// A hash of the span processing configuration, so that it has the same version in every edge and after every restart.
-fn version(rules: &Rules) -> ConfigVersion {
+fn version(rules: &CountingConfig) -> ConfigVersion {
     let mut w = Writer::new();
     rules.layout.encode(&mut w);
     for name in &rules.dimensions {
@@ -198,7 +198,7 @@ mod tests {
     fn defaults_are_those_of_the_walker() {
         let rules = edge(&Edge::default(), "edge", &Labels::default()).config;
         let version = rules.version;
-        assert_eq!(rules, Rules { version, ..Rules::default() });
+        assert_eq!(rules, CountingConfig { version, ..CountingConfig::default() });
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request ─ guard ─▶ admission ─▶ parameters ─▶ engine ─ envelope ───▶ {"status":"success","data":…}
-//!             └ counts requests, catches panics       any error ──────▶ {"status":"error","errorType":…}
+//!             └ counts errors, catches panics         any error ──────▶ {"status":"error","errorType":…}
 //! ```
 //!
 //! * [`routes()`] declares each route once, with its permission. A handler gets the tenant of its request only through `TenantApi`.
@@ -14,7 +14,7 @@
 //! * `services` and `causes` say what has changed, and why. Browser tabs share their answers.
 //! * `admin/…` has operations on the store. Browsers can only use them from this port's own web UI.
 //!
-//! `tributary_query` evaluates the queries. The web UI at `/` is in `web`.
+//! `tributary_query` evaluates the queries. The web UI at `/` is served by the crate `node`.
 
 #[cfg(test)]
 mod api_test;

@@ -1,17 +1,13 @@
 //! - `tributary-bench load`: sends spans to a receiver and says, in one line of JSON, what was acknowledged.
 //! - `tributary-bench series`: writes remote-write requests to its standard output, each preceded by its length as four
 //!   bytes, the most significant first; then a length of 0 and one line of JSON on what was in them.
-//! - `tributary-bench spans`: writes the requests that `recordings` are made of, as an array of OTLP/JSON.
 
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use prost::Message;
 use tributary_bench::load::{Options, prepare};
 use tributary_bench::series::{self, Requests};
-use tributary_bench::spans::{RECORDED_SEED, Shape, requests};
 
 #[derive(Parser)]
 #[command(name = "tributary-bench", version, about = "Load for OTLP receivers and for stores")]
@@ -26,8 +22,6 @@ enum Command {
     Load(Box<Options>),
     /// Writes what a store of span metrics gets as Prometheus remote-write requests
     Series(SeriesOptions),
-    /// Writes the spans of the recordings as OTLP/JSON: one request of 512 spans, and ten of 50
-    Spans,
 }
 
 #[derive(Args)]
@@ -43,7 +37,6 @@ fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::Load(options) => load(*options),
         Command::Series(options) => series(&options),
-        Command::Spans => spans(),
     }
 }
 
@@ -58,19 +51,6 @@ fn series(options: &SeriesOptions) -> anyhow::Result<ExitCode> {
     out.write_all(&0u32.to_be_bytes())?;
     serde_json::to_writer(&mut out, &requests.survey().summary())?;
     out.flush()?;
-    Ok(ExitCode::SUCCESS)
-}
-
-fn spans() -> anyhow::Result<ExitCode> {
-    let end_ns = 1_700_000_000_000_000_000;
-    let mut written = Vec::new();
-    for (spans, count) in [(512, 1), (50, 10)] {
-        let shape = Shape { spans, ..Shape::default() };
-        for body in requests(&shape, RECORDED_SEED, count, end_ns, 0)?.bodies {
-            written.push(ExportTraceServiceRequest::decode(&body[..])?);
-        }
-    }
-    serde_json::to_writer(std::io::stdout().lock(), &written)?;
     Ok(ExitCode::SUCCESS)
 }
 
