@@ -103,7 +103,12 @@ mod tests {
         let mut deltas = RequestDeltas::new(Layout::default().id());
         deltas.add_window(WindowEnd(0));
         let exemplars = spans.iter().map(|&(slot, duration_ns, end_ms)| {
-            deltas.add_cell(GroupIndex(slot), GroupNumber(slot), 0, 0, 0);
+            deltas.add_cell(
+                GroupIndex(slot),
+                GroupNumber(slot),
+                0,
+                tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 0 },
+            );
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
             Exemplar { duration_ns, end_ms, ids }
         });

@@ -53,7 +53,8 @@ pub struct TotalsPage {
     pub next: Option<TotalsCursor>,
 }
 
-/// The totals of a group, by the layout that it was counted in. There is at least one, and none is empty.
+/// The totals of a group, by the layout that it was counted in. There is at least one, and none is empty. Their buckets are
+/// those of the classic histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupTotals {
     pub id: GroupId,
@@ -117,7 +118,7 @@ impl TotalsRequest {
         if self.answer.is_closed() {
             return;
         }
-        let reader = TotalsReader { state, groups, producer };
+        let reader = TotalsReader::new(state, groups, producer);
         let page = match self.query {
             TotalsQuery::PageFrom(from) => reader.page(&self.tenant, from),
             TotalsQuery::Groups(ids) => reader.groups(&self.tenant, &ids),
@@ -132,9 +133,22 @@ struct TotalsReader<'a> {
     state: &'a JournalState,
     groups: &'a GroupTable,
     producer: Option<ProducerId>,
+    /// For each layout, the classic bucket of each fine one.
+    classic_buckets: Vec<(LayoutId, Vec<u16>)>,
 }
 
-impl TotalsReader<'_> {
+impl<'a> TotalsReader<'a> {
+    fn new(state: &'a JournalState, groups: &'a GroupTable, producer: Option<ProducerId>) -> Self {
+        let classic =
+            |(id, layout): (&LayoutId, &Layout)| (*id, layout.classic_buckets(layout.bounds_ns()));
+        TotalsReader {
+            state,
+            groups,
+            producer,
+            classic_buckets: state.layouts().iter().map(classic).collect(),
+        }
+    }
+
     fn page(&self, tenant: &Tenant, from: Option<TotalsCursor>) -> EncodedPage {
         let known = self.groups.read();
         let TotalsCursor { slot: GroupIndex(from), born_before } = from.unwrap_or_else(|| {
@@ -166,11 +180,10 @@ impl TotalsReader<'_> {
             return None;
         }
         let (flushed, open) = self.state.totals(self.producer?)?;
-        let layouts = self.state.layouts().iter();
-        let by_layout = layouts.filter_map(|(id, layout)| {
-            let delta = flushed.of(slot, *id, layout, open)?;
-            (delta.count > 0).then_some((*id, delta))
-        });
+        let total = |(id, classic): &(LayoutId, Vec<u16>)| {
+            Some((*id, flushed.of(slot, *id, classic, open)?))
+        };
+        let by_layout = self.classic_buckets.iter().filter_map(total);
         let by_layout: Vec<_> = by_layout.collect();
         (!by_layout.is_empty()).then(|| EncodedRow {
             id: of.id,

@@ -50,7 +50,12 @@ impl World {
         let window = deltas.add_window(WindowEnd(end_s * 1000));
         for name in names {
             let Interned { slot, number, .. } = self.intern(tenant, name);
-            deltas.add_cell(slot, number, window, self.layout.bucket(3_000_000), 3000);
+            deltas.add_cell(
+                slot,
+                number,
+                window,
+                tributary_otlp::Observation::of_duration(&self.layout, 3_000_000),
+            );
         }
         self.state.merge(Index(self.next), PRODUCER, &deltas);
         self.next += 1;
@@ -64,8 +69,7 @@ impl World {
     }
 
     fn page(&self, tenant: &Tenant, from: Option<TotalsCursor>) -> TotalsPage {
-        let reader =
-            TotalsReader { state: &self.state, groups: &self.groups, producer: Some(PRODUCER) };
+        let reader = TotalsReader::new(&self.state, &self.groups, Some(PRODUCER));
         reader.page(tenant, from).decode()
     }
 
@@ -191,8 +195,7 @@ fn groups_are_found_by_id() {
     let tenant = Tenant::default();
     world.count(&tenant, &names(0..3), 10);
     let ids: Vec<_> = world.page(&tenant, None).rows.iter().map(|row| row.id).collect();
-    let reader =
-        TotalsReader { state: &world.state, groups: &world.groups, producer: Some(PRODUCER) };
+    let reader = TotalsReader::new(&world.state, &world.groups, Some(PRODUCER));
     let unknown = GroupId(1);
     let rows = reader.groups(&tenant, &[ids[2], unknown, ids[0]]).decode().rows;
     assert_eq!(rows.iter().map(|row| row.id).collect::<Vec<_>>(), [ids[2], ids[0]]);

@@ -78,11 +78,7 @@ fn counting(edge: &Edge, labels: &Labels) -> CountingConfig {
 
 fn layout(edge: &Edge) -> Layout {
     let window_ms = u32::try_from(edge.window.as_ms()).expect("checked: divides a day");
-    if let Some(layout) = Layout::exponential(window_ms, edge.histogram.buckets_per_doubling) {
-        return layout;
-    }
-    let bounds_ns = edge.histogram.bounds.iter().map(|bound| bound.as_ns()).collect();
-    Layout::explicit(window_ms, bounds_ns).expect("checked: bounds ascend")
+    Layout::new(window_ms, edge.histogram.bounds_ns()).expect("checked: bounds ascend")
 }
 
 pub(crate) fn memory_check(query: &Query) -> MemoryCheck {
@@ -301,7 +297,7 @@ receivers:
         for text in [
             "edge: { window: 5s }",
             "edge: { histogram: { bounds: [1ms] } }",
-            "edge: { histogram: { buckets_per_doubling: 8 } }",
+            "edge: { histogram: { bounds: [8ms] } }",
             "edge: { dimensions: [a] }",
             "edge: { dimensions: [a, b] }",
             "edge: { external_labels: { a: b } }",

@@ -42,7 +42,7 @@ impl World {
         for tenant in tenants.iter().map(|name| Tenant::new(name).unwrap()) {
             let group =
                 Group { service: "cart".into(), span_name: "GET /".into(), ..Group::default() };
-            let mut delta = Delta::empty(&layout);
+            let mut delta = Delta::default();
             delta.observe(&layout, 1_000_000);
             let noon = |day| (WindowEnd(day * DAY_MS + DAY_MS / 2), delta.clone());
             let id = group.id(&tenant);

@@ -69,6 +69,7 @@ fn reads() -> Routes<Api> {
         .route(Get, "/api/v1/slos", READ, slos::budgets, "Lists the SLOs with their remaining error budgets.")
         .route(Get, "/api/v1/services", READ, changes::services, "Lists the services, with the changes in their traffic, errors and latency.")
         .route(Get, "/api/v1/causes", READ, changes::causes, "Names the labels that account for a change.")
+        .route(GetOrPost, "/api/v1/heatmap", READ, changes::heatmap, "Counts the requests in each fine latency bucket, for each `step` from `start` to `end`.")
         .route(Get, "/api/v1/status/regions", READ, regions::regions, "Says up to what time the data of each region is complete.")
         .route(Get, "/api/v1/status/rejections", READ, rejections::rejections, "Lists the tenant's rejected data, by reason.")
         .route(Get, "/api/v1/status/tsdb", READ, tsdb::status, "Counts series and label values, and reports the size of the store.")

@@ -36,7 +36,7 @@ impl Rig {
     pub async fn start() -> Self {
         let disk = MemoryDisk::new();
         let (store, shards) = ReplicatedStore::open_alone(&disk, Default::default()).await.unwrap();
-        let layout = Layout::explicit(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();
+        let layout = Layout::new(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();
         let config = Config { layout, ..Config::default() };
         let grace = Duration::from_millis(50);
         let options = EdgeOptions { config, grace, ..EdgeOptions::default() };

@@ -6,7 +6,7 @@ use std::fmt;
 use futures::future::try_join;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
-use tributary_model::{Labels, METRIC_NAME, Naming};
+use tributary_model::{Labels, Naming};
 use tributary_query::source::{Grouping, SourceError};
 
 use crate::change::{ChangeKind, Detector};
@@ -86,7 +86,7 @@ pub async fn explain(
     let Some(now) = comparison.now.values().next() else { return Ok(explanation) };
     explanation.requests = now.requests.iter().sum();
     let question = |kind, slower_than_ms: Option<f64>, start_ms: i64, end_ms: i64| {
-        let slow = now.slow.iter().find(|slow| Some(slow.bound_ms) == slower_than_ms);
+        let slow = now.slow.iter().find(|slow| Some(slow.bound_ms()) == slower_than_ms);
         let mut later = if offset_ms.is_some() { period } else { Period { start_ms, end_ms } };
         if kind == ChangeKind::Traffic {
             // Numbers of requests can be compared only between periods that have all their data.
@@ -158,40 +158,49 @@ async fn table(
     period: Period,
     slow: Option<&Slow>,
 ) -> Result<Table, SourceError> {
-    let (naming, metric) = (reader.naming, reader.buckets_metric());
-    let count = async |equal: &[(&str, &str)]| {
-        let grouping = Grouping::Without(vec![naming.service.clone()]);
-        reader.count(equal, grouping, period, period.length_ms()).await
-    };
-    let mut table = Table::new();
-    let all = count(&[reader.calls()]).await?;
-    for (labels, counts) in all.into_iter().filter(|(_, counts)| counts[0] > 0.0) {
-        let (own, outcome) = split(&labels, naming);
+    let (naming, mut table) = (reader.naming, Table::new());
+    let grouping = Grouping::Without(vec![naming.service.clone()]);
+    let mut add = |labels: &Labels, all: f64, counted: Option<f64>| {
+        let (own, outcome) = split(labels, naming);
         let requests = table.entry(own).or_default();
-        requests.all += counts[0];
-        if slow.is_some() || labels.get(&naming.status) == Some(FAILED) {
+        requests.all += all;
+        if let Some(counted) = counted {
             *requests
                 .counted
                 .entry(if slow.is_some() { Labels::default() } else { outcome })
-                .or_default() += counts[0];
+                .or_default() += counted;
+        }
+    };
+    if let Some(slow) = slow {
+        for series in reader.latencies(grouping, period, period.length_ms()).await?.series {
+            series.map_total(|histogram| {
+                add(
+                    &series.labels,
+                    histogram.calls(),
+                    Some(reader.slower(histogram, slow.bound_ns)),
+                )
+            });
+        }
+    } else {
+        for (labels, counts) in
+            reader.count(&[reader.calls()], grouping, period, period.length_ms()).await?
+        {
+            add(
+                &labels,
+                counts[0],
+                (counts[0] > 0.0 && labels.get(&naming.status) == Some(FAILED))
+                    .then_some(counts[0]),
+            );
         }
     }
-    let Some(slow) = slow else { return Ok(table) };
-    for (labels, fast) in count(&[(METRIC_NAME, &metric), ("le", &slow.le)]).await? {
-        // Spans may have arrived between the two reads.
-        let counted = table
-            .get_mut(&split(&labels, naming).0)
-            .into_iter()
-            .flat_map(|of| of.counted.values_mut());
-        counted.for_each(|slow| *slow = (*slow - fast[0]).max(0.0));
-    }
+    table.retain(|_, requests| requests.all > 0.0);
     Ok(table)
 }
 
 /// Separates the labels that a request has from its start from those that tell how it ended. All requests with the status code 500 fail,
 /// now as before, so their share says nothing.
 fn split(labels: &Labels, naming: &Naming) -> (Labels, Labels) {
-    let labels = labels.iter().filter(|(name, _)| *name != naming.status && *name != "le");
+    let labels = labels.iter().filter(|(name, _)| *name != naming.status);
     let (outcome, own): (Vec<_>, Vec<_>) = labels.partition(|(name, _)| is_outcome(name));
     (Labels::from_pairs(own), Labels::from_pairs(outcome))
 }

@@ -79,18 +79,22 @@ impl Detector<'_> {
     fn slow(&self) -> Option<Change> {
         let counted = |index: usize| {
             let now = &self.now.slow[index];
-            let earlier =
-                self.earlier.map(|earlier| earlier.slow.iter().find(|slow| slow.le == now.le));
-            // The buckets may have had other bounds then.
+            let earlier = self
+                .earlier
+                .map(|earlier| earlier.slow.iter().find(|slow| slow.bound_ns == now.bound_ns));
+            // The bounds may have been changed between the two reads.
             earlier
                 .map_or(Some(None), |slow| slow.map(|slow| Some(&slow.counts[..])))
                 .map(|earlier| (&now.counts[..], earlier))
         };
         best(self.now.slow.iter().enumerate().map(|(index, slow)| {
-            let lower =
-                self.now.slow.iter().rposition(|lower| lower.bound_ms * SLOWER <= slow.bound_ms)?;
+            let lower = self
+                .now
+                .slow
+                .iter()
+                .rposition(|lower| lower.bound_ms() * SLOWER <= slow.bound_ms())?;
             let change = self.higher_share(ChangeKind::Slow, counted(index)?, counted(lower)?)?;
-            Some(Change { slower_than_ms: Some(slow.bound_ms), ..change })
+            Some(Change { slower_than_ms: Some(slow.bound_ms()), ..change })
         }))
     }
 
@@ -225,14 +229,14 @@ mod tests {
         let column =
             |index: usize| Vec::from_iter((0..60).map(|minute| f64::from(counts(minute)[index])));
         let slow = |bound_ms: f64, index| history::Slow {
-            le: bound_ms.to_string(),
-            bound_ms,
+            bound_ns: (bound_ms * 1e6) as u64,
             counts: column(index),
         };
         History {
             requests: column(0),
             failures: column(1),
             slow: vec![slow(100.0, 2), slow(500.0, 3)],
+            p95_ms: None,
         }
     }
 

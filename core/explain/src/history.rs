@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures::future::try_join;
-use tributary_model::{Labels, METRIC_NAME};
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 
@@ -23,13 +22,14 @@ pub(crate) struct History {
     pub(crate) failures: Vec<f64>,
     /// In ascending order of their bounds.
     pub(crate) slow: Vec<Slow>,
+    /// Of the whole period.
+    pub(crate) p95_ms: Option<f64>,
 }
 
 /// The requests that took longer than a bucket's bound.
 #[derive(Clone, Debug)]
 pub(crate) struct Slow {
-    pub(crate) le: String,
-    pub(crate) bound_ms: f64,
+    pub(crate) bound_ns: u64,
     pub(crate) counts: Vec<f64>,
 }
 
@@ -79,29 +79,18 @@ impl Timeline {
     }
 }
 
+impl Slow {
+    pub(crate) fn bound_ms(&self) -> f64 {
+        self.bound_ns as f64 / 1e6
+    }
+}
+
 impl History {
     /// From the first step with requests to the last one.
     pub(crate) fn active(&self) -> Range<usize> {
         let has_some = |requests: &f64| *requests > 0.0;
         let end = self.requests.iter().rposition(has_some).map_or(0, |last| last + 1);
         self.requests.iter().position(has_some).unwrap_or(0)..end
-    }
-
-    /// Interpolates within a bucket, as `histogram_quantile` does.
-    pub(crate) fn quantile_ms(&self, quantile: f64) -> Option<f64> {
-        let requests: f64 = self.requests.iter().sum();
-        let (wanted, mut lower_ms, mut above_lower) = (requests * (1.0 - quantile), 0.0, requests);
-        for Slow { bound_ms, counts, .. } in self.slow.iter().filter(|_| requests > 0.0) {
-            let above: f64 = counts.iter().sum();
-            if above <= wanted {
-                return Some(
-                    lower_ms
-                        + (bound_ms - lower_ms) * (above_lower - wanted) / (above_lower - above),
-                );
-            }
-            (lower_ms, above_lower) = (*bound_ms, above);
-        }
-        (requests > 0.0).then_some(lower_ms)
     }
 }
 
@@ -138,10 +127,10 @@ async fn histories(
     timeline: Timeline,
     offset_ms: i64,
 ) -> Result<BTreeMap<String, History>, SourceError> {
-    let (naming, metric) = (reader.naming, reader.buckets_metric());
+    let naming = reader.naming;
     let (period, step_ms) = (timeline.period.earlier_by(offset_ms), timeline.step_ms);
-    let (mut buckets, failures) = try_join(
-        reader.count(&[(METRIC_NAME, &metric)], by(&[&naming.service, "le"]), period, step_ms),
+    let (latencies, failures) = try_join(
+        reader.latencies(by(&[&naming.service]), period, step_ms),
         reader.count(
             &[reader.calls(), (&naming.status, FAILED)],
             by(&[&naming.service]),
@@ -150,22 +139,26 @@ async fn histories(
         ),
     )
     .await?;
-    let bound_ms = |labels: &Labels| reader.milliseconds(labels.get("le").unwrap_or_default());
-    buckets.sort_by(|(a, _), (b, _)| bound_ms(b).total_cmp(&bound_ms(a)));
-    let mut all = BTreeMap::<String, History>::new();
-    for (labels, counts) in buckets {
-        let (history, bound_ms) =
-            (all.entry(reader.service_of(&labels)).or_default(), bound_ms(&labels));
-        if bound_ms.is_infinite() {
-            (history.failures, history.requests) = (vec![0.0; counts.len()], counts);
-        } else {
-            let counts =
-                history.requests.iter().zip(counts).map(|(all, fast)| all - fast).collect();
-            history.slow.insert(
-                0,
-                Slow { le: labels.get("le").unwrap_or_default().into(), bound_ms, counts },
-            );
-        }
+    let mut all = BTreeMap::new();
+    for series in &latencies.series {
+        let bounds_ns = &latencies.bounds_ns;
+        let steps = series.map_steps(|histogram| {
+            (
+                histogram.calls(),
+                Vec::from_iter(bounds_ns.iter().map(|bound| reader.slower(histogram, *bound))),
+            )
+        });
+        let slow = |(at, bound_ns): (usize, &u64)| Slow {
+            bound_ns: *bound_ns,
+            counts: steps.iter().map(|(_, slower)| slower[at]).collect(),
+        };
+        let history = History {
+            requests: steps.iter().map(|(calls, _)| *calls).collect(),
+            failures: vec![0.0; steps.len()],
+            slow: bounds_ns.iter().enumerate().map(slow).collect(),
+            p95_ms: Some(series.map_total(|histogram| histogram.quantile(0.95)) * reader.unit_ms()),
+        };
+        all.insert(reader.service_of(&series.labels), history);
     }
     all.retain(|_, history| !history.active().is_empty());
     for (labels, counts) in failures {

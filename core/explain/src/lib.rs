@@ -10,6 +10,7 @@
 
 mod causes;
 mod change;
+mod heatmap;
 mod history;
 mod overview;
 mod reader;
@@ -18,5 +19,6 @@ mod statistics;
 
 pub use causes::{Cause, Explanation, explain};
 pub use change::{Change, ChangeKind};
+pub use heatmap::{Heatmap, heatmap};
 pub use overview::{Overview, Service, overview};
 pub use reader::{Period, Reader};

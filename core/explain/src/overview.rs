@@ -69,7 +69,7 @@ impl Service {
     fn new(service: String, history: &History, last_seen: i64, changes: Vec<Change>) -> Self {
         let [requests, failures] = [&history.requests, &history.failures]
             .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
-        let (p95_ms, counts) = (history.quantile_ms(0.95), history.requests.clone());
+        let (p95_ms, counts) = (history.p95_ms, history.requests.clone());
         Service { service, requests, failures, p95_ms, counts, last_seen, changes }
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use tributary_model::{Labels, METRIC_NAME, Naming, Tenant};
-use tributary_query::Steps;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
+use tributary_query::{FineHistogram, FineHistograms, Steps};
 use tributary_store::{MatchOp, Matcher};
 
 pub(crate) const FAILED: &str = "STATUS_CODE_ERROR";
@@ -31,7 +31,7 @@ pub struct Reader<'a> {
     pub warnings: Mutex<BTreeSet<String>>,
 }
 
-/// The number of spans in each step. Buckets have their label `le`.
+/// The number of spans in each step.
 pub(crate) type Counts = Vec<(Labels, Vec<f64>)>;
 
 impl Period {
@@ -74,6 +74,42 @@ impl Reader<'_> {
         self.count_matching(matchers.collect(), by(&[service]), period, step_ms).await
     }
 
+    /// The latencies in each step. The period is a whole number of steps.
+    pub(crate) async fn latencies(
+        &self,
+        grouping: Grouping,
+        period: Period,
+        step_ms: i64,
+    ) -> Result<FineHistograms, SourceError> {
+        let metric = Matcher::new(METRIC_NAME, MatchOp::Equal, self.buckets_metric())
+            .expect("it is no pattern");
+        let request = self.request(vec![metric], grouping, period, step_ms);
+        let mut found = self.source.fine_histograms(&request).await?.ok_or_else(has_samples)?;
+        self.warnings
+            .lock()
+            .expect("nothing panics while it is held")
+            .extend(found.warnings.drain(..));
+        Ok(found)
+    }
+
+    fn request(
+        &self,
+        matchers: Vec<Matcher>,
+        grouping: Grouping,
+        period: Period,
+        step_ms: i64,
+    ) -> AggregateRequest {
+        AggregateRequest {
+            tenant: self.tenant.clone(),
+            matchers: matchers.into_iter().chain(self.matchers.iter().cloned()).collect(),
+            steps: Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms },
+            offset: 0,
+            function: SampleFunction::Count { range_ms: step_ms },
+            aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
+            only_complete: false,
+        }
+    }
+
     async fn count_matching(
         &self,
         matchers: Vec<Matcher>,
@@ -81,32 +117,12 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Counts, SourceError> {
-        let steps = Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms };
-        let request = AggregateRequest {
-            tenant: self.tenant.clone(),
-            matchers: matchers.into_iter().chain(self.matchers.iter().cloned()).collect(),
-            steps,
-            offset: 0,
-            function: SampleFunction::Count { range_ms: step_ms },
-            aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
-            only_complete: false,
-        };
-        let found = self.source.aggregate(&request).await?.ok_or_else(|| {
-            SourceError::Store(
-                "changes are found in spans, but the span metrics also have written samples: delete them".into(),
-            )
-        })?;
+        let request = self.request(matchers, grouping, period, step_ms);
+        let found = self.source.aggregate(&request).await?.ok_or_else(has_samples)?;
         self.warnings.lock().expect("nothing panics while it is held").extend(found.warnings);
-        let with_bounds = |labels: Labels| match &found.bounds {
-            None => vec![labels],
-            Some(bounds) => bounds
-                .iter()
-                .map(|le| Labels::from_pairs(labels.iter().chain([("le", &**le)])))
-                .collect(),
-        };
         let rows =
             found.values.chunks((period.length_ms() / step_ms) as usize).map(<[f64]>::to_vec);
-        Ok(found.labels.into_iter().flat_map(with_bounds).zip(rows).collect())
+        Ok(found.labels.into_iter().zip(rows).collect())
     }
 
     pub fn into_warnings(self) -> Vec<String> {
@@ -117,7 +133,7 @@ impl Reader<'_> {
         (METRIC_NAME, &self.naming.calls)
     }
 
-    pub(crate) fn buckets_metric(&self) -> String {
+    fn buckets_metric(&self) -> String {
         format!("{}_bucket", self.naming.latency)
     }
 
@@ -125,9 +141,22 @@ impl Reader<'_> {
         labels.get(&self.naming.service).unwrap_or_default().into()
     }
 
-    pub(crate) fn milliseconds(&self, le: &str) -> f64 {
-        le.parse().unwrap_or(f64::INFINITY) * self.naming.unit_ns as f64 / 1e6
+    /// The length in milliseconds of the unit that histograms have.
+    pub(crate) fn unit_ms(&self) -> f64 {
+        self.naming.unit_ns as f64 / 1e6
     }
+
+    /// The number of calls that took longer than a bound.
+    pub(crate) fn slower(&self, histogram: FineHistogram<'_>, bound_ns: u64) -> f64 {
+        histogram.calls() - histogram.calls_up_to(bound_ns as f64 / self.naming.unit_ns as f64)
+    }
+}
+
+fn has_samples() -> SourceError {
+    SourceError::Store(
+        "changes are found in spans, but the span metrics also have written samples: delete them"
+            .into(),
+    )
 }
 
 pub(crate) fn by(labels: &[&str]) -> Grouping {

@@ -27,6 +27,7 @@ use crate::source::{
     AggregatedSeries, Grouping, MAX_HOLD_MS, Selection, Series, SeriesSet, SeriesSource,
     SourceError, TimeMs,
 };
+use crate::statistic_series::statistic_series;
 use crate::steps::Steps;
 
 /// Options that a client may set for one query.
@@ -260,6 +261,7 @@ impl<'a> Work<'a> {
         steps: Steps,
     ) -> Result<(Vec<Selected>, Annotations), Error> {
         let fetcher = Fetcher {
+            options: self.options,
             source: self.source,
             tenant: self.tenant,
             steps,
@@ -272,9 +274,11 @@ impl<'a> Work<'a> {
             // At a fixed time, the samples are read once for all steps.
             let aggregated = selectors.iter().map(|selector| fetcher.aggregate(selector));
             for series in try_join_all(aggregated).await? {
-                let computed = series.map(|mut series| {
+                let computed = series.map(|(mut series, is_statistic)| {
                     notes.add_source(&mut series.warnings, &mut series.infos);
-                    Computed::new(series, steps.count(), &self.meter).map(Selected::Computed)
+                    let selected =
+                        if is_statistic { Selected::Statistic } else { Selected::Computed };
+                    Computed::new(series, steps.count(), &self.meter).map(selected)
                 });
                 data.push(computed.transpose()?);
             }
@@ -305,6 +309,7 @@ impl<'a> Work<'a> {
 
 /// Reads the data of a query's selectors.
 struct Fetcher<'a> {
+    options: &'a Options,
     source: &'a dyn SeriesSource,
     tenant: &'a Tenant,
     steps: Steps,
@@ -314,16 +319,22 @@ struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
-    /// `None` if the source cannot compute the selector's function and its aggregation.
+    /// `None` if the source cannot compute the selector's function and its aggregation. Also returns whether the result is that of the
+    /// selector's statistic.
     async fn aggregate(
         &self,
         selector: &Selector,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let Fetcher { source, tenant, steps, lookback, only_complete } = *self;
-        match selector.aggregate_request(tenant, steps, lookback, only_complete) {
-            Some(request) if selector.at.is_none() => source.aggregate(&request).await,
-            Some(_) | None => Ok(None),
+    ) -> Result<Option<(AggregatedSeries, bool)>, SourceError> {
+        let Fetcher { options, source, tenant, steps, lookback, only_complete } = *self;
+        let request = selector.aggregate_request(tenant, steps, lookback, only_complete);
+        let Some(request) = request.filter(|_| selector.at.is_none()) else { return Ok(None) };
+        if let Some(statistic) = selector.statistic.filter(|_| options.fine_quantiles)
+            && let Some(series) =
+                statistic_series(source, &request, statistic, options.max_samples).await?
+        {
+            return Ok(Some((series, true)));
         }
+        Ok(source.aggregate(&request).await?.map(|series| (series, false)))
     }
 
     async fn series(&self, selector: &Selector) -> Result<SeriesSet, SourceError> {

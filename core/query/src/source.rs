@@ -20,6 +20,7 @@ use tributary_model::{Exemplar, Labels, Tenant};
 use tributary_store::Matcher;
 
 pub use crate::error::SourceError;
+use crate::fine::FineHistograms;
 use crate::steps::Steps;
 pub use crate::steps::TimeMs;
 
@@ -197,6 +198,15 @@ pub trait SeriesSource: Send + Sync {
         &self,
         _request: &AggregateRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
+        Ok(None)
+    }
+
+    /// Adds up the fine buckets of the histograms that the request selects. Its aggregation has to be a sum, or `None`, and its function
+    /// may not be `Latest`. Returns `None` if the request selects anything else than all `_bucket` series of one span metric.
+    async fn fine_histograms(
+        &self,
+        _request: &AggregateRequest,
+    ) -> Result<Option<FineHistograms>, SourceError> {
         Ok(None)
     }
 

@@ -27,6 +27,6 @@ pub use group_table::{
     TenantLimits,
 };
 pub use json::{FieldName, JsonError, json_text};
-pub use request_deltas::{Cell, RequestDeltas};
+pub use request_deltas::{Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

@@ -1,18 +1,18 @@
 //! The deltas of one request, in flat tables.
 //!
-//! A [`Cell`] holds what one group got in one window. A request may have several cells for the same group and
-//! window; they are added up when the request is merged into the open windows. In the journal a cell refers
+//! A [`Cell`] holds what one group got in one window from spans of one weight. A request may have several cells for the same group
+//! and window; they are added up when the request is merged into the open windows. In the journal a cell refers
 //! to its group by number, and the group's definition is in an earlier record, so a cell takes only a few
-//! bytes.
+//! bytes, and one or two more for the bucket of each span.
 //!
 //! ```text
-//! layout id (8 bytes) · number of windows, their ends · number of cells, each (group, [window], buckets, sum)
+//! layout id (8 bytes) · number of windows, their ends · number of cells, each (group, [window], spans, [weight], buckets, sum)
 //! ```
 
 use std::collections::BTreeSet;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{LayoutId, WindowEnd};
+use tributary_model::{Layout, LayoutId, SPAN_WEIGHT, WindowEnd};
 
 use crate::group_table::{Generation, GroupIndex, GroupNumber};
 
@@ -22,7 +22,7 @@ pub struct RequestDeltas {
     /// The ends of the windows, in the order in which the request's spans first had them.
     pub windows: Vec<WindowEnd>,
     pub cells: Vec<Cell>,
-    bucket_counts: Vec<BucketCount>,
+    buckets: Vec<BucketOfSpan>,
     /// Keeps the cells' group indexes valid. `None` if the request was read from a journal.
     pub generation: Option<Generation>,
 }
@@ -34,35 +34,43 @@ pub struct Cell {
     pub number: GroupNumber,
     /// The index of the window in [`RequestDeltas::windows`].
     pub window: u32,
-    /// The first of the cell's bucket counts, which are a linked list.
+    /// The weight of each span.
+    pub weight: u32,
+    pub spans: u32,
+    /// The first of the buckets of the cell's spans, which are a linked list.
     first: u32,
-    pub sum_us: u64,
+    /// The sum of the spans' values in millionths, without their weight.
+    pub sum: u64,
+}
+
+/// What one span adds to a cell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Observation {
+    pub weight: u32,
+    /// `None` if the group has no histogram.
+    pub bucket: Option<u16>,
+    /// In millionths: for a duration, microseconds.
+    pub value: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct BucketCount {
+struct BucketOfSpan {
     bucket: u16,
-    spans: u32,
     next: u32,
 }
 
 const END: u32 = u32::MAX;
+/// The bits that are encoded below a cell's number of spans.
+const HAS_BUCKETS: u64 = 1;
+const HAS_WEIGHT: u64 = 2;
+const FLAG_BITS: u32 = 2;
 
-/// Iterates over a cell's buckets and their numbers of spans.
-#[derive(Clone, Debug)]
-pub struct Buckets<'a> {
-    bucket_counts: &'a [BucketCount],
-    at: u32,
-}
-
-impl Iterator for Buckets<'_> {
-    type Item = (usize, u32);
-
+impl Observation {
+    /// The observation of an unsampled span's duration.
     #[inline(always)]
-    fn next(&mut self) -> Option<(usize, u32)> {
-        let entry = self.bucket_counts.get(self.at as usize)?;
-        self.at = entry.next;
-        Some((usize::from(entry.bucket), entry.spans))
+    pub fn of_duration(layout: &Layout, duration_ns: u64) -> Self {
+        let value = duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500);
+        Observation { weight: SPAN_WEIGHT as u32, bucket: Some(layout.bucket(duration_ns)), value }
     }
 }
 
@@ -72,7 +80,7 @@ impl RequestDeltas {
             layout,
             windows: Vec::new(),
             cells: Vec::new(),
-            bucket_counts: Vec::new(),
+            buckets: Vec::new(),
             generation: None,
         }
     }
@@ -85,7 +93,7 @@ impl RequestDeltas {
     pub fn bytes(&self) -> usize {
         self.windows.capacity() * size_of::<WindowEnd>()
             + self.cells.capacity() * size_of::<Cell>()
-            + self.bucket_counts.capacity() * size_of::<BucketCount>()
+            + self.buckets.capacity() * size_of::<BucketOfSpan>()
     }
 
     pub fn add_window(&mut self, end: WindowEnd) -> u32 {
@@ -100,42 +108,45 @@ impl RequestDeltas {
         slot: GroupIndex,
         number: GroupNumber,
         window: u32,
-        bucket: usize,
-        sum_us: u64,
+        span: Observation,
     ) -> u32 {
-        let first = self.bucket_counts.len() as u32;
-        self.bucket_counts.push(BucketCount { bucket: bucket as u16, spans: 1, next: END });
-        self.cells.push(Cell { slot, number, window, first, sum_us });
-        (self.cells.len() - 1) as u32
+        self.cells.push(Cell {
+            slot,
+            number,
+            window,
+            weight: span.weight,
+            spans: 0,
+            first: END,
+            sum: 0,
+        });
+        let cell = (self.cells.len() - 1) as u32;
+        self.observe(cell, span);
+        cell
     }
 
-    /// Adds a span to a cell. Returns false if the cell's sum would overflow; the span then needs another
+    /// Adds a span to a cell. Returns false if the cell has another weight, or if its sum would overflow; the span then needs another
     /// cell.
-    #[inline]
-    pub fn observe(&mut self, cell: u32, bucket: usize, sum_us: u64) -> bool {
+    #[inline(always)]
+    pub fn observe(&mut self, cell: u32, span: Observation) -> bool {
         let cell = &mut self.cells[cell as usize];
-        let Some(sum) = cell.sum_us.checked_add(sum_us) else { return false };
-        let mut at = cell.first;
-        while at != END {
-            let entry = &mut self.bucket_counts[at as usize];
-            if usize::from(entry.bucket) == bucket {
-                // This cannot overflow: a request has fewer spans than bytes.
-                entry.spans += 1;
-                cell.sum_us = sum;
-                return true;
-            }
-            at = entry.next;
+        let Some(sum) = cell.sum.checked_add(span.value).filter(|_| cell.weight == span.weight)
+        else {
+            return false;
+        };
+        // This cannot overflow: a request has fewer spans than bytes.
+        (cell.spans, cell.sum) = (cell.spans + 1, sum);
+        if let Some(bucket) = span.bucket {
+            let next = std::mem::replace(&mut cell.first, self.buckets.len() as u32);
+            self.buckets.push(BucketOfSpan { bucket, next });
         }
-        cell.sum_us = sum;
-        let next = std::mem::replace(&mut cell.first, self.bucket_counts.len() as u32);
-        self.bucket_counts.push(BucketCount { bucket: bucket as u16, spans: 1, next });
         true
     }
 
-    /// The cell's buckets and their numbers of spans, in no particular order.
-    #[inline]
-    pub fn buckets(&self, cell: &Cell) -> Buckets<'_> {
-        Buckets { bucket_counts: &self.bucket_counts, at: cell.first }
+    /// The bucket of each of the cell's spans, in no particular order.
+    #[inline(always)]
+    pub fn buckets(&self, cell: &Cell) -> impl Iterator<Item = u16> {
+        let at = |index: u32| self.buckets.get(index as usize);
+        std::iter::successors(at(cell.first), move |span| at(span.next)).map(|span| span.bucket)
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -152,17 +163,18 @@ impl RequestDeltas {
             if self.windows.len() > 1 {
                 w.varint_u64(cell.window.into());
             }
-            let first = self.bucket_counts[cell.first as usize];
-            if first.next == END && first.spans == 1 {
-                w.varint_u64(u64::from(first.bucket) << 1);
-            } else {
-                w.varint_u64((self.buckets(cell).count() as u64) << 1 | 1);
-                for (bucket, spans) in self.buckets(cell) {
-                    w.varint_u64(bucket as u64);
-                    w.varint_u64(spans.into());
-                }
+            let has_weight = u64::from(cell.weight) != SPAN_WEIGHT;
+            let flags =
+                u64::from(cell.first != END) * HAS_BUCKETS + u64::from(has_weight) * HAS_WEIGHT;
+            w.varint_u64(u64::from(cell.spans) << FLAG_BITS | flags);
+            if has_weight {
+                w.varint_u64(cell.weight.into());
             }
-            w.varint_u64(cell.sum_us);
+            let mut previous = 0;
+            for bucket in self.buckets(cell).map(i64::from) {
+                w.signed(bucket - std::mem::replace(&mut previous, bucket));
+            }
+            w.varint_u64(cell.sum);
         }
     }
 
@@ -196,40 +208,38 @@ impl RequestDeltas {
             if window >= deltas.windows.len() as u64 {
                 return Err(DecodeError::Bad("window"));
             }
-            let first = deltas.decode_bucket_counts(r, buckets)?;
-            let sum_us = r.varint()?;
-            deltas.cells.push(Cell { slot, number, window: window as u32, first, sum_us });
+            let head = r.varint()?;
+            let weight = if head & HAS_WEIGHT == 0 { SPAN_WEIGHT } else { r.varint()? };
+            let positive = |number: u64| u32::try_from(number).ok().filter(|number| *number > 0);
+            let (spans, weight) = positive(head >> FLAG_BITS)
+                .zip(positive(weight))
+                .ok_or(DecodeError::Bad("cell"))?;
+            let first = if head & HAS_BUCKETS == 0 {
+                END
+            } else {
+                deltas.decode_buckets(r, spans, buckets)?
+            };
+            let (window, sum) = (window as u32, r.varint()?);
+            deltas.cells.push(Cell { slot, number, window, weight, spans, first, sum });
         }
         Ok(deltas)
     }
 
-    fn decode_bucket_counts(
+    /// Decodes the buckets of a cell's spans, and returns the index of the first.
+    fn decode_buckets(
         &mut self,
         r: &mut Reader<'_>,
+        spans: u32,
         buckets: usize,
     ) -> Result<u32, DecodeError> {
-        let checked = |bucket: u64| match u16::try_from(bucket) {
-            Ok(bucket) if usize::from(bucket) < buckets => Ok(bucket),
-            _ => Err(DecodeError::Bad("bucket")),
-        };
-        let head = r.varint()?;
-        let first = self.bucket_counts.len() as u32;
-        if head & 1 == 0 {
-            self.bucket_counts.push(BucketCount {
-                bucket: checked(head >> 1)?,
-                spans: 1,
-                next: END,
-            });
-            return Ok(first);
-        }
-        if head >> 1 == 0 {
-            return Err(DecodeError::Bad("cell: no bucket"));
-        }
-        for left in (0..head >> 1).rev() {
-            let bucket = checked(r.varint()?)?;
-            let spans = u32::try_from(r.varint()?).map_err(|_| DecodeError::Bad("spans"))?;
-            let next = if left == 0 { END } else { self.bucket_counts.len() as u32 + 1 };
-            self.bucket_counts.push(BucketCount { bucket, spans, next });
+        let (first, mut bucket) = (self.buckets.len() as u32, 0u16);
+        for left in (0..spans).rev() {
+            let next = u16::try_from(i64::from(bucket).wrapping_add(r.signed()?)).ok();
+            bucket = next
+                .filter(|next| usize::from(*next) < buckets)
+                .ok_or(DecodeError::Bad("bucket"))?;
+            let next = if left == 0 { END } else { self.buckets.len() as u32 + 1 };
+            self.buckets.push(BucketOfSpan { bucket, next });
         }
         Ok(first)
     }
@@ -249,30 +259,31 @@ mod tests {
                 known.map_or_else(|| deltas.add_window(WindowEnd(end)), |known| known as u32);
             let same = |cell: &Cell| (cell.slot, cell.window) == (GroupIndex(slot), window);
             let cell = deltas.cells.iter().rposition(same);
-            let added = cell.is_some_and(|cell| deltas.observe(cell as u32, bucket.into(), us));
+            let weight = if us % 8 == 7 { 10_239 } else { SPAN_WEIGHT as u32 };
+            let span = Observation { weight, bucket: (slot > 0).then_some(bucket), value: us };
+            let added = cell.is_some_and(|cell| deltas.observe(cell as u32, span));
             if !added {
                 let number = GroupNumber(slot + 1000);
-                deltas.add_cell(GroupIndex(slot), number, window, bucket.into(), us);
+                deltas.add_cell(GroupIndex(slot), number, window, span);
             }
         }
         deltas
     }
 
-    /// The number of spans by (group, window, bucket), and the sum by (group, window).
-    type Flat = (Vec<(u32, i64, usize, u64)>, Vec<(u32, i64, u128)>);
-
-    fn flat(deltas: &RequestDeltas) -> Flat {
-        use std::collections::BTreeMap;
-        let (mut spans, mut sums) = (BTreeMap::new(), BTreeMap::new());
-        for cell in &deltas.cells {
-            let end = deltas.windows[cell.window as usize].0;
-            *sums.entry((cell.slot.0, end)).or_default() += u128::from(cell.sum_us);
-            for (bucket, n) in deltas.buckets(cell) {
-                *spans.entry((cell.slot.0, end, bucket)).or_default() += u64::from(n);
-            }
-        }
-        let spans = spans.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect();
-        (spans, sums.into_iter().map(|((a, b), sum)| (a, b, sum)).collect())
+    /// Each cell with its group, window, weight, number of spans, sum and buckets.
+    fn flat(deltas: &RequestDeltas) -> Vec<(u32, i64, u32, u32, u64, Vec<u16>)> {
+        let flat = |cell: &Cell| {
+            let Cell { slot, window, weight, spans, sum, .. } = *cell;
+            (
+                slot.0,
+                deltas.windows[window as usize].0,
+                weight,
+                spans,
+                sum,
+                deltas.buckets(cell).collect(),
+            )
+        };
+        deltas.cells.iter().map(flat).collect()
     }
 
     proptest! {
@@ -289,8 +300,7 @@ mod tests {
             let read = RequestDeltas::decode(&mut r, |_| Some(4), slot).expect("decodes");
             prop_assert_eq!(r.finish(), Ok(()));
             prop_assert_eq!(flat(&read), flat(&deltas));
-            let count: u64 = flat(&read).0.iter().map(|(.., n)| n).sum();
-            prop_assert_eq!(count, spans.len() as u64);
+            prop_assert_eq!(read.cells.iter().map(|cell| cell.spans as usize).sum::<usize>(), spans.len());
         }
 
         #[test]
@@ -301,9 +311,11 @@ mod tests {
 
     #[test]
     fn sum_beyond_64_bits_needs_a_second_cell() {
-        let deltas = deltas(&[(1, 0, 3, u64::MAX), (1, 0, 3, 2), (1, 0, 2, 3)]);
-        assert_eq!(deltas.cells.len(), 2);
-        assert_eq!(flat(&deltas).1, [(1, 0, u128::from(u64::MAX) + 5)]);
+        let deltas = deltas(&[(1, 0, 3, u64::MAX - 1), (1, 0, 3, 2), (1, 0, 2, 3)]);
+        assert_eq!(
+            flat(&deltas),
+            [(1, 0, 1024, 1, u64::MAX - 1, vec![3]), (1, 0, 1024, 2, 5, vec![2, 3])]
+        );
     }
 
     #[test]

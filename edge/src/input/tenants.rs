@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use tributary_access::{
-    Access, Account, Histogram, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
+    Access, Account, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
 use tributary_model::{Layout, Tenant};
 use tributary_otlp::{Config, GroupTable, TenantLimits};
@@ -197,10 +197,7 @@ fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
 
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {
     let window_ms = usual.layout.window_ms();
-    let layout = own.histogram.as_ref().and_then(|histogram| match histogram {
-        Histogram::BoundsNs(bounds) => Layout::explicit(window_ms, bounds.clone()),
-        Histogram::BucketsPerDoubling(buckets) => Layout::exponential(window_ms, *buckets),
-    });
+    let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_ms, bounds));
     Config {
         layout: layout.unwrap_or_else(|| usual.layout.clone()),
         dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),

@@ -51,7 +51,12 @@ fn deltas(spans: &[(&str, i64)]) -> RequestDeltas {
         let window = known.map_or_else(|| deltas.add_window(end), |known| known as u32);
         let number = SERVICES.iter().position(|known| known == service).expect("one of them");
         let number = GroupNumber(number as u32);
-        deltas.add_cell(GroupIndex(u32::MAX), number, window, layout.bucket(3_000_000), 3000);
+        deltas.add_cell(
+            GroupIndex(u32::MAX),
+            number,
+            window,
+            tributary_otlp::Observation::of_duration(&layout, 3_000_000),
+        );
     }
     deltas
 }
@@ -326,7 +331,12 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     let (mut deltas, mut definitions) = (RequestDeltas::new(layout.id()), Vec::new());
     let window = deltas.add_window(WindowEnd(10_000));
     for (number, group) in (0..).map(GroupNumber).zip(groups) {
-        deltas.add_cell(GroupIndex(u32::MAX), number, window, 0, 3000);
+        deltas.add_cell(
+            GroupIndex(u32::MAX),
+            number,
+            window,
+            tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 3000 },
+        );
         definitions.push(GroupDefinition { number, tenant: tenant.clone(), group });
     }
     let Record::Request(RequestRecord { header, .. }) = request(1, &[]) else { unreachable!() };

@@ -406,7 +406,7 @@ mod tests {
         };
         let groups =
             vec![GroupDefinition { number: GroupNumber(300), tenant: Tenant::default(), group }];
-        let layouts = vec![Layout::explicit(10_000, vec![5, 9]).expect("ascends")];
+        let layouts = vec![Layout::new(10_000, vec![5, 9]).expect("ascends")];
         let header = RequestHeader {
             producer,
             tenant: Tenant::default(),
@@ -418,7 +418,12 @@ mod tests {
         };
         let mut deltas = RequestDeltas::new(LayoutId(1));
         let window = deltas.add_window(WindowEnd(10_000));
-        deltas.add_cell(GroupIndex(0), GroupNumber(300), window, 2, 12);
+        deltas.add_cell(
+            GroupIndex(0),
+            GroupNumber(300),
+            window,
+            tributary_otlp::Observation { weight: 1024, bucket: Some(2), value: 12 },
+        );
         let request = Record::decode(&header.record(&deltas)).expect("its own");
         let mut content = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
         content.add(&mut vec![("a", "b")], &[(1, 2.0.into())]);

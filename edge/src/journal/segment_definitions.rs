@@ -144,7 +144,12 @@ mod tests {
             group.encode(&mut w);
             let encoded = w.into_bytes();
             groups.intern(&tenant, [(group.id(&tenant), &encoded[..])].into_iter(), |_, found| {
-                deltas.add_cell(found.slot, found.number, window, 0, 1);
+                deltas.add_cell(
+                    found.slot,
+                    found.number,
+                    window,
+                    tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 1 },
+                );
             });
         }
         deltas

@@ -120,7 +120,12 @@ mod tests {
         let mut request = RequestDeltas::new(Layout::default().id());
         for end in ends {
             let window = request.add_window(WindowEnd(*end));
-            request.add_cell(GroupIndex(0), GroupNumber(0), window, 0, 1);
+            request.add_cell(
+                GroupIndex(0),
+                GroupNumber(0),
+                window,
+                tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 1 },
+            );
         }
         request
     }

@@ -35,5 +35,5 @@ pub use key::{Key, Role, Scope};
 pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::{QueueShare, fits_share};
-pub use tenant::{Histogram, Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
+pub use tenant::{Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
 pub use tenant_registry::{RegistryChange, TenantRegistry};

@@ -112,12 +112,7 @@ impl SeriesLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetricRules {
     pub dimensions: Option<Vec<String>>,
-    pub histogram: Option<Histogram>,
+    /// The `le` values of the latency histogram.
+    pub bounds_ns: Option<Vec<u64>>,
     pub spans: SpanProcessing,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Histogram {
-    BoundsNs(Vec<u64>),
-    BucketsPerDoubling(u64),
 }

@@ -201,21 +201,6 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Truncated)
     }
 
-    /// Reads two integers, the first of which mostly takes one byte and the second up to seven.
-    #[inline]
-    pub fn varint_pair(&mut self) -> Result<(u64, u64), DecodeError> {
-        if let Some(word) = self.0.first_chunk()
-            && let word = u64::from_le_bytes(*word)
-            && word & 0x80 == 0
-            // The top byte is missing after the shift, so it must not look like the end of an integer.
-            && let Some((second, len)) = short_varint(word >> 8 | 0x80 << 56)?
-        {
-            self.0 = &self.0[1 + len..];
-            return Ok((word & 0x7f, second));
-        }
-        Ok((self.varint()?, self.varint()?))
-    }
-
     /// Skips integers that were checked before.
     pub fn skip_varints(&mut self, mut count: u64) -> Result<(), DecodeError> {
         while let Some(word) = self.0.first_chunk() {
@@ -282,8 +267,9 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #[test]
@@ -299,9 +285,6 @@ mod tests {
             prop_assert_eq!(r.varint_u128(), Ok(a));
             prop_assert_eq!(r.varint_u128(), Ok(u128::from(c >> shift)));
             prop_assert_eq!(r.varint(), Ok(c >> shift));
-            let mut pairs = Reader::new(&bytes);
-            prop_assert_eq!(pairs.varint_u128(), Ok(a));
-            prop_assert_eq!(pairs.varint_pair(), Ok((c >> shift, c >> shift)));
             prop_assert_eq!(r.signed(), Ok(b));
             prop_assert_eq!(r.str(), Ok(text.as_str()));
             prop_assert_eq!(r.finish(), Ok(()));
@@ -315,12 +298,8 @@ mod tests {
             let skipped = usize::from(skipped).min(values.len());
             let mut r = Reader::new(&bytes);
             prop_assert_eq!(r.skip_varints(skipped as u64), Ok(()));
-            for pair in values[skipped..].chunks(2) {
-                let [first, second] = pair else {
-                    prop_assert_eq!(r.varint(), Ok(pair[0] >> shift));
-                    break;
-                };
-                prop_assert_eq!(r.varint_pair(), Ok((first >> shift, second >> shift)));
+            for value in &values[skipped..] {
+                prop_assert_eq!(r.varint(), Ok(value >> shift));
             }
             prop_assert!(r.is_empty());
         }

@@ -1,7 +1,7 @@
 //! The data that edges and cores share: tenants, labels, groups, deltas and samples, and their encoding. No IO, no clock.
 //!
 //! - A [`Group`] is one label set of span metrics. A [`Delta`] is what its spans add in one window, and a [`Layout`]
-//!   gives the length of the windows and the bounds of the histogram.
+//!   gives the length of the windows and the buckets of the histogram.
 //! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up, in any
 //!   order. [`sections`] reads an encoded set without copying it.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
@@ -29,11 +29,12 @@ pub use labels::{Labels, METRIC_NAME};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;
 pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
-pub use spans::delta::{Delta, DeltaSink, SPAN_WEIGHT};
+pub use spans::delta::{Delta, SPAN_WEIGHT};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };
 pub use spans::field::Field;
+pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
 pub use spans::naming::Naming;

@@ -27,7 +27,6 @@ mod store_handle;
 pub use command::{RuleWrite, SetRetention, ShardCommand};
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
 pub use expire_series::ExpireSeries;
-pub use family::delta_columns::{DeltaColumns, Projection};
 pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use log_position::{EntryId, Leader, LogPosition};
@@ -35,9 +34,9 @@ pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
-    Answer, Cardinality, Completeness, Consensus, EntryContent, FieldValues, GroupHistory,
-    LayoutHistory, LogEntry, Members, Precision, ReadBudget, Replica, ReplicaState, ShardFailure,
-    View,
+    Answer, Cardinality, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
+    GroupHistory, HistoryVisitor, LayoutHistory, LogEntry, Members, Precision, Projection,
+    ReadBudget, Replica, ReplicaState, ShardFailure, View,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

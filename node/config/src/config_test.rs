@@ -82,7 +82,7 @@ fn missing_fields_have_their_defaults() {
 fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     assert_eq!(
         parse_error("edge:\n  window: 10s\n  histogram:\n    bucket: [1s]\n"),
-        "line 4: edge.histogram.bucket: there is no such field; edge.histogram has bounds, buckets_per_doubling"
+        "line 4: edge.histogram.bucket: there is no such field; edge.histogram has bounds"
     );
     assert_eq!(
         parse_error("logs: {}\n"),
@@ -159,11 +159,6 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
             "edge: { histogram: { bounds: [2ms, 1ms] } }",
             "edge.histogram.bounds[1]: 1ms",
             "more than 2ms",
-        ),
-        (
-            "edge: { histogram: { buckets_per_doubling: 3 } }",
-            "edge.histogram.buckets_per_doubling: 3",
-            "4, 8, 16 or 32",
         ),
         ("edge: { histogram: { bounds: [0ms] } }", "edge.histogram.bounds[0]: 0s", "more than 0s"),
         ("edge: { dimensions: [\"\"] }", "edge.dimensions[0]: \"\"", "1 to 255 bytes"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tributary_access::{self as access, Limits, MetricRules, TenantSpec};
+use tributary_access::{Limits, MetricRules, TenantSpec};
 use tributary_model::{Duration, Rename, SpanFilter, SpanProcessing, Tenant};
 
 use crate::checks::{Checks, InvalidValue};
@@ -47,14 +47,11 @@ struct Metrics {
     leave_out: Vec<SpanFilter>,
 }
 
-/// A tenant gives one of the two fields of `edge.histogram`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+/// Takes the place of `edge.histogram`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Buckets {
-    #[serde(skip_serializing_if = "is_default")]
     bounds: Vec<Duration>,
-    #[serde(skip_serializing_if = "is_default")]
-    buckets_per_doubling: u64,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -68,17 +65,10 @@ impl TenantFile {
     }
 
     pub fn new(name: &Tenant, spec: TenantSpec) -> Self {
-        let MetricRules { dimensions, histogram, spans } = spec.metrics;
+        let MetricRules { dimensions, bounds_ns, spans } = spec.metrics;
         let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
-        let histogram = histogram.map(|histogram| match histogram {
-            access::Histogram::BoundsNs(bounds) => Buckets {
-                bounds: bounds.into_iter().map(Duration::ns).collect(),
-                ..Buckets::default()
-            },
-            access::Histogram::BucketsPerDoubling(buckets_per_doubling) => {
-                Buckets { buckets_per_doubling, ..Buckets::default() }
-            }
-        });
+        let histogram = bounds_ns
+            .map(|bounds| Buckets { bounds: bounds.into_iter().map(Duration::ns).collect() });
         TenantFile {
             name: name.to_string(),
             revision: Some(spec.revision),
@@ -96,19 +86,14 @@ impl TenantFile {
     pub fn into_spec(self, current_revision: u64) -> TenantSpec {
         let Metrics { dimensions, histogram, name_by_conventions, rename, leave_out } =
             self.metrics;
-        let histogram = histogram.map(|buckets| match buckets.buckets_per_doubling {
-            0 => access::Histogram::BoundsNs(
-                buckets.bounds.into_iter().map(Duration::as_ns).collect(),
-            ),
-            per_doubling => access::Histogram::BucketsPerDoubling(per_doubling),
-        });
+        let bounds_ns = histogram.map(|Buckets { bounds }| Histogram { bounds }.bounds_ns());
         TenantSpec {
             revision: self.revision.unwrap_or(current_revision),
             retention: self.retention.into(),
             limits: self.limits,
             metrics: MetricRules {
                 dimensions,
-                histogram,
+                bounds_ns,
                 spans: SpanProcessing { name_by_conventions, rename, leave_out },
             },
         }
@@ -137,18 +122,8 @@ impl TenantFile {
 impl Metrics {
     fn check(&self, checks: &mut Checks) {
         check_dimensions(self.dimensions.as_deref().unwrap_or_default(), checks);
-        if let Some(Buckets { bounds, buckets_per_doubling }) = self.histogram.clone() {
-            if bounds.is_empty() == (buckets_per_doubling == 0) {
-                checks.invalid(
-                    "histogram",
-                    "this section",
-                    "either bounds or buckets_per_doubling",
-                );
-            }
-            let bounds = if bounds.is_empty() { Histogram::default().bounds } else { bounds };
-            checks.section("histogram", |checks| {
-                Histogram { bounds, buckets_per_doubling }.check(checks);
-            });
+        if let Some(Buckets { bounds }) = self.histogram.clone() {
+            checks.section("histogram", |checks| Histogram { bounds }.check(checks));
         }
         checks.count("rename", self.rename.len(), 0..=MAX_RULES);
         for (at, Rename { from, to }) in self.rename.iter().enumerate() {

@@ -37,6 +37,7 @@ impl Core {
             external,
             own_alerts: config.rules.own_alerts.then(|| (process.own_tenant(), OWN_ALERTS)),
             max_points: config.query.max_points(),
+            fine_quantiles: config.query.fine_quantiles,
             wrap_query: |query| Box::pin(CountedQuery::new(query)),
         };
         let rules = Rules::new(self.cluster.clone(), options, process.clock.clone());

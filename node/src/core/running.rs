@@ -10,7 +10,7 @@ use tributary_access::{Fingerprint, new_key};
 use tributary_api as api;
 use tributary_api::Workers;
 use tributary_client::OPERATOR_KEY_FILE;
-use tributary_config::Config;
+use tributary_config::{Config, Histogram};
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_memory as memory;
@@ -164,6 +164,22 @@ impl Core {
         let config = &self.process.options.config;
         let options = span_series::Options {
             naming: config.names.naming(),
+            bounds_ns: Arc::new({
+                // With the default bounds, those of the edges apply: they may have been set only there.
+                let histogram =
+                    Some(&config.edge.histogram).filter(|own| **own != Histogram::default());
+                let (node, usual) =
+                    (self.cluster.node.clone(), histogram.map(Histogram::bounds_ns));
+                move |tenant| {
+                    let own = node
+                        .state()
+                        .tenant_registry
+                        .tenants
+                        .get(tenant)
+                        .and_then(|spec| spec.metrics.bounds_ns.clone());
+                    own.or_else(|| usual.clone())
+                }
+            }),
             max_points: config.query.max_points(),
             memory: crate::options::memory_check(&config.query),
             parallel_tasks: available_parallelism().map_or(1, NonZero::get),

@@ -158,6 +158,7 @@ impl Core {
         let engine = Engine::new(query::Options {
             max_samples: config.query.max_points(),
             memory: crate::options::memory_check(&config.query),
+            fine_quantiles: config.query.fine_quantiles,
             ..query::Options::default()
         });
         let clock = self.process.clock.clone();

@@ -1,8 +1,7 @@
 //! Cumulative histogram buckets, as Prometheus has them.
 //!
 //! A group may have counts in several layouts, after the configured buckets have changed. Its histogram then has the
-//! bounds of all layouts. For each bound, a layout adds its count at its own greatest bound that is not above. The
-//! API does the same.
+//! bounds of all layouts. For each bound, a layout adds its count at its own greatest bound that is not above.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +37,7 @@ impl CumulativeBuckets {
                 let below = |layout: &&Layout| layout.bounds_ns().partition_point(|b| *b <= bound);
                 group_layouts.iter().map(below).collect()
             }
-            None => group_layouts.iter().map(|layout| layout.buckets()).collect(),
+            None => vec![usize::MAX; group_layouts.len()],
         };
         let bounds = bounds.into_iter().map(Some).chain([None]);
         self.bounds = bounds.map(|bound| (naming.le(bound), at_or_below(bound))).collect();
@@ -54,8 +53,12 @@ impl CumulativeBuckets {
         let mut weight = 0;
         self.bounds.iter().map(move |(le, at_or_below)| {
             for (((_, delta), from), &to) in row.by_layout.iter().zip(&mut from).zip(at_or_below) {
-                weight += delta.buckets[*from..to].iter().copied().map(u128::from).sum::<u128>();
-                *from = to;
+                while let Some((_, units)) =
+                    delta.buckets.get(*from).filter(|(bucket, _)| usize::from(*bucket) < to)
+                {
+                    weight += u128::from(*units);
+                    *from += 1;
+                }
             }
             (le.as_str(), weight)
         })
@@ -73,7 +76,8 @@ mod tests {
             by_layout.iter().map(|(layout, _)| (layout.id(), (*layout).clone())).collect();
         let group = Group { service: "cart".into(), span_name: "GET /".into(), ..Group::default() };
         let by_layout = by_layout.into_iter().map(|(layout, buckets)| {
-            let delta = Delta { buckets: buckets.into(), ..Delta::default() };
+            let delta =
+                Delta { buckets: (0..).zip(buckets.iter().copied()).collect(), ..Delta::default() };
             (layout.id(), delta)
         });
         (GroupTotals { id: GroupId(1), group, by_layout: by_layout.collect() }, layouts)
@@ -92,7 +96,7 @@ mod tests {
     fn histogram_has_the_bounds_of_all_layouts() {
         let layout = |bounds: &[u64]| {
             let bounds = bounds.iter().map(|ms| ms * 1_000_000).collect();
-            Layout::explicit(10_000, bounds).expect("valid")
+            Layout::new(10_000, bounds).expect("valid")
         };
         let (a, b) = (layout(&[1, 10]), layout(&[5, 10, 20]));
         let mut cumulative = CumulativeBuckets::default();

@@ -71,8 +71,8 @@ impl Lines {
                     let _ =
                         writeln!(text, "{name}_bucket{{{labels},le=\"{le}\"}} {}", spans(weight));
                 }
-                let sum_us = row.by_layout.iter().map(|(_, delta)| delta.sum_us).sum();
-                let sum = Float(self.naming.sum(sum_us));
+                let sum = row.by_layout.iter().map(|(_, delta)| delta.sum).sum();
+                let sum = Float(self.naming.sum(sum));
                 let _ = writeln!(text, "{name}_sum{{{labels}}} {sum}");
                 let _ = writeln!(text, "{name}_count{{{labels}}} {}", spans(weight()));
             }
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     fn page(span_name: &str) -> TotalsPage {
-        let layout = Layout::explicit(10_000, vec![2_000_000, 5_000_000_000]).expect("valid");
+        let layout = Layout::new(10_000, vec![2_000_000, 5_000_000_000]).expect("valid");
         let group = Group {
             service: "cart".into(),
             span_name: span_name.into(),
@@ -136,7 +136,7 @@ mod tests {
             dimensions: Labels::from_pairs([("http.route", "/a")]),
             external: Labels::from_pairs([("region", "north")]),
         };
-        let mut delta = Delta::empty(&layout);
+        let mut delta = Delta::default();
         for ns in [1_000_000, 3_500_000, 7_000_000_000] {
             delta.observe(&layout, ns);
         }

@@ -175,7 +175,7 @@ async fn each_family_has_all_groups_of_all_edges() {
     world.send(1, &names(1)).await;
     let series = series(&world.text().await);
     let of = |name: &str| series.keys().filter(|key| key.starts_with(&format!("{name}{{"))).count();
-    let buckets = Config::default().layout.buckets();
+    let buckets = Config::default().layout.bounds_ns().len() + 1;
     let found = ["_bucket", "_sum", "_count"].map(|part| of(&format!("{LATENCY}{part}")));
     assert_eq!((of(CALLS), found), (2000, [2000 * buckets, 2000, 2000]));
     let calls = |region: &str| {

@@ -340,7 +340,7 @@ pub(crate) fn batch(shard: u16, seq: u64) -> ProducerMessage {
 
 pub(crate) fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
     let (layout, mut content) = (Layout::default(), DeltaSet::default());
-    let mut delta = Delta::empty(&layout);
+    let mut delta = Delta::default();
     delta.observe(&layout, seq);
     let mut groups = (0..).map(|number| Group {
         service: format!("service-{number}").as_str().into(),

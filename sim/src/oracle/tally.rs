@@ -10,8 +10,11 @@ pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     let mut tally = Tally::default();
     for (tenant, content) in &content.tenants {
-        let groups = content.layouts.values().flat_map(|layout| layout.groups.values());
-        for GroupContent { group, windows } in groups {
+        let groups = content
+            .layouts
+            .values()
+            .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
+        for (layout, GroupContent { group, windows }) in groups {
             let series = Arc::new(Series {
                 tenant: tenant.as_str().into(),
                 service: group.service.clone(),
@@ -21,7 +24,11 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
                 region: group.external.get("region").unwrap_or_default().into(),
             });
             for (end, delta) in windows {
-                let delta = Delta::from_weighted(delta.count, delta.sum_us, &delta.buckets);
+                let delta = Delta::from_weighted(
+                    delta.count,
+                    delta.sum,
+                    &delta.classic_buckets(layout, layout.bounds_ns()),
+                );
                 tally.add(Arc::clone(&series), WindowEnd(end.0), &delta);
             }
         }

@@ -215,21 +215,24 @@ impl HotPath {
         let content = DeltaSet::decode(&batches[&0][0]).expect("canonical");
         let of_tenant = &content.tenants[&Tenant::default()];
         let of_layout = &of_tenant.layouts[&self.config.layout.id()];
-        let mut found: Vec<(WindowEnd, Delta)> = of_layout
-            .groups
-            .values()
-            .flat_map(|group| group.windows.iter().map(|(end, delta)| (*end, delta.clone())))
-            .collect();
-        let mut expected: Vec<(WindowEnd, Delta)> = batch
-            .tally
-            .deltas()
-            .map(|(_, end, delta)| {
-                let buckets = delta.buckets.iter().map(|spans| spans * 1024).collect();
-                let (count, sum_us) = (delta.count * 1024, delta.sum_us);
-                (WindowEnd(end.0), Delta { count, sum_us, buckets })
-            })
-            .collect();
-        let key = |(end, delta): &(WindowEnd, Delta)| (*end, delta.sum_us, delta.buckets.clone());
+        let layout = &of_layout.layout;
+        let counted = |(end, delta): (&WindowEnd, &Delta)| {
+            (
+                end.0,
+                tributary_oracle::Delta::from_weighted(
+                    delta.count,
+                    delta.sum,
+                    &delta.classic_buckets(layout, layout.bounds_ns()),
+                ),
+            )
+        };
+        let mut found =
+            Vec::from_iter(of_layout.groups.values().flat_map(|group| &group.windows).map(counted));
+        let mut expected =
+            Vec::from_iter(batch.tally.deltas().map(|(_, end, delta)| (end.0, delta.clone())));
+        let key = |(end, delta): &(i64, tributary_oracle::Delta)| {
+            (*end, delta.sum_us, delta.buckets.clone())
+        };
         found.sort_by_key(key);
         expected.sort_by_key(key);
         assert_eq!(found.len(), expected.len(), "deltas");

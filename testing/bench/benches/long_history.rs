@@ -78,7 +78,7 @@ fn period(arguments: &Arguments, end_ms: i64) -> (DeltaSet, i64) {
         let median_ns = 15e6 * 20f64.powf(rng.unit());
         let ends = (end_ms - PERIOD_MS + 1..=end_ms).rev().step_by(layout.window_ms() as usize);
         let windows = ends.map(|end_ms| {
-            let mut delta = Delta::empty(&layout);
+            let mut delta = Delta::default();
             for _ in 0..=rng.below(2) {
                 delta.observe(&layout, (median_ns * rng.normal().exp()) as u64);
                 spans += 1;

@@ -45,11 +45,17 @@ pub(crate) fn expected(request: &ExportTraceServiceRequest, config: &Config) -> 
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally<Group> {
     let mut tally = Tally::default();
     let layouts = content.tenants.values().flat_map(|tenant| tenant.layouts.values());
-    for content in layouts.flat_map(|layout| layout.groups.values()) {
+    for (layout, content) in
+        layouts.flat_map(|of| of.groups.values().map(|group| (&of.layout, group)))
+    {
         let group = &content.group;
         for (end, delta) in &content.windows {
             let group = (group.span_name.clone(), group.kind.name(), group.status.name());
-            let delta = Delta::from_weighted(delta.count, delta.sum_us, &delta.buckets);
+            let delta = Delta::from_weighted(
+                delta.count,
+                delta.sum,
+                &delta.classic_buckets(layout, layout.bounds_ns()),
+            );
             tally.add(group, WindowEnd(end.0), &delta);
         }
     }

@@ -36,12 +36,17 @@ impl Delta {
     }
 
     /// Converts counts from the units of the product. Panics if one of them is not a whole number of spans.
-    pub fn from_weighted(count: u64, sum_us: u128, buckets: &[u64]) -> Self {
+    pub fn from_weighted(count: u64, sum: u128, buckets: &[u64]) -> Self {
         let spans = |units: &u64| {
             assert_eq!(units % SPAN_WEIGHT, 0, "{units} units are not a whole number of spans");
             units / SPAN_WEIGHT
         };
-        Delta { count: spans(&count), sum_us, buckets: buckets.iter().map(spans).collect() }
+        assert_eq!(sum % u128::from(SPAN_WEIGHT), 0, "{sum} units are not whole microseconds");
+        Delta {
+            count: spans(&count),
+            sum_us: sum / u128::from(SPAN_WEIGHT),
+            buckets: buckets.iter().map(spans).collect(),
+        }
     }
 
     /// Counts a span in the first bucket whose bound is at least its duration.

@@ -1,4 +1,4 @@
-//! `services` and `causes`: what has changed in the requests of a tenant's services, and which labels account for the change.
+//! `services`, `causes` and `heatmap`: what has changed in the requests of a tenant's services, and which labels account for the change.
 
 use axum::response::Response;
 use tributary_access::Caller;
@@ -19,6 +19,7 @@ use crate::state::Api;
 const DEFAULT_RANGE_MS: i64 = 3_600_000;
 /// The longest range, and the largest offset.
 const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
+const MAX_HEATMAP_STEPS: i64 = 2000;
 
 pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
@@ -30,6 +31,26 @@ pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<R
 pub(crate) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let (explanation, warnings) = explain(&api, &parameters).await?;
     success(explanation, &warnings, &[])
+}
+
+pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
+    let step_ms = units::duration_ms("step", parameters.get("step").unwrap_or("1m"))?;
+    let steps = period
+        .length_ms()
+        .checked_div(step_ms)
+        .filter(|steps| (1..=MAX_HEATMAP_STEPS).contains(steps));
+    let problem = || {
+        ApiError::bad_parameter(
+            "step",
+            format!("the range has to have 1 to {MAX_HEATMAP_STEPS} steps"),
+        )
+    };
+    let period =
+        Period { end_ms: period.start_ms + steps.ok_or_else(problem)? * step_ms, ..period };
+    let reader = reader(&api, matchers).await?;
+    let heatmap = Box::pin(tributary_explain::heatmap(&reader, period, step_ms)).await?;
+    success(heatmap, &reader.into_warnings(), &[])
 }
 
 impl Api {

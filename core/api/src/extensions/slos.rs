@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use serde_json::json;
-use tributary_model::{Duration, rfc3339};
+use tributary_model::rfc3339;
 use tributary_rules::format_duration;
-use tributary_rules::slo::{self, Budget, Latency, PERIOD_MS};
+use tributary_rules::slo::{self, Budget, PERIOD_MS};
 
 use crate::request::envelope::success;
 use crate::request::error::{ApiError, ApiErrorKind};
@@ -23,7 +23,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
         Box::pin(slo::budgets(api.source(), tenant, &storage.naming, &objectives, to_ms)).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
-        let Budget { service, objective, requests, bad } = budget;
+        let Budget { service, objective, requests, bad, bad_range: [least, most] } = budget;
         let mut json = json!({
             "service": service,
             "slo": objective.name(),
@@ -34,15 +34,14 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
             "budget": budget.allowed(),
             "remaining": budget.allowed() - bad,
         });
-        if let Some(Latency { within_ms, bound_ns }) = objective.latency {
-            let (within, counted) =
-                (format_duration(within_ms), Duration::ns(bound_ns).to_string());
-            if bound_ns != within_ms as u64 * 1_000_000 {
+        if let Some(within_ms) = objective.within_ms {
+            let within = format_duration(within_ms);
+            if least < most {
                 infos.insert(format!(
-                    "no bucket ends at {within}, so requests count as fast within {counted}"
+                    "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
                 ));
             }
-            (json["within"], json["countedWithin"]) = (within.into(), counted.into());
+            (json["within"], json["badAtLeast"], json["badAtMost"]) = (within.into(), (*least).into(), (*most).into());
         }
         json
     }));

@@ -55,6 +55,8 @@ pub(crate) enum Selected {
     Samples(Arc<[Samples]>),
     /// The result, and the metric that it was computed from.
     Computed(Computed),
+    /// The result of the selector's statistic, which replaces that of the next operation.
+    Statistic(Computed),
 }
 
 struct Running {
@@ -128,7 +130,7 @@ impl Evaluation {
                 let ranges = ranges(&self.selectors[id.0], self.steps, self.lookback);
                 match &self.data[id.0] {
                     Selected::Samples(series) => Outcome::Matrix(raw_samples(series, ranges)),
-                    Selected::Computed(_) => return Err(wrong_operands()),
+                    Selected::Computed(_) | Selected::Statistic(_) => return Err(wrong_operands()),
                 }
             }
             RootState::Program { mut stack, .. } => match (stack.pop(), stack.is_empty()) {
@@ -322,10 +324,16 @@ impl Evaluation {
     }
 
     fn select(&mut self, id: SelectorId) -> Result<(), Error> {
+        if let (Selected::Statistic(_), RootState::Program { ops, stack, .. }) =
+            (&self.data[id.0], &mut self.root)
+        {
+            let parameters = if ops.pop_front() == Some(Op::HistogramQuantile) { 1 } else { 2 };
+            stack.truncate(stack.len().saturating_sub(parameters));
+        }
         let selector = &self.selectors[id.0];
         let series = match &mut self.data[id.0] {
             Selected::Samples(series) => Arc::clone(series),
-            Selected::Computed(computed) => {
+            Selected::Computed(computed) | Selected::Statistic(computed) => {
                 if selector.function.is_some_and(RangeFunction::of_counter) {
                     computed.check_name(&mut self.notes);
                 }

@@ -14,6 +14,7 @@ use super::operators::{aggregation, binary_op, grouping, top, unsupported, witho
 use super::order::sorted_by;
 use super::relabel::Relabel;
 use super::selector::Subquery;
+use super::statistic::StatisticCall;
 use super::{Plan, RangeFunction, RangeLength, Root, Selector, SelectorId, ValueFunction};
 use crate::error::Error;
 use crate::parse::matchers;
@@ -194,6 +195,7 @@ impl Compiler {
                     range_length: RangeLength::Range(positive_millis(subquery.range)?),
                     function,
                     aggregation,
+                    statistic: None,
                 });
                 Ok(SelectorId(self.selectors.len() - 1))
             }
@@ -224,8 +226,12 @@ impl Compiler {
             ("pi", []) => Op::Number(std::f64::consts::PI),
             ("vector", [_]) => Op::VectorOf,
             ("scalar", [_]) => Op::ScalarOf,
-            ("histogram_quantile", [_, _]) => Op::HistogramQuantile,
-            ("histogram_fraction", [_, _, _]) => Op::HistogramFraction,
+            ("histogram_quantile", [_, _]) => {
+                return self.histogram_function(Op::HistogramQuantile, &args, tasks);
+            }
+            ("histogram_fraction", [_, _, _]) => {
+                return self.histogram_function(Op::HistogramFraction, &args, tasks);
+            }
             ("sort" | "sort_desc", [vector]) => {
                 self.sorts = true;
                 tasks.push(Task::Visit(vector));
@@ -280,6 +286,29 @@ impl Compiler {
         Ok(())
     }
 
+    fn histogram_function<'a>(
+        &mut self,
+        op: Op,
+        args: &[&'a Expr],
+        tasks: &mut Vec<Task<'a>>,
+    ) -> Result<(), Error> {
+        tasks.push(Task::Emit(op));
+        let mut visited = args;
+        if let Some(StatisticCall { statistic, buckets, function, aggregation }) =
+            StatisticCall::of(args)
+        {
+            let range_length = RangeLength::Range(positive_millis(buckets.range)?);
+            let selector =
+                self.new_selector(&buckets.vs, range_length, Some(function), aggregation)?;
+            tasks.push(Task::Emit(Op::Select(
+                self.add(Selector { statistic: Some(statistic), ..selector }),
+            )));
+            visited = &args[..args.len() - 1];
+        }
+        tasks.extend(visited.iter().rev().copied().map(Task::Visit));
+        Ok(())
+    }
+
     fn selector(
         &mut self,
         parsed: &VectorSelector,
@@ -287,15 +316,38 @@ impl Compiler {
         function: Option<RangeFunction>,
         aggregation: Option<Aggregation>,
     ) -> Result<SelectorId, Error> {
+        let selector = self.new_selector(parsed, range_length, function, aggregation)?;
+        Ok(self.add(selector))
+    }
+
+    fn new_selector(
+        &self,
+        parsed: &VectorSelector,
+        range_length: RangeLength,
+        function: Option<RangeFunction>,
+        aggregation: Option<Aggregation>,
+    ) -> Result<Selector, Error> {
         let (matchers, offset) = (matchers(parsed)?, offset(parsed.offset.as_ref())?);
-        let (at, subquery) = (self.at(parsed.at.as_ref())?, None);
-        let selector =
-            Selector { matchers, offset, at, subquery, range_length, function, aggregation };
+        let (at, subquery, statistic) = (self.at(parsed.at.as_ref())?, None, None);
+        Ok(Selector {
+            matchers,
+            offset,
+            at,
+            subquery,
+            range_length,
+            function,
+            aggregation,
+            statistic,
+        })
+    }
+
+    /// Adds a selector, unless the plan has the same one.
+    fn add(&mut self, selector: Selector) -> SelectorId {
         let existing = self.selectors.iter().position(|other| other.is_same(&selector));
-        Ok(SelectorId(existing.unwrap_or_else(|| {
+        SelectorId(existing.unwrap_or_else(|| {
             self.selectors.push(selector);
             self.selectors.len() - 1
-        })))
+        }))
     }
 }
 

@@ -19,6 +19,7 @@ mod operators;
 mod order;
 mod relabel;
 mod selector;
+mod statistic;
 
 pub(crate) use compile::compile;
 pub use function::function_names;

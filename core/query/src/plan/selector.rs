@@ -5,6 +5,7 @@ use tributary_store::Matcher;
 
 use super::RangeFunction;
 use super::op::{KeptFirst, Op, SelectorId};
+use crate::fine::Statistic;
 use crate::source::{AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, TimeMs};
 use crate::steps::Steps;
 
@@ -21,6 +22,8 @@ pub(crate) struct Selector {
     /// The range function that is applied to the samples of each range.
     pub(crate) function: Option<RangeFunction>,
     pub(crate) aggregation: Option<Aggregation>,
+    /// What the next operation computes from the selector's histograms, if it may be computed from their fine buckets instead.
+    pub(crate) statistic: Option<Statistic>,
 }
 
 /// A query that is evaluated at regular times, whose results are the samples of a selector.
@@ -116,6 +119,7 @@ impl Selector {
     pub(super) fn is_same(&self, other: &Selector) -> bool {
         self.function == other.function
             && self.aggregation == other.aggregation
+            && self.statistic == other.statistic
             && self.needs_same_samples(other)
     }
 

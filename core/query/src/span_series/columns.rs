@@ -1,15 +1,12 @@
 //! Computes a group's counters at all timestamps. Sums are integers, which are converted to floats
 //! at the very end.
-//!
-//! The group may have had several layouts. In a bucket series, each layout contributes its greatest
-//! bound that is not above `le`. So a new layout adds series, but never decreases one.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tributary_model::{Labels, Naming, SPAN_WEIGHT};
-use tributary_store::{CounterSum, GroupHistory, LayoutHistory};
+use tributary_store::{CounterSum, GroupHistory};
 
+use super::reading::Reading;
 use super::requested_series::RequestedSeries;
 use crate::source::{Series, TimeMs};
 
@@ -23,8 +20,8 @@ pub(super) struct CounterColumns<'a> {
 enum Metric {
     Calls,
     Sum,
-    /// The number of buckets up to the bound, for each layout.
-    Bucket(Vec<usize>),
+    /// The index of a classic bucket. The counter includes those below it.
+    Bucket(usize),
 }
 
 impl<'a> CounterColumns<'a> {
@@ -32,7 +29,7 @@ impl<'a> CounterColumns<'a> {
         history: &'a GroupHistory,
         requested: &RequestedSeries<'_>,
         base: &Labels,
-        naming: &'a Naming,
+        Reading { naming, bounds_ns, .. }: &'a Reading,
     ) -> Self {
         let mut metrics = Vec::new();
         if requested.calls {
@@ -45,11 +42,9 @@ impl<'a> CounterColumns<'a> {
             metrics.push((naming.sum_labels(base), Metric::Sum));
         }
         if requested.buckets {
-            for bound in bounds(history) {
+            for (bucket, bound) in bounds_ns.iter().copied().map(Some).chain([None]).enumerate() {
                 if requested.has_bucket(&naming.le(bound)) {
-                    let at_or_below = history.layouts.values().map(|l| at_or_below(l, bound));
-                    let labels = naming.bucket_labels(base, bound);
-                    metrics.push((labels, Metric::Bucket(at_or_below.collect())));
+                    metrics.push((naming.bucket_labels(base, bound), Metric::Bucket(bucket)));
                 }
             }
         }
@@ -104,29 +99,13 @@ impl<'a> CounterColumns<'a> {
     fn value(&self, metric: &Metric, running: &[CounterSum]) -> f64 {
         match metric {
             Metric::Calls => spans(running.iter().map(|totals| totals.count).sum()),
-            Metric::Sum => self.naming.sum(running.iter().map(|totals| totals.sum_us).sum()),
-            Metric::Bucket(at_or_below) => {
-                let units = running
-                    .iter()
-                    .zip(at_or_below)
-                    .flat_map(|(totals, buckets)| totals.buckets.iter().take(*buckets));
-                spans(units.sum())
+            Metric::Sum => {
+                self.naming.sum(running.iter().map(|totals| totals.sum).fold(0, u128::wrapping_add))
             }
+            Metric::Bucket(bucket) => spans(
+                running.iter().flat_map(|totals| totals.buckets.iter().take(bucket + 1)).sum(),
+            ),
         }
-    }
-}
-
-/// The bounds of all layouts that the group ever had, followed by the unbounded one.
-fn bounds(history: &GroupHistory) -> Vec<Option<u64>> {
-    let all: BTreeSet<u64> =
-        history.layouts.values().flat_map(|l| l.layout.bounds_ns()).copied().collect();
-    all.into_iter().map(Some).chain([None]).collect()
-}
-
-fn at_or_below(of_layout: &LayoutHistory, bound: Option<u64>) -> usize {
-    match bound {
-        Some(bound) => of_layout.layout.bounds_ns().partition_point(|mine| *mine <= bound),
-        None => of_layout.layout.buckets(),
     }
 }
 

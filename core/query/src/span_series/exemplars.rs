@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
-use tributary_model::{Exemplar, Exemplars, GroupId, Labels, Layout};
+use tributary_model::{Exemplar, Exemplars, GroupId, Labels};
 use tributary_store::View;
 
+use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::{SpanSeries, store_error};
 use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError, TimeMs};
@@ -26,9 +27,13 @@ impl SpanSeries {
         selection: &Selection,
     ) -> Result<ExemplarSet, SourceError> {
         let shards = self.open_shards(selection).await?;
+        let request = ReadRequest {
+            selection: selection.clone(),
+            reading: self.reading(&shards, &selection.tenant, None),
+        };
         let (own, others) = try_join(
-            self.exemplars_in(&shards.views, selection),
-            self.exemplars_of_others(&shards.parts, selection),
+            exemplars_in(&shards.views, &request),
+            self.exemplars_of_others(&shards.parts, request.clone()),
         )
         .await?;
         let mut answer = ExemplarSet { warnings: shards.warnings, ..own };
@@ -40,102 +45,97 @@ impl SpanSeries {
         }
         Ok(answer)
     }
+}
 
-    /// The exemplars in some shards of this node.
-    pub(super) async fn exemplars_in(
-        &self,
-        views: &[View],
-        selection: &Selection,
-    ) -> Result<ExemplarSet, SourceError> {
-        let mut answer = ExemplarSet::default();
-        // Skip expired exemplars, so that they do not reduce the number of others.
-        let cutoff_ms = views.iter().map(|view| view.cutoffs(&selection.tenant).exemplars_ms).max();
-        let start = selection.start.max(cutoff_ms.unwrap_or_default());
-        let selection = &Selection { start, ..selection.clone() };
-        let requested = RequestedSeries::of(&selection.matchers, &self.options.naming);
-        if !requested.any_span_metric() || selection.start >= selection.end {
-            return Ok(answer);
-        }
-        let found = views.iter().map(|view| self.find_groups(view, selection, &requested));
-        let found = try_join_all(found).await?;
-        let groups = found.iter().map(|(_, groups)| groups.len()).sum::<usize>().max(1);
-        if groups > MAX_EXEMPLARS {
-            return Err(SourceError::TooMuch(format!(
-                "exemplars of more than {MAX_EXEMPLARS} groups"
-            )));
-        }
-        let length = selection.end.saturating_sub(selection.start);
-        let interval_ms = (length / (MAX_EXEMPLARS / groups) as TimeMs).max(MINUTE_MS);
-        if interval_ms > MINUTE_MS {
-            let minutes = interval_ms / MINUTE_MS;
-            answer.infos.push(format!(
+/// The exemplars in some shards of this node.
+pub(super) async fn exemplars_in(
+    views: &[View],
+    ReadRequest { selection, reading }: &ReadRequest,
+) -> Result<ExemplarSet, SourceError> {
+    let mut answer = ExemplarSet::default();
+    // Skip expired exemplars, so that they do not reduce the number of others.
+    let cutoff_ms = views.iter().map(|view| view.cutoffs(&selection.tenant).exemplars_ms).max();
+    let start = selection.start.max(cutoff_ms.unwrap_or_default());
+    let selection = &Selection { start, ..selection.clone() };
+    let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
+    if !requested.any_span_metric() || selection.start >= selection.end {
+        return Ok(answer);
+    }
+    let found = views.iter().map(|view| find_groups(view, selection, &requested, reading));
+    let found = try_join_all(found).await?;
+    let groups = found.iter().map(|(_, groups)| groups.len()).sum::<usize>().max(1);
+    if groups > MAX_EXEMPLARS {
+        return Err(SourceError::TooMuch(format!("exemplars of more than {MAX_EXEMPLARS} groups")));
+    }
+    let length = selection.end.saturating_sub(selection.start);
+    let interval_ms = (length / (MAX_EXEMPLARS / groups) as TimeMs).max(MINUTE_MS);
+    if interval_ms > MINUTE_MS {
+        let minutes = interval_ms / MINUTE_MS;
+        answer.infos.push(format!(
                 "only the slowest exemplar of each {minutes} min is returned: select a shorter time range or fewer series to see more"
             ));
-        }
-        for (view, groups) in found {
-            let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
-            let to_ms = selection.end.saturating_add(MINUTE_MS);
-            let histories = view.exemplars(&selection.tenant, &ids, selection.start, to_ms).await;
-            let layouts: Vec<_> =
-                view.layouts(&selection.tenant).map(|(_, layout)| &**layout).collect();
-            for ((_, base), exemplars) in groups.iter().zip(histories.map_err(store_error)?) {
-                let exemplars = slowest_by_interval(&exemplars, selection, interval_ms);
-                self.series(base, &exemplars, &requested, &layouts, &mut answer.series);
-            }
-        }
-        Ok(answer)
     }
-
-    async fn find_groups<'v>(
-        &self,
-        view: &'v View,
-        Selection { tenant, start, end, .. }: &Selection,
-        requested: &RequestedSeries<'_>,
-    ) -> Result<ShardGroups<'v>, SourceError> {
-        let (naming, to_ms) = (&self.options.naming, end.saturating_add(MINUTE_MS));
-        let groups =
-            view.find_groups(tenant, requested.group_matchers(), naming, *start, to_ms).await;
-        let groups = groups.map_err(store_error)?.into_iter();
-        let named = groups.map(|(id, group)| (id, naming.labels(&group)));
-        Ok((view, named.filter(|(_, base)| requested.matches_group(base)).collect()))
+    for (view, groups) in found {
+        let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
+        let to_ms = selection.end.saturating_add(MINUTE_MS);
+        let histories = view.exemplars(&selection.tenant, &ids, selection.start, to_ms).await;
+        for ((_, base), exemplars) in groups.iter().zip(histories.map_err(store_error)?) {
+            let exemplars = slowest_by_interval(&exemplars, selection, interval_ms);
+            add_series(base, &exemplars, &requested, reading, &mut answer.series);
+        }
     }
+    Ok(answer)
+}
 
-    fn series(
-        &self,
-        base: &Labels,
-        exemplars: &[Exemplar],
-        requested: &RequestedSeries<'_>,
-        layouts: &[&Layout],
-        series: &mut Vec<SeriesExemplars>,
-    ) {
-        if exemplars.is_empty() {
-            return;
-        }
-        let naming = &self.options.naming;
-        let mut add = |labels, exemplars: Vec<Exemplar>| {
-            series.push(SeriesExemplars { labels, exemplars, unit_ns: naming.unit_ns });
-        };
-        let whole = [
-            (requested.calls, naming.calls_labels(base)),
-            (requested.sum, naming.sum_labels(base)),
-            (requested.count, naming.count_labels(base)),
-        ];
-        for (_, labels) in whole.into_iter().filter(|(is_wanted, _)| *is_wanted) {
-            add(labels, exemplars.to_vec());
-        }
-        let mut by_bound = BTreeMap::<u64, Vec<Exemplar>>::new();
-        for exemplar in exemplars {
-            let bound = |layout: &&Layout| {
-                layout.bounds_ns().get(layout.bucket(exemplar.duration_ns)).copied()
-            };
-            let bound = layouts.iter().filter_map(bound).min().unwrap_or(u64::MAX);
-            by_bound.entry(bound).or_default().push(*exemplar);
-        }
-        for (bound, exemplars) in by_bound {
-            let bound = Some(bound).filter(|bound| *bound < u64::MAX);
-            if requested.has_bucket(&naming.le(bound)) {
-                add(naming.bucket_labels(base, bound), exemplars);
-            }
+async fn find_groups<'v>(
+    view: &'v View,
+    Selection { tenant, start, end, .. }: &Selection,
+    requested: &RequestedSeries<'_>,
+    reading: &Reading,
+) -> Result<ShardGroups<'v>, SourceError> {
+    let (naming, to_ms) = (&reading.naming, end.saturating_add(MINUTE_MS));
+    let groups = view.find_groups(tenant, requested.group_matchers(), naming, *start, to_ms).await;
+    let groups = groups.map_err(store_error)?.into_iter();
+    let named = groups.map(|(id, group)| (id, naming.labels(&group)));
+    Ok((view, named.filter(|(_, base)| requested.matches_group(base)).collect()))
+}
+
+fn add_series(
+    base: &Labels,
+    exemplars: &[Exemplar],
+    requested: &RequestedSeries<'_>,
+    reading: &Reading,
+    series: &mut Vec<SeriesExemplars>,
+) {
+    if exemplars.is_empty() {
+        return;
+    }
+    let naming = &reading.naming;
+    let mut add = |labels, exemplars: Vec<Exemplar>| {
+        series.push(SeriesExemplars { labels, exemplars, unit_ns: naming.unit_ns });
+    };
+    let whole = [
+        (requested.calls, naming.calls_labels(base)),
+        (requested.sum, naming.sum_labels(base)),
+        (requested.count, naming.count_labels(base)),
+    ];
+    for (_, labels) in whole.into_iter().filter(|(is_wanted, _)| *is_wanted) {
+        add(labels, exemplars.to_vec());
+    }
+    let mut by_bound = BTreeMap::<u64, Vec<Exemplar>>::new();
+    for exemplar in exemplars {
+        let bound = reading
+            .bounds_ns
+            .iter()
+            .copied()
+            .find(|bound| *bound >= exemplar.duration_ns)
+            .unwrap_or(u64::MAX);
+        by_bound.entry(bound).or_default().push(*exemplar);
+    }
+    for (bound, exemplars) in by_bound {
+        let bound = Some(bound).filter(|bound| *bound < u64::MAX);
+        if requested.has_bucket(&naming.le(bound)) {
+            add(naming.bucket_labels(base, bound), exemplars);
         }
     }
 }

@@ -107,17 +107,18 @@ impl Grid {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::sync::Arc;
+
     use tributary_model::Delta;
     use tributary_store::{CounterSum, DeltaColumns, LayoutHistory};
 
+    use super::*;
+
     fn history(ends: &[TimeMs]) -> GroupHistory {
         let layout = Layout::default();
-        let mut delta = Delta::empty(&layout);
+        let mut delta = Delta::default();
         delta.observe(&layout, 1);
-        let mut windows = DeltaColumns::new(layout.buckets());
-        ends.iter().for_each(|end| windows.push(WindowEnd(*end), &delta));
+        let windows = ends.iter().map(|end| (WindowEnd(*end), delta.clone())).collect();
         let id = layout.id();
         let of_layout = LayoutHistory {
             layout: Arc::new(layout),

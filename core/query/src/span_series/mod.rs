@@ -26,6 +26,7 @@ mod freshness;
 mod grid;
 mod lag;
 mod nodes;
+mod reading;
 mod requested_series;
 mod resolution;
 mod statistics;
@@ -39,11 +40,11 @@ use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_model::{Group, GroupId, Labels, Layout, METRIC_NAME, Metadata, Naming, SeriesId};
+use tributary_model::{Group, GroupId, Labels, METRIC_NAME, Metadata, Naming, SeriesId, Tenant};
 use tributary_proto::{Clock, DAY_MS, EdgeId, OtherNodes};
 use tributary_store::{
-    CounterSum, DeltaColumns, GroupHistory, LayoutHistory, Matcher, Projection, ReadBudget,
-    RetentionCutoffs, ShardFailure, StoreHandle, Tier, View,
+    GroupHistory, Matcher, Projection, ReadBudget, RetentionCutoffs, ShardFailure, StoreHandle,
+    Tier, View,
 };
 
 use self::columns::CounterColumns;
@@ -51,7 +52,9 @@ pub use self::freshness::{EdgeWatermark, Freshness};
 use self::grid::Grid;
 use self::lag::Lag;
 use self::nodes::with_retries;
+use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
+use crate::fine::FineHistograms;
 use crate::memory::{MEMORY_IS_SHORT, MemoryCheck, POINT_BYTES};
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelVisitor, Selection, Series, SeriesSet,
@@ -61,6 +64,8 @@ use crate::source::{
 #[derive(Clone)]
 pub struct Options {
     pub naming: Naming,
+    /// The bounds that are configured for a tenant. Without them it has those with which its edges send.
+    pub bounds_ns: ConfiguredBounds,
     /// How long a group's series continue after its last delta.
     pub idle: Duration,
     /// The maximum number of points in an answer. Larger selections are rejected.
@@ -80,6 +85,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             naming: Naming::default(),
+            bounds_ns: Arc::new(|_| None),
             idle: Duration::from_secs(3600),
             max_points: 50_000_000,
             memory: MemoryCheck::default(),
@@ -91,6 +97,7 @@ impl Default for Options {
     }
 }
 
+pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
 pub type IsAwaited = Arc<dyn Fn(EdgeId) -> bool + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -152,9 +159,13 @@ impl SpanSeries {
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
+        let request = ReadRequest {
+            selection: selection.clone(),
+            reading: self.reading(&shards, &selection.tenant, lag.complete_to),
+        };
         let (own, others) = try_join(
-            self.read_views(&shards.views, selection, lag.complete_to, visit),
-            self.series_of_others(&shards.parts, selection, lag.complete_to, visit.is_some()),
+            self.read_views(&shards.views, &request, visit),
+            self.series_of_others(&shards.parts, request.clone(), visit.is_some()),
         )
         .await?;
         let (mut answer, mut has_span_metrics) = (SeriesSet::default(), false);
@@ -181,11 +192,10 @@ impl SpanSeries {
     async fn read_views(
         &self,
         views: &[View],
-        selection: &Selection,
-        complete_to: Option<TimeMs>,
+        ReadRequest { selection, reading }: &ReadRequest,
         visit: Option<LabelVisitor<'_>>,
     ) -> Result<PartOfSeries, SourceError> {
-        let requested = RequestedSeries::of(&selection.matchers, &self.options.naming);
+        let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
         let points = &AtomicUsize::new(0);
         let has_span_metrics = AtomicBool::new(false);
         let shards = views.iter().map(|view| {
@@ -195,7 +205,7 @@ impl SpanSeries {
                 selection,
                 requested: &requested,
                 options: &self.options,
-                complete_to,
+                reading,
                 visit,
                 points,
                 has_span_metrics: &has_span_metrics,
@@ -219,6 +229,13 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         with_retries(|| Box::pin(self.read_aggregate(request))).await
+    }
+
+    async fn fine_histograms(
+        &self,
+        request: &AggregateRequest,
+    ) -> Result<Option<FineHistograms>, SourceError> {
+        with_retries(|| Box::pin(self.read_fine_histograms(request))).await
     }
 
     async fn labels(
@@ -271,7 +288,7 @@ struct ShardReader<'a> {
     selection: &'a Selection,
     requested: &'a RequestedSeries<'a>,
     options: &'a Options,
-    complete_to: Option<TimeMs>,
+    reading: &'a Reading,
     /// Receives the labels if only labels are requested. The answer then contains no series.
     visit: Option<LabelVisitor<'a>>,
     /// The number of points in the answer so far, over all shards.
@@ -326,7 +343,7 @@ impl ShardReader<'_> {
             let widths = self.view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
             widths.max().unwrap_or_default()
         };
-        let idle = self.idle_ms();
+        let idle = self.reading.idle_ms;
         let hour = widest(Tier::Hours);
         let is_full_resolution =
             start.saturating_sub(idle).saturating_sub(hour) > self.cutoffs.raw_ms;
@@ -334,10 +351,6 @@ impl ShardReader<'_> {
         let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
         // Groups whose data has expired have no series.
         (from.max(self.cutoffs.hours_ms), end.saturating_add(width))
-    }
-
-    fn idle_ms(&self) -> TimeMs {
-        self.options.idle.as_millis() as TimeMs
     }
 
     /// The number of groups to read together, so that they have at most `max_windows` even if each group has data in
@@ -360,30 +373,23 @@ impl ShardReader<'_> {
         (from, to): (TimeMs, TimeMs),
     ) -> Result<Vec<(GroupId, Labels)>, SourceError> {
         let (tenant, matchers) = (&self.selection.tenant, self.requested.group_matchers());
-        let found = self.view.find_groups(tenant, matchers, &self.options.naming, from, to).await;
+        let found = self.view.find_groups(tenant, matchers, &self.reading.naming, from, to).await;
         let found = found.map_err(store_error)?.into_iter();
         Ok(found.filter_map(|(id, group)| Some((id, self.base_labels(&group)?))).collect())
     }
 
     fn base_labels(&self, group: &Group) -> Option<Labels> {
-        let base = self.options.naming.labels(group);
+        let base = self.reading.naming.labels(group);
         self.requested.matches_group(&base).then_some(base)
     }
 
     /// Adds the series of groups without reading their histories. Each group has data in the selected days,
     /// unless some of it was deleted.
     fn add_groups_without_history(&self, groups: &[(GroupId, Labels)], answer: &mut Vec<Series>) {
-        let empty = |layout: &Arc<Layout>| {
-            let windows = DeltaColumns::new(layout.buckets());
-            let (opening, hidden) = (CounterSum::default(), DeltaColumns::default());
-            LayoutHistory { layout: layout.clone(), opening, windows, hidden }
-        };
-        let layouts = self.view.layouts(&self.selection.tenant);
-        let layouts = layouts.map(|(id, layout)| (id, empty(layout)));
-        let history = GroupHistory { layouts: layouts.collect(), ..GroupHistory::default() };
+        let history = GroupHistory::default();
         for (_, base) in groups {
-            let columns = CounterColumns::of(&history, self.requested, base, &self.options.naming);
-            self.add_series(columns.series(&Arc::from([]), self.complete_to, true), answer);
+            let columns = CounterColumns::of(&history, self.requested, base, self.reading);
+            self.add_series(columns.series(&Arc::from([]), self.reading.complete_to, true), answer);
         }
     }
 
@@ -406,26 +412,34 @@ impl ShardReader<'_> {
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
         let (start, end) = (self.selection.start, self.selection.end);
-        let idle = self.idle_ms();
+        let idle = self.reading.idle_ms;
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
-        let projection =
-            if self.visit.is_some() { Projection::Counts } else { self.requested.projection() };
+        let projection = if self.visit.is_some() {
+            Projection::default()
+        } else {
+            self.requested.projection(self.reading)
+        };
         let histories = self
             .view
-            .group_histories(&self.selection.tenant, &ids, (from, to), projection)
+            .group_histories(&self.selection.tenant, &ids, (from, to), &projection)
             .await
             .map_err(store_error)?;
         for ((_, base), history) in groups.iter().zip(histories) {
-            let grid =
-                Grid { start, end, idle, complete_to: self.complete_to, cutoffs: self.cutoffs };
+            let grid = Grid {
+                start,
+                end,
+                idle,
+                complete_to: self.reading.complete_to,
+                cutoffs: self.cutoffs,
+            };
             let times: Arc<[TimeMs]> = grid.times(&history).into();
             if times.is_empty() {
                 continue;
             }
-            let columns = CounterColumns::of(&history, self.requested, base, &self.options.naming);
+            let columns = CounterColumns::of(&history, self.requested, base, self.reading);
             let points = if self.visit.is_some() { 1 } else { times.len() };
             self.count(columns.metrics() * (points + base.bytes() / POINT_BYTES))?;
-            let series = columns.series(&times, self.complete_to, self.visit.is_some());
+            let series = columns.series(&times, self.reading.complete_to, self.visit.is_some());
             self.add_series(series, answer);
         }
         // The loop above never waits, so let other tasks run here.

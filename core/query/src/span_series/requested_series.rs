@@ -4,6 +4,8 @@
 use tributary_model::{Labels, METRIC_NAME, Metadata, Naming};
 use tributary_store::{MatchOp, Matcher, Projection};
 
+use super::reading::Reading;
+
 /// The counters of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Metric {
@@ -74,13 +76,23 @@ impl<'a> RequestedSeries<'a> {
         RequestedSeries { le: Vec::new(), ..self.clone() }
     }
 
+    /// The `_count` series of the same groups.
+    pub(super) fn only_count(&self) -> Self {
+        RequestedSeries { calls: false, count: true, sum: false, buckets: false, ..self.clone() }
+    }
+
     /// The columns that are needed to compute the requested series.
-    pub(super) fn projection(&self) -> Projection {
-        match (self.sum, self.buckets) {
-            (true, _) => Projection::Sums,
-            (false, true) => Projection::Buckets,
-            (false, false) => Projection::Counts,
+    pub(super) fn projection(&self, reading: &Reading) -> Projection {
+        Projection {
+            sums: self.sum,
+            bounds_ns: self.buckets.then(|| reading.bounds_ns.clone()),
+            ..Projection::default()
         }
+    }
+
+    /// Whether all buckets of one histogram are requested, and nothing else.
+    pub(super) fn is_whole_histogram(&self) -> bool {
+        self.only_metric() == Some(Metric::Buckets) && self.le.is_empty()
     }
 
     /// Whether all series of a group are requested.

@@ -50,9 +50,9 @@ impl World {
     fn spans(tenant: &str, service: &str, layout: &Layout, spans: &[(i64, u64)]) -> DeltaSet {
         let tenant = Tenant::new(tenant).expect("valid");
         let group = Group { service: service.into(), span_name: "op".into(), ..Group::default() };
-        let mut windows = std::collections::BTreeMap::new();
+        let mut windows = std::collections::BTreeMap::<_, Delta>::new();
         for (end, ms) in spans {
-            let delta = windows.entry(WindowEnd(*end)).or_insert_with(|| Delta::empty(layout));
+            let delta = windows.entry(WindowEnd(*end)).or_default();
             delta.observe(layout, ms * 1_000_000);
         }
         let mut content = DeltaSet::default();
@@ -265,7 +265,7 @@ async fn counter_continues_across_partitions_and_late_data_lands_in_its_own_wind
 #[tokio::test]
 async fn buckets_of_two_layouts_are_combined_and_never_decrease() {
     let mut world = World::new().await;
-    let other = Layout::explicit(10_000, vec![3_000_000, 10_000_000]).expect("ascends");
+    let other = Layout::new(10_000, vec![3_000_000, 10_000_000]).expect("ascends");
     // Spans of 1, 5 and 9 ms with the default bounds, then of 1, 5 and 50 ms with two other bounds.
     let spans = World::spans(
         "default",

@@ -6,6 +6,7 @@ use tributary_proto::query::{Cardinality, FieldValues, ShardStatistics, TenantSi
 use tributary_store::{Members, View};
 
 use super::nodes::{open_request, statistics_of_other};
+use super::reading::{present_bounds, recent_bounds};
 use super::{SpanSeries, store_error};
 use crate::source::SourceError;
 
@@ -40,6 +41,9 @@ impl SpanSeries {
                 warn(found.missing.len(), found.reason);
             }
         }
+        if let Some(configured) = (self.options.bounds_ns)(tenant) {
+            all.iter_mut().for_each(|shard| shard.bounds_ns.clone_from(&configured));
+        }
         Ok((all, warnings))
     }
 }
@@ -58,9 +62,8 @@ async fn of_shard(
     requested: &Tenant,
     max_values: u32,
 ) -> Result<ShardStatistics, SourceError> {
-    let bounds = view.layouts(requested).flat_map(|(_, layout)| layout.bounds_ns());
     let mut statistics = ShardStatistics {
-        bounds_ns: bounds.copied().collect(),
+        bounds_ns: present_bounds(recent_bounds(view, requested)),
         complete_to_ms: view.completeness().complete_to_ms,
         ..ShardStatistics::default()
     };

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
-use tributary_model::{Layout, Naming, Tenant};
+use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
 use tributary_raft::{
     ChangeError, Cluster, DocumentChanges, Documents, MetadataCommand, RuleChange,
@@ -36,6 +36,8 @@ pub struct Options {
     pub own_alerts: Option<(Tenant, &'static str)>,
     /// The number of points that all running queries of rules may have together.
     pub max_points: usize,
+    /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
+    pub fine_quantiles: bool,
     pub wrap_query: WrapQuery,
 }
 
@@ -47,6 +49,7 @@ impl Default for Options {
             external,
             own_alerts: None,
             max_points: 25_000_000,
+            fine_quantiles: true,
             wrap_query: |query| query,
         }
     }
@@ -95,8 +98,8 @@ pub struct Rules {
 #[derive(Default, PartialEq, Eq)]
 struct CatalogueInputs {
     files: Arc<Documents>,
-    /// The bucket bounds of each tenant that has objectives.
-    bounds_ns: BTreeMap<Tenant, Vec<u64>>,
+    /// The tenants that have objectives.
+    tenants: BTreeSet<Tenant>,
 }
 
 impl Rules {
@@ -161,7 +164,7 @@ impl Rules {
 
     pub async fn apply_objectives(&self, tenant: &Tenant, text: String) -> Result<(), RulesError> {
         let objectives = Objectives::parse(&text).map_err(RulesError::Invalid)?;
-        let rules = slo::rule_file(&objectives, &self.options.naming, &self.bounds_ns(tenant));
+        let rules = slo::rule_file(&objectives, &self.options.naming);
         parse_file(SLO_FILE, &rules).map_err(|invalid| RulesError::InvalidFiles(vec![invalid]))?;
         let file = pack(&StoredFile { text, is_configured: false });
         self.change(RuleChange::PutFiles([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()))
@@ -177,10 +180,9 @@ impl Rules {
         unpack::<StoredFile>(file).map(|file| file.text).map_err(unreadable_objectives)
     }
 
-    /// The objectives of a tenant, and the bounds of its buckets.
-    pub fn objectives(&self, tenant: &Tenant) -> Result<(Objectives, Vec<u64>), RulesError> {
-        let objectives = Objectives::parse(&self.objectives_text(tenant)?);
-        Ok((objectives.map_err(unreadable_objectives)?, self.bounds_ns(tenant)))
+    /// The objectives of a tenant.
+    pub fn objectives(&self, tenant: &Tenant) -> Result<Objectives, RulesError> {
+        Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)
     }
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
@@ -281,9 +283,7 @@ impl Rules {
             .into_iter()
             .chain(Kind::File.all(&state.rules.files).map(|(tenant, ..)| tenant));
         let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
-        let bounds_ns =
-            tenants.into_iter().map(|tenant| (tenant.clone(), self.bounds_ns(&tenant))).collect();
-        let inputs = CatalogueInputs { files: state.rules.files.clone(), bounds_ns };
+        let inputs = CatalogueInputs { files: state.rules.files.clone(), tenants };
         let mut known = self.catalogue.lock().expect("nothing panics while it is held");
         if known.0 != inputs {
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
@@ -308,10 +308,10 @@ impl Rules {
             ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
         });
         let mut texts = BTreeMap::from_iter(stored);
-        for (tenant, bounds_ns) in &inputs.bounds_ns {
+        for tenant in &inputs.tenants {
             let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_insert(Ok(String::new()));
             let objectives = text.clone().and_then(|text| Objectives::parse(&text));
-            *text = objectives.map(|own| slo::rule_file(&own, &self.options.naming, bounds_ns));
+            *text = objectives.map(|own| slo::rule_file(&own, &self.options.naming));
         }
         texts.extend(
             self.options
@@ -320,17 +320,6 @@ impl Rules {
                 .map(|(tenant, text)| ((tenant, OWN_ALERTS_FILE.into()), Ok(text.into()))),
         );
         texts
-    }
-
-    /// The bounds that all of a tenant's histograms have, as far as this core's shards show.
-    fn bounds_ns(&self, tenant: &Tenant) -> Vec<u64> {
-        let views = self.cluster.store.views();
-        let layouts = BTreeMap::from_iter(views.iter().flat_map(|view| view.layouts(tenant)));
-        let first =
-            layouts.values().next().map_or_else(Layout::default, |layout| Layout::clone(layout));
-        let is_common =
-            |bound: &u64| layouts.values().all(|layout| layout.bounds_ns().contains(bound));
-        first.bounds_ns().iter().copied().filter(is_common).collect()
     }
 
     async fn change(&self, change: RuleChange) -> Result<(), RulesError> {

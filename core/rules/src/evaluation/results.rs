@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
+use tributary_query::FineHistograms;
 use tributary_query::source::{
     AggregateRequest, AggregatedSeries, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
@@ -116,11 +117,24 @@ impl SeriesSource for WithResults<'_> {
         &self,
         request: &AggregateRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let Some(stored) = self.only_stored(request) else { return Ok(None) };
+        stored.aggregate(request).await
+    }
+
+    async fn fine_histograms(
+        &self,
+        request: &AggregateRequest,
+    ) -> Result<Option<FineHistograms>, SourceError> {
+        let Some(stored) = self.only_stored(request) else { return Ok(None) };
+        stored.fine_histograms(request).await
+    }
+}
+
+impl WithResults<'_> {
+    /// The stored series, unless the request also selects some of the results.
+    fn only_stored(&self, request: &AggregateRequest) -> Option<&dyn SeriesSource> {
         let has_results =
             self.results.iter().any(|results| results.matching(&request.matchers).next().is_some());
-        match self.stored {
-            Some(stored) if !has_results => stored.aggregate(request).await,
-            Some(_) | None => Ok(None),
-        }
+        self.stored.filter(|_| !has_results)
     }
 }

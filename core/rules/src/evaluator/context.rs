@@ -71,6 +71,7 @@ impl Context {
             engine: Engine::new(tributary_query::Options {
                 max_samples,
                 timeout: QUERY_TIMEOUT,
+                fine_quantiles: rules.options.fine_quantiles,
                 ..Default::default()
             }),
             permits: Arc::new(Permits::new(RUNNING_QUERIES)),

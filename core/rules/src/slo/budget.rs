@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::{METRIC_NAME, Naming, Tenant};
+use tributary_model::{GRID_NS, METRIC_NAME, Naming, Tenant};
 use tributary_proto::DAY_MS;
-use tributary_query::Steps;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
+use tributary_query::{FineHistogram, FineHistograms, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
 
-use super::{FAILED, KINDS, Objective, Objectives};
+use super::{FAILED, KINDS, Objective, Objectives, nanoseconds};
 
 pub const PERIOD_MS: i64 = 30 * DAY_MS;
 
@@ -21,6 +21,9 @@ pub struct Budget {
     pub objective: Objective,
     pub requests: f64,
     pub bad: f64,
+    /// The least and the greatest number that `bad` may really be. They differ if the threshold of a latency objective lies inside a
+    /// fine bucket.
+    pub bad_range: [f64; 2],
 }
 
 impl Budget {
@@ -35,78 +38,89 @@ pub async fn budgets(
     source: &dyn SeriesSource,
     tenant: &Tenant,
     naming: &Naming,
-    (objectives, bounds_ns): &(Objectives, Vec<u64>),
+    objectives: &Objectives,
     to_ms: i64,
 ) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
-    let counter = Counter { source, tenant, naming, to_ms };
-    let (by_status, warnings) = counter.count(&naming.calls, &naming.status).await?;
-    let (by_bound, _) = counter.count(&format!("{}_bucket", naming.latency), "le").await?;
-    let mut budgets = Vec::new();
-    for (service, by_status) in &by_status {
-        for objective in objectives.of(service, bounds_ns) {
-            let up_to = |bound| {
-                by_bound
-                    .get(service)
-                    .and_then(|of| of.get(&naming.le(bound)))
-                    .copied()
-                    .unwrap_or(0.0)
-            };
-            let (requests, bad) = match objective.latency {
-                Some(latency) => (up_to(None), up_to(None) - up_to(Some(latency.bound_ns))),
-                None => (by_status.values().sum(), by_status.get(FAILED).copied().unwrap_or(0.0)),
-            };
-            budgets.extend((requests > 0.0).then(|| Budget {
-                service: service.clone(),
-                objective,
-                requests,
-                bad,
-            }));
-        }
-    }
-    Ok((budgets, warnings))
-}
-
-struct Counter<'a> {
-    source: &'a dyn SeriesSource,
-    tenant: &'a Tenant,
-    naming: &'a Naming,
-    to_ms: i64,
-}
-
-/// Numbers of requests by service, and by the value of another label.
-type Counts = BTreeMap<String, BTreeMap<String, f64>>;
-
-impl Counter<'_> {
-    async fn count(&self, metric: &str, label: &str) -> Result<(Counts, Vec<String>), SourceError> {
-        let Naming { service, kind, .. } = self.naming;
-        let matchers = [(METRIC_NAME, MatchOp::Equal, metric), (kind, MatchOp::Regex, KINDS)];
-        let mut by = vec![service.clone(), label.into()];
+    let request = |metric: &str, label: &str| {
+        let matchers =
+            [(METRIC_NAME, MatchOp::Equal, metric), (&naming.kind, MatchOp::Regex, KINDS)];
+        let mut by = vec![naming.service.clone(), label.into()];
         by.sort();
-        let request = AggregateRequest {
-            tenant: self.tenant.clone(),
+        AggregateRequest {
+            tenant: tenant.clone(),
             matchers: matchers
                 .map(|(name, op, value)| Matcher::new(name, op, value).expect("valid"))
                 .into(),
-            steps: Steps { start: self.to_ms, end: self.to_ms, step: 1 },
+            steps: Steps { start: to_ms, end: to_ms, step: 1 },
             offset: 0,
             function: SampleFunction::Count { range_ms: PERIOD_MS },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
             only_complete: false,
-        };
-        let found = self.source.aggregate(&request).await?.ok_or_else(|| {
-            SourceError::Store(format!(
-                "budgets are counted from spans, but {metric} also has written samples: delete them"
-            ))
-        })?;
-        let (mut counts, mut values) = (Counts::new(), found.values.into_iter());
-        for labels in &found.labels {
-            let own = [labels.get(label).unwrap_or_default().to_owned()];
-            let keys = found.bounds.as_deref().unwrap_or(&own).iter().cloned();
-            counts
-                .entry(labels.get(service).unwrap_or_default().into())
-                .or_default()
-                .extend(keys.zip(&mut values));
         }
-        Ok((counts, found.warnings))
+    };
+    let has_samples = || {
+        SourceError::Store("budgets are counted from spans, but the span metrics also have written samples: delete them".into())
+    };
+    let calls =
+        source.aggregate(&request(&naming.calls, &naming.status)).await?.ok_or_else(has_samples)?;
+    let latencies = source
+        .fine_histograms(&request(&format!("{}_bucket", naming.latency), "le"))
+        .await?
+        .ok_or_else(has_samples)?;
+    let mut services = BTreeMap::<&str, Requests<'_>>::new();
+    for (labels, calls) in calls.labels.iter().zip(calls.values) {
+        let requests = services.entry(labels.get(&naming.service).unwrap_or_default()).or_default();
+        requests.all += calls;
+        requests.failed += if labels.get(&naming.status) == Some(FAILED) { calls } else { 0.0 };
     }
+    for series in &latencies.series {
+        services
+            .entry(series.labels.get(&naming.service).unwrap_or_default())
+            .or_default()
+            .latency = Some(series);
+    }
+    let mut budgets = Vec::new();
+    for (service, Requests { all, failed, latency }) in services {
+        for objective in objectives.of(service) {
+            let (requests, bad, bad_range) = match (objective.within_ms, latency) {
+                (None, _) => (all, failed, [failed; 2]),
+                (Some(within_ms), Some(series)) => series.map_total(|histogram| {
+                    count_slow(histogram, nanoseconds(within_ms), &latencies, naming)
+                }),
+                (Some(_), None) => continue,
+            };
+            budgets.extend((requests > 0.0).then(|| Budget {
+                service: service.into(),
+                objective,
+                requests,
+                bad,
+                bad_range,
+            }));
+        }
+    }
+    Ok((budgets, calls.warnings))
+}
+
+/// The requests of one service.
+#[derive(Default)]
+struct Requests<'a> {
+    all: f64,
+    failed: f64,
+    latency: Option<&'a HistogramSeries>,
+}
+
+/// Returns the number of requests, that of the slow ones, and the range in which the latter lies for certain.
+fn count_slow(
+    histogram: FineHistogram<'_>,
+    within_ns: u64,
+    of: &FineHistograms,
+    naming: &Naming,
+) -> (f64, f64, [f64; 2]) {
+    let exact = GRID_NS.iter().chain(of.bounds_ns.iter().filter(|_| of.has_exact_bounds)).copied();
+    let below = exact.clone().filter(|bound| *bound <= within_ns).max();
+    let above = exact.filter(|bound| *bound >= within_ns).min();
+    let slower =
+        |ns: u64| histogram.calls() - histogram.calls_up_to(ns as f64 / naming.unit_ns as f64);
+    let [least, most] = [above.map_or(0.0, slower), below.map_or(histogram.calls(), slower)];
+    (histogram.calls(), slower(within_ns).round().max(least).min(most), [least, most])
 }

@@ -34,21 +34,13 @@ struct OfService {
     notify: bool,
 }
 
-/// One objective, in the terms of the histogram.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Objective {
     /// The share of good requests, in percent.
     pub target: f64,
-    /// `None` for availability.
-    pub latency: Option<Latency>,
+    /// The time within which a good request ends. `None` for availability.
+    pub within_ms: Option<i64>,
     pub notify: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Latency {
-    pub within_ms: i64,
-    /// The bound by which requests count: the greatest that is not above `within_ms`, or else the first.
-    pub bound_ns: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -85,9 +77,8 @@ impl Objectives {
         })
     }
 
-    /// `bounds_ns` are those of the tenant's histogram, in ascending order.
-    fn of(&self, service: &str, bounds_ns: &[u64]) -> Vec<Objective> {
-        self.services.get(service).unwrap_or(&self.usual).objectives(bounds_ns)
+    fn of(&self, service: &str) -> Vec<Objective> {
+        self.services.get(service).unwrap_or(&self.usual).objectives()
     }
 }
 
@@ -113,22 +104,13 @@ impl OfService {
         })
     }
 
-    fn objectives(&self, bounds_ns: &[u64]) -> Vec<Objective> {
-        let OfService { within_ms, notify, .. } = *self;
-        let bound = bounds_ns
-            .iter()
-            .rfind(|bound| **bound <= within_ms as u64 * 1_000_000)
-            .or(bounds_ns.first());
-        let latency = bound.map(|bound_ns| Latency { within_ms, bound_ns: *bound_ns });
-        let of_latency = self.latency.filter(|_| latency.is_some()).map(|target| Objective {
-            target,
-            latency,
-            notify,
-        });
-        self.availability
-            .map(|target| Objective { target, latency: None, notify })
+    fn objectives(&self) -> Vec<Objective> {
+        let objective = |(target, within_ms): (Option<f64>, _)| {
+            Some(Objective { target: target?, within_ms, notify: self.notify })
+        };
+        [(self.availability, None), (self.latency, Some(self.within_ms))]
             .into_iter()
-            .chain(of_latency)
+            .filter_map(objective)
             .collect()
     }
 }
@@ -136,7 +118,7 @@ impl OfService {
 impl Objective {
     /// The value of the label `slo`.
     pub fn name(&self) -> &'static str {
-        if self.latency.is_some() { "latency" } else { "availability" }
+        if self.within_ms.is_some() { "latency" } else { "availability" }
     }
 
     /// The share of requests that may be bad.
@@ -144,6 +126,10 @@ impl Objective {
         // Rounded, so that 99.9 gives 0.001.
         ((100.0 - self.target) * 1e10).round() / 1e12
     }
+}
+
+fn nanoseconds(ms: i64) -> u64 {
+    ms.unsigned_abs().saturating_mul(1_000_000)
 }
 
 #[cfg(test)]
@@ -154,12 +140,13 @@ mod tests {
     fn services_inherit_what_they_do_not_set() {
         let text = "{ notify: true, availability: 99.5%, services: { cart: { within: 300ms }, mail: { latency: off } } }";
         let objectives = Objectives::parse(text).expect("valid");
-        let of = |service| objectives.of(service, &[100_000_000, 250_000_000, 1_000_000_000]);
-        assert_eq!(of("mail"), [Objective { target: 99.5, latency: None, notify: true }]);
-        assert_eq!(of("cart")[1].latency, Some(Latency { within_ms: 300, bound_ns: 250_000_000 }));
         assert_eq!(
-            of("other")[1].latency,
-            Some(Latency { within_ms: 1000, bound_ns: 1_000_000_000 })
+            objectives.of("mail"),
+            [Objective { target: 99.5, within_ms: None, notify: true }]
+        );
+        assert_eq!(
+            ["cart", "other"].map(|service| objectives.of(service)[1].within_ms),
+            [Some(300), Some(1000)]
         );
         for invalid in [
             "availability: 0.999",

@@ -1,11 +1,9 @@
 //! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and the alerts of Google's SRE workbook.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 use tributary_model::Naming;
 
-use super::{FAILED, KINDS, Objective, Objectives};
+use super::{FAILED, KINDS, Objective, Objectives, nanoseconds};
 use crate::duration::parse_duration;
 
 /// The rule group of the alerts that send no notifications.
@@ -32,8 +30,8 @@ struct Class {
     matcher: String,
 }
 
-pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming, bounds_ns: &[u64]) -> String {
-    let classes = classes(objectives, naming, bounds_ns);
+pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
+    let classes = classes(objectives, naming);
     let mut groups = Vec::new();
     for (name, interval, windows) in WINDOWS {
         let rules = windows.iter().flat_map(|window| recording_rules(&classes, naming, window));
@@ -51,16 +49,15 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming, bounds_ns: &[u
         .expect("text can be encoded")
 }
 
-fn classes(objectives: &Objectives, naming: &Naming, bounds_ns: &[u64]) -> Vec<Class> {
+fn classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
     let matcher = |operator: &str, services: Vec<&String>| {
         let pattern =
             Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
         format!("{}{operator}{}", naming.service, Value::from(pattern))
     };
-    let named = Vec::from_iter(
-        objectives.services.keys().map(|service| (service, objectives.of(service, bounds_ns))),
-    );
-    let usual = objectives.usual.objectives(bounds_ns);
+    let named =
+        Vec::from_iter(objectives.services.keys().map(|service| (service, objectives.of(service))));
+    let usual = objectives.usual.objectives();
     let mut classes = Vec::<Class>::new();
     for objective in usual.iter().chain(named.iter().flat_map(|(_, own)| own)) {
         if classes.iter().any(|class| class.objective == *objective) {
@@ -82,8 +79,7 @@ fn classes(objectives: &Objectives, naming: &Naming, bounds_ns: &[u64]) -> Vec<C
 
 fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Value> {
     let Naming { calls, latency, service, kind, status, .. } = naming;
-    let (requests, buckets) =
-        (format!("slo:requests:rate{window}"), format!("slo:latency_bucket:rate{window}"));
+    let requests = format!("slo:requests:rate{window}");
     let mut rules = Vec::new();
     if !classes.is_empty() {
         let expr = format!(
@@ -91,45 +87,22 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
         );
         rules.push(json!({ "record": requests, "expr": expr }));
     }
-    let bounds = BTreeSet::from_iter(
-        classes.iter().filter_map(|class| Some(class.objective.latency?.bound_ns)),
-    );
-    if !bounds.is_empty() {
-        let bounds = Vec::from_iter(
-            bounds.into_iter().map(|bound| naming.le(Some(bound)).replace('.', "[.]")),
-        )
-        .join("|");
-        let expr = format!(
-            r#"sum by ({service}, le) (rate({latency}_bucket{{{kind}=~"{KINDS}", le=~"{bounds}|[+]Inf"}}[{window}]))"#
-        );
-        rules.push(json!({ "record": buckets, "expr": expr }));
-    }
     for Class { objective, matcher } in classes {
-        let sum =
-            |metric: &str, more: &str| format!("sum by ({service}) ({metric}{{{matcher}{more}}})");
-        let (bad, all) = match objective.latency {
+        let sum = |more: &str| format!("sum by ({service}) ({requests}{{{matcher}{more}}})");
+        let expr = match objective.within_ms {
             None => {
-                let all = sum(&requests, "");
-                (
-                    format!(
-                        "{} or 0 * {all}",
-                        sum(&requests, &format!(r#", {status}="{FAILED}""#))
-                    ),
-                    all,
-                )
+                let (failed, all) = (sum(&format!(r#", {status}="{FAILED}""#)), sum(""));
+                format!("({failed} or 0 * {all}) / ({all} > 0)")
             }
-            Some(latency) => {
-                let all = sum(&buckets, r#", le="+Inf""#);
-                (
-                    format!(
-                        "{all} - {}",
-                        sum(&buckets, &format!(r#", le="{}""#, naming.le(Some(latency.bound_ns))))
-                    ),
-                    all,
+            Some(within_ms) => {
+                let within = naming.le(Some(nanoseconds(within_ms)));
+                let buckets = format!(r#"{latency}_bucket{{{kind}=~"{KINDS}", {matcher}}}"#);
+                // The comparison drops the NaN of a service without requests.
+                format!(
+                    "histogram_fraction({within}, +Inf, sum by ({service}, le) (rate({buckets}[{window}]))) >= 0"
                 )
             }
         };
-        let expr = format!("({bad}) / ({all} > 0)");
         rules.push(json!({ "record": format!("slo:bad_requests:ratio_rate{window}"), "expr": expr, "labels": { "slo": objective.name() } }));
     }
     rules
@@ -148,9 +121,9 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
              and on ({service}) round({long} * on ({service}) {requests}) >= {LEAST_BAD_REQUESTS})"
         )
     };
-    let bad = objective.latency.map_or("fail".into(), |latency| {
-        format!("take longer than {} ms", latency.bound_ns as f64 / 1e6)
-    });
+    let bad = objective
+        .within_ms
+        .map_or("fail".into(), |within_ms| format!("take longer than {within_ms} ms"));
     ALERTS.map(|(severity, pairs)| {
         json!({
             "alert": "ErrorBudgetBurn",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    Delta, DeltaSet, Group, GroupContent, Layout, SpanKind, StatusCode, Tenant, WindowEnd,
+    DeltaSet, Group, GroupContent, Layout, SpanKind, StatusCode, Tenant, WindowEnd,
 };
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
@@ -151,10 +151,8 @@ impl World {
                         group: group.clone(),
                         windows: BTreeMap::new(),
                     });
-                    let delta = content
-                        .windows
-                        .entry(WindowEnd(START_MS + end_s * 1000))
-                        .or_insert_with(|| Delta::empty(&layout));
+                    let delta =
+                        content.windows.entry(WindowEnd(START_MS + end_s * 1000)).or_default();
                     delta.observe(&layout, duration_ms * 1_000_000);
                 }
             }

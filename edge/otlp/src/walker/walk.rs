@@ -21,7 +21,7 @@ use super::span::{self, RawSpan};
 use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, slow_path};
 use crate::config::Config;
 use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable, PastGeneration};
-use crate::request_deltas::RequestDeltas;
+use crate::request_deltas::{Observation, RequestDeltas};
 use crate::wire::{each_message, each_message_range};
 
 /// Marks the number of a signature that is made from an encoded group instead of a span's fields.
@@ -385,8 +385,7 @@ impl Walk<'_> {
         // zero.
         let duration_ns = end_ns.saturating_sub(start_ns);
         self.walked.clamped += u64::from(end_ns < start_ns);
-        let bucket = self.config.layout.bucket(duration_ns);
-        let sum_us = duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500);
+        let span = Observation::of_duration(&self.config.layout, duration_ns);
         let window = self.window(end_ns);
         let request = self.cache.request;
         let group = self.cache.known.get(known);
@@ -394,33 +393,27 @@ impl Walk<'_> {
         if group.request == request {
             let cell = group.cell;
             if self.walked.partial.cells[cell as usize].window == window
-                && self.walked.partial.observe(cell, bucket, sum_us)
+                && self.walked.partial.observe(cell, span)
             {
                 self.slowest.see(cell, duration_ns, end_ns, ids);
                 return Ok(());
             }
         }
-        let cell = self.other_cell(known, window, bucket, sum_us)?;
+        let cell = self.other_cell(known, window, span)?;
         self.slowest.see(cell, duration_ns, end_ns, ids);
         Ok(())
     }
 
     /// Finds or adds a cell for a group whose latest cell is of another request or window, or full. Returns
     /// its index.
-    fn other_cell(
-        &mut self,
-        known: u32,
-        window: u32,
-        bucket: usize,
-        sum_us: u64,
-    ) -> Result<u32, Broken> {
+    fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
         let partial = &mut self.walked.partial;
         let group = self.cache.known.get_mut(known);
         if group.request == self.cache.request {
             let last = partial.cells[group.cell as usize].window;
             self.cells.insert((known, last), group.cell);
             if let Some(&cell) = self.cells.get(&(known, window))
-                && partial.observe(cell, bucket, sum_us)
+                && partial.observe(cell, span)
             {
                 group.cell = cell;
                 return Ok(cell);
@@ -436,7 +429,7 @@ impl Walk<'_> {
         }
         group.request = self.cache.request;
         let unknown = (GroupIndex(u32::MAX), GroupNumber(u32::MAX));
-        group.cell = partial.add_cell(unknown.0, unknown.1, window, bucket, sum_us);
+        group.cell = partial.add_cell(unknown.0, unknown.1, window, span);
         self.group_of_cell.push(known);
         self.slowest.add_cell();
         Ok(group.cell)
@@ -477,8 +470,7 @@ impl Walk<'_> {
             partial.cells[at].slot = interned.slot;
             partial.cells[at].number = interned.number;
             if interned.overflowed {
-                let spans = partial.buckets(&partial.cells[at]).map(|(_, n)| u64::from(n));
-                *overflowed += spans.sum::<u64>();
+                *overflowed += u64::from(partial.cells[at].spans);
             }
         }
         // The generation was taken before the new groups were added, so it protects them too.

@@ -1,157 +1,151 @@
-//! The deltas of all groups in one window and layout: a row of 32-bit integers for each group.
+//! The deltas of all groups in one window and layout: a row for each group.
 //!
-//! All rows are in one vector, since there may be a million. When a number would exceed its 32 bits, the row
-//! is moved into a wide delta and starts again at zero. A group's delta is the sum of both.
-
-use std::collections::BTreeMap;
+//! A row has a number for each bucket from its lowest to its highest, so that adding a span needs no search.
 
 use hashbrown::HashTable;
-use tributary_model::{Delta, SPAN_WEIGHT};
+use tributary_model::Delta;
 
 use crate::group_table::GroupIndex;
+use crate::request_deltas::Cell;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Cells {
-    buckets: usize,
     by_slot: HashTable<u32>,
-    /// Each row is the group's index, the sum (low half, high half), and the number of spans in each bucket.
-    rows: Vec<u32>,
-    wide: BTreeMap<GroupIndex, Delta>,
+    rows: Vec<Row>,
+    /// The number of buckets in all rows.
+    buckets: usize,
 }
 
-/// The columns before the buckets: the group index, and both halves of the sum.
-const HEAD: usize = 3;
+#[derive(Clone, Debug)]
+struct Row {
+    slot: GroupIndex,
+    count: u64,
+    spans: u64,
+    sum: u128,
+    /// The bucket to which the first of `units` belongs.
+    first: u16,
+    units: Box<[u64]>,
+}
+
+/// A row grows by a multiple of this number of buckets.
+const GROWTH: u16 = 8;
 
 impl Cells {
-    pub(super) fn new(buckets: usize) -> Self {
-        Cells { buckets, by_slot: HashTable::new(), rows: Vec::new(), wide: BTreeMap::new() }
-    }
-
     pub(super) fn len(&self) -> usize {
-        self.rows.len() / self.stride()
+        self.rows.len()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let wide = size_of::<Delta>() + self.buckets * size_of::<u64>();
-        self.rows.capacity() * 4 + self.by_slot.allocation_size() + self.wide.len() * wide
+        self.rows.capacity() * size_of::<Row>()
+            + self.by_slot.allocation_size()
+            + self.buckets * size_of::<u64>()
     }
 
     pub(super) fn slots(&self) -> impl Iterator<Item = GroupIndex> {
-        self.rows.chunks_exact(self.stride()).map(|row| GroupIndex(row[0]))
+        self.rows.iter().map(|row| row.slot)
     }
 
-    /// Whether the group has a row. A group with a wide delta has a row too.
     pub(super) fn has(&self, slot: GroupIndex) -> bool {
         self.find(slot).is_some()
     }
 
+    /// Adds a request's cell with the buckets of its spans.
     #[inline(always)]
-    pub(super) fn add(
-        &mut self,
-        slot: GroupIndex,
-        sum_us: u64,
-        spans: impl Iterator<Item = (usize, u32)> + Clone,
-    ) {
-        let at = self.find(slot).unwrap_or_else(|| self.push(slot));
-        let row = &mut self.rows[at..at + HEAD + self.buckets];
-        let sum = u64::from(row[1]) | u64::from(row[2]) << 32;
-        if let Some(sum) = sum.checked_add(sum_us)
-            && spans.clone().all(|(bucket, n)| row[HEAD + bucket].checked_add(n).is_some())
-        {
-            (row[1], row[2]) = (sum as u32, (sum >> 32) as u32);
-            for (bucket, n) in spans {
-                row[HEAD + bucket] += n;
-            }
-            return;
-        }
-        self.widen(at);
-        // After that the row is empty, so this addition fits.
-        self.add(slot, sum_us, spans);
+    pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
+        let (weight, spans) = (u64::from(cell.weight), u64::from(cell.spans));
+        let sum = u128::from(cell.sum) * u128::from(weight);
+        self.add_parts(
+            cell.slot,
+            (weight * spans, spans, sum),
+            buckets.map(|bucket| (bucket, weight)),
+        );
     }
 
-    /// Adds all rows of another table of the same layout.
-    pub(super) fn merge(&mut self, other: &Cells) {
-        debug_assert_eq!(self.buckets, other.buckets, "cells of two layouts");
-        for row in other.rows.chunks_exact(other.stride()) {
-            let spans = row[HEAD..].iter().copied().enumerate().filter(|(_, n)| *n > 0);
-            self.add(GroupIndex(row[0]), u64::from(row[1]) | u64::from(row[2]) << 32, spans);
-        }
-        for (slot, delta) in &other.wide {
-            let empty = || Delta { count: 0, sum_us: 0, buckets: vec![0; other.buckets] };
-            self.wide.entry(*slot).or_insert_with(empty).merge(delta);
+    /// Adds all rows of another table. `bucket` says where each of its buckets is added.
+    pub(super) fn merge(&mut self, other: &Cells, bucket: impl Fn(u16) -> u16) {
+        for row in &other.rows {
+            let buckets = row.buckets().map(|(theirs, units)| (bucket(theirs), units));
+            self.add_parts(row.slot, (row.count, row.spans, row.sum), buckets);
         }
     }
 
     /// Adds the group's delta to `delta`.
     pub(super) fn add_to(&self, slot: GroupIndex, delta: &mut Delta) {
-        let Some(at) = self.find(slot) else { return };
-        let row = &self.rows[at..at + HEAD + self.buckets];
-        add_row(row, delta);
-        if let Some(wide) = self.wide.get(&slot) {
-            delta.merge(wide);
+        let Some(row) = self.find(slot).map(|at| &self.rows[at]) else { return };
+        let Row { count, spans, sum, .. } = *row;
+        if delta.spans == 0 {
+            (delta.count, delta.spans, delta.sum) = (count, spans, sum);
+            delta.buckets.extend(row.buckets());
+        } else {
+            delta.merge(&Delta { count, spans, sum, buckets: row.buckets().collect() });
         }
     }
 
     /// Removes the groups for which `keep` returns false.
     pub(super) fn retain(&mut self, mut keep: impl FnMut(GroupIndex) -> bool) {
-        let stride = self.stride();
-        let mut kept = Cells::new(self.buckets);
-        for row in self.rows.chunks_exact(stride).filter(|row| keep(GroupIndex(row[0]))) {
-            let at = kept.push(GroupIndex(row[0]));
-            kept.rows[at..].copy_from_slice(row);
+        for row in std::mem::take(self).rows.into_iter().filter(|row| keep(row.slot)) {
+            self.push(row);
         }
-        kept.wide = std::mem::take(&mut self.wide);
-        kept.wide.retain(|slot, _| {
-            kept.by_slot
-                .find(hash(*slot), |&at| kept.rows[at as usize * stride] == slot.0)
-                .is_some()
-        });
-        *self = kept;
     }
 
-    fn stride(&self) -> usize {
-        HEAD + self.buckets
+    #[inline(always)]
+    fn add_parts(
+        &mut self,
+        slot: GroupIndex,
+        (count, spans, sum): (u64, u64, u128),
+        buckets: impl Iterator<Item = (u16, u64)>,
+    ) {
+        let empty = || Row { slot, count: 0, spans: 0, sum: 0, first: 0, units: Box::default() };
+        let at = self.find(slot).unwrap_or_else(|| self.push(empty()));
+        let row = &mut self.rows[at];
+        row.count = row.count.wrapping_add(count);
+        row.spans = row.spans.wrapping_add(spans);
+        row.sum = row.sum.wrapping_add(sum);
+        for (bucket, units) in buckets {
+            if usize::from(bucket.wrapping_sub(row.first)) >= row.units.len() {
+                self.buckets += row.grow(bucket);
+            }
+            let sum = &mut row.units[usize::from(bucket - row.first)];
+            *sum = sum.wrapping_add(units);
+        }
     }
 
-    /// The position at which the group's row begins.
     #[inline(always)]
     fn find(&self, slot: GroupIndex) -> Option<usize> {
-        let stride = self.stride();
-        let is_it = |&row: &u32| self.rows[row as usize * stride] == slot.0;
-        self.by_slot.find(hash(slot), is_it).map(|row| *row as usize * stride)
+        let is_it = |&row: &u32| self.rows[row as usize].slot == slot;
+        self.by_slot.find(hash(slot), is_it).map(|row| *row as usize)
     }
 
     #[inline(never)]
-    fn push(&mut self, slot: GroupIndex) -> usize {
-        let (at, stride) = (self.rows.len(), self.stride());
-        self.rows.resize(at + stride, 0);
-        self.rows[at] = slot.0;
+    fn push(&mut self, row: Row) -> usize {
+        let (at, slot) = (self.rows.len(), row.slot);
+        self.buckets += row.units.len();
+        self.rows.push(row);
         let rows = &self.rows;
-        let row_hash = |row: &u32| hash(GroupIndex(rows[*row as usize * stride]));
-        self.by_slot.insert_unique(hash(slot), (at / stride) as u32, row_hash);
+        self.by_slot.insert_unique(hash(slot), at as u32, |row| hash(rows[*row as usize].slot));
         at
-    }
-
-    #[cold]
-    fn widen(&mut self, at: usize) {
-        let row = &mut self.rows[at..at + HEAD + self.buckets];
-        let buckets = self.buckets;
-        let wide = self.wide.entry(GroupIndex(row[0])).or_insert_with(|| Delta {
-            count: 0,
-            sum_us: 0,
-            buckets: vec![0; buckets],
-        });
-        add_row(row, wide);
-        row[1..].fill(0);
     }
 }
 
-fn add_row(row: &[u32], delta: &mut Delta) {
-    delta.sum_us = delta.sum_us.wrapping_add(u128::from(row[1]) | u128::from(row[2]) << 32);
-    for (units, &spans) in delta.buckets.iter_mut().zip(&row[HEAD..]) {
-        let added = u64::from(spans) * SPAN_WEIGHT;
-        *units = units.wrapping_add(added);
-        delta.count = delta.count.wrapping_add(added);
+impl Row {
+    /// The buckets that are not empty, with their weights.
+    fn buckets(&self) -> impl Iterator<Item = (u16, u64)> {
+        (self.first..).zip(self.units.iter().copied()).filter(|(_, units)| *units > 0)
+    }
+
+    /// Makes room for a bucket, and returns the number of buckets that were added.
+    #[inline(never)]
+    fn grow(&mut self, bucket: u16) -> usize {
+        let wanted = bucket - bucket % GROWTH;
+        if self.units.is_empty() {
+            self.first = wanted;
+        }
+        let (first, before) = (self.first.min(wanted), self.units.len());
+        let end = (usize::from(self.first) + before).max(usize::from(wanted + GROWTH));
+        let mut units = vec![0; end - usize::from(first)];
+        units[usize::from(self.first - first)..][..before].copy_from_slice(&self.units);
+        (self.first, self.units) = (first, units.into());
+        self.units.len() - before
     }
 }
 
@@ -163,46 +157,36 @@ fn hash(slot: GroupIndex) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::Layout;
-
     use super::*;
 
-    fn of(cells: &Cells, slot: u32) -> (u64, u128, Vec<u64>) {
-        let mut delta = Delta { buckets: vec![0; cells.buckets], ..Delta::default() };
+    fn of(cells: &Cells, slot: u32) -> Delta {
+        let mut delta = Delta::default();
         cells.add_to(GroupIndex(slot), &mut delta);
-        (delta.count / SPAN_WEIGHT, delta.sum_us, delta.buckets)
+        delta
     }
 
     #[test]
-    fn numbers_beyond_32_bits_stay_exact() {
-        let mut cells = Cells::new(2);
-        for _ in 0..3 {
-            cells.add(GroupIndex(9), u64::MAX, [(0, u32::MAX), (1, 7)].into_iter());
-        }
-        let spans = 3 * u64::from(u32::MAX);
-        let expected =
-            (spans + 21, 3 * u128::from(u64::MAX), vec![spans * SPAN_WEIGHT, 21 * SPAN_WEIGHT]);
-        assert_eq!(of(&cells, 9), expected);
-        let mut sum = Cells::new(2);
-        sum.merge(&cells);
-        assert_eq!(of(&sum, 9), expected);
+    fn a_row_grows_in_both_directions() {
+        let mut cells = Cells::default();
+        cells.add_parts(
+            GroupIndex(9),
+            (4, 4, 1),
+            [(100, 1), (311, 1), (0, 1), (100, 1)].into_iter(),
+        );
+        assert_eq!(of(&cells, 9).buckets, [(0, 1), (100, 2), (311, 1)]);
+        assert_eq!(cells.buckets, 312);
     }
 
     #[test]
     fn removing_groups_keeps_the_others() {
-        let buckets = Layout::default().buckets();
-        let mut cells = Cells::new(buckets);
+        let mut cells = Cells::default();
         for slot in 0..100 {
-            cells.add(
-                GroupIndex(slot),
-                u64::from(slot),
-                [(slot as usize % buckets, 1)].into_iter(),
-            );
+            cells.add_parts(GroupIndex(slot), (1, 1, slot.into()), [(slot as u16, 1)].into_iter());
         }
         cells.retain(|slot| slot.0 % 3 == 0);
-        assert_eq!(cells.len(), 34);
+        assert_eq!((cells.len(), cells.buckets), (34, 34 * 8));
         assert!(!cells.has(GroupIndex(1)) && cells.has(GroupIndex(99)));
-        assert_eq!(of(&cells, 99).1, 99);
-        assert_eq!(of(&cells, 98), (0, 0, vec![0; buckets]));
+        assert_eq!(of(&cells, 99), Delta { count: 1, spans: 1, sum: 99, buckets: vec![(99, 1)] });
+        assert_eq!(of(&cells, 98), Delta::default());
     }
 }

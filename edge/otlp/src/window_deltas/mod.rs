@@ -65,8 +65,8 @@ impl WindowDeltas {
         match request.windows[..] {
             [] => {}
             [end] => {
-                let window = self.window(end, request.layout, layout);
-                cells.for_each(|cell| window.add(cell.slot, cell.sum_us, request.buckets(cell)));
+                let window = self.by_window.entry((end, request.layout)).or_default();
+                cells.for_each(|cell| window.add(cell, request.buckets(cell)));
             }
             _ => {
                 // The windows are taken out of the map, so that all of them can be changed at the same time.
@@ -74,14 +74,11 @@ impl WindowDeltas {
                 let mut windows: Vec<Cells> = request
                     .windows
                     .iter()
-                    .map(|end| {
-                        let known = self.by_window.remove(&key(end));
-                        known.unwrap_or_else(|| Cells::new(layout.buckets()))
-                    })
+                    .map(|end| self.by_window.remove(&key(end)).unwrap_or_default())
                     .collect();
                 for cell in cells.by_ref() {
                     let window = &mut windows[cell.window as usize];
-                    window.add(cell.slot, cell.sum_us, request.buckets(cell));
+                    window.add(cell, request.buckets(cell));
                 }
                 self.by_window.extend(request.windows.iter().map(key).zip(windows));
             }
@@ -94,7 +91,7 @@ impl WindowDeltas {
         for (key, cells) in other.by_window {
             match self.by_window.entry(key) {
                 Entry::Vacant(window) => _ = window.insert(cells),
-                Entry::Occupied(mut window) => window.get_mut().merge(&cells),
+                Entry::Occupied(mut window) => window.get_mut().merge(&cells, |bucket| bucket),
             }
         }
     }
@@ -209,7 +206,7 @@ impl WindowDeltas {
     ) {
         let layout = &self.layouts[&rows[0].layout];
         writer.begin_layout(Some(layout));
-        let mut delta = Delta::empty(layout);
+        let mut delta = Delta::default();
         let mut definitions = of.read();
         for (at, rows) in rows.chunk_by(|a, b| a.id == b.id).enumerate() {
             if at % GROUPS_PER_LOCK == GROUPS_PER_LOCK - 1 {
@@ -228,10 +225,6 @@ impl WindowDeltas {
 
     fn add_layout(&mut self, id: LayoutId, layout: &Layout) {
         self.layouts.entry(id).or_insert_with(|| layout.clone());
-    }
-
-    fn window(&mut self, end: WindowEnd, id: LayoutId, layout: &Layout) -> &mut Cells {
-        self.by_window.entry((end, id)).or_insert_with(|| Cells::new(layout.buckets()))
     }
 }
 
@@ -255,10 +248,11 @@ impl<'a> BatchRow<'a> {
     }
 }
 
-/// The totals of each group since the process started, for Prometheus scrapes of the edge.
+/// The totals of each group since the process started, for Prometheus scrapes of the edge. They have only the buckets
+/// of the classic histogram.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
-    layouts: BTreeMap<LayoutId, (Layout, Cells)>,
+    layouts: BTreeMap<LayoutId, Cells>,
     /// For each group index, the time up to which windows were flushed when the group last had data.
     last: Vec<WindowEnd>,
 }
@@ -275,25 +269,28 @@ impl Totals {
                 self.last[at] = self.last[at].max(now);
             }
             let layout = &flushed.layouts[id];
-            let empty = || (layout.clone(), Cells::new(layout.buckets()));
-            self.layouts.entry(*id).or_insert_with(empty).1.merge(cells);
+            let classic = layout.classic_buckets(layout.bounds_ns());
+            self.layouts
+                .entry(*id)
+                .or_default()
+                .merge(cells, |bucket| classic[usize::from(bucket)]);
         }
     }
 
     pub fn bytes(&self) -> usize {
-        let cells: usize = self.layouts.values().map(|(_, cells)| cells.bytes()).sum();
+        let cells: usize = self.layouts.values().map(Cells::bytes).sum();
         cells + self.last.capacity() * size_of::<WindowEnd>()
     }
 
     pub fn has(&self, slot: GroupIndex) -> bool {
-        self.layouts.values().any(|(_, cells)| cells.has(slot))
+        self.layouts.values().any(|cells| cells.has(slot))
     }
 
     /// Removes the groups that have had no data in a flush since `before`, except those for which `keep`
     /// returns true.
     pub fn forget_before(&mut self, before: WindowEnd, keep: impl Fn(GroupIndex) -> bool) {
         let last = &mut self.last;
-        for (_, cells) in self.layouts.values_mut() {
+        for cells in self.layouts.values_mut() {
             let stays = |slot: GroupIndex| last[slot.0 as usize] >= before || keep(slot);
             if !cells.slots().all(stays) {
                 cells.retain(stays);
@@ -301,27 +298,32 @@ impl Totals {
         }
         let layouts = &self.layouts;
         for (slot, end) in (0..).map(GroupIndex).zip(last.iter_mut()) {
-            if !layouts.values().any(|(_, cells)| cells.has(slot)) {
+            if !layouts.values().any(|cells| cells.has(slot)) {
                 *end = WindowEnd(i64::MIN);
             }
         }
     }
 
-    /// A group's total in one layout, including its open windows.
+    /// A group's total in one layout, including its open windows. Its buckets are numbered as those of the classic histogram, which
+    /// `classic` has for each fine bucket.
     pub fn of(
         &self,
         slot: GroupIndex,
         id: LayoutId,
-        layout: &Layout,
+        classic: &[u16],
         open: &WindowDeltas,
     ) -> Option<Delta> {
-        let flushed = self.layouts.get(&id).map(|(_, cells)| cells);
-        let open = open.by_window.iter().filter(|((_, of), _)| *of == id).map(|(_, cells)| cells);
-        let mut total = None;
-        for cells in flushed.into_iter().chain(open).filter(|cells| cells.has(slot)) {
-            cells.add_to(slot, total.get_or_insert_with(|| Delta::empty(layout)));
+        let mut total = Delta::default();
+        for (_, cells) in open.by_window.iter().filter(|((_, of), _)| *of == id) {
+            cells.add_to(slot, &mut total);
         }
-        total
+        total.buckets.iter_mut().for_each(|(bucket, _)| *bucket = classic[usize::from(*bucket)]);
+        total.buckets.dedup_by(|(bucket, units), (kept, sum)| {
+            *sum = sum.wrapping_add(if bucket == kept { *units } else { 0 });
+            bucket == kept
+        });
+        self.layouts.get(&id).inspect(|flushed| flushed.add_to(slot, &mut total));
+        (total.spans > 0).then_some(total)
     }
 }
 
@@ -336,6 +338,7 @@ mod tests {
 
     use super::*;
     use crate::group_table::Interned;
+    use crate::request_deltas::Observation;
 
     fn group(number: u8) -> Group {
         Group {
@@ -404,14 +407,13 @@ mod tests {
             let known = deltas.windows.iter().position(|known| *known == end);
             let window = known.map_or_else(|| deltas.add_window(end), |known| known as u32);
             let Interned { slot, number: named, .. } = intern(groups, &tenant, number);
-            let us = (u128::from(duration_ns) + 500) / 1000;
-            deltas.add_cell(slot, named, window, layout.bucket(duration_ns), us as u64);
+            deltas.add_cell(slot, named, window, Observation::of_duration(layout, duration_ns));
             let of_layout = expected.tenant(&tenant).layout(layout.id(), layout);
             let of_group = of_layout
                 .groups
                 .entry(group(number).id(&tenant))
                 .or_insert_with(|| GroupContent { group: group(number), windows: BTreeMap::new() });
-            let delta = of_group.windows.entry(end).or_insert_with(|| Delta::empty(layout));
+            let delta = of_group.windows.entry(end).or_default();
             delta.observe(layout, duration_ns);
         }
         window_deltas.merge(layout, &deltas);
@@ -432,10 +434,12 @@ mod tests {
         totals.add(&window_deltas.take(|end| end.0 == 10_000), WindowEnd(10_000));
         let slot = intern(&groups, &Tenant::new("t0").expect("valid"), 1).slot;
         let of = |totals: &Totals, open: &WindowDeltas| {
-            totals.of(slot, layout.id(), &layout, open).map(|delta| (delta.count, delta.sum_us))
+            let total =
+                totals.of(slot, layout.id(), &layout.classic_buckets(layout.bounds_ns()), open);
+            total.map(|delta| (delta.sum / 1024, delta.buckets))
         };
-        assert_eq!(of(&totals, &window_deltas), Some((2048, 12)));
-        assert_eq!(of(&totals, &WindowDeltas::default()), Some((1024, 5)));
+        assert_eq!(of(&totals, &window_deltas), Some((12, vec![(0, 2048)])));
+        assert_eq!(of(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
         totals.forget_before(WindowEnd(10_000), |_| false);
         assert!(totals.has(slot), "it had data in that window");
         totals.forget_before(WindowEnd(10_001), |_| false);

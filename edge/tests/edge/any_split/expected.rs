@@ -47,8 +47,11 @@ impl Sums {
     pub(crate) fn of(content: &DeltaSet) -> Self {
         let mut sums = Sums::default();
         for (tenant, content) in &content.tenants {
-            let groups = content.layouts.values().flat_map(|layout| layout.groups.values());
-            for GroupContent { group, windows } in groups {
+            let groups = content
+                .layouts
+                .values()
+                .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
+            for (layout, GroupContent { group, windows }) in groups {
                 let series = Series {
                     tenant: tenant.as_str().into(),
                     service: group.service.clone(),
@@ -58,8 +61,11 @@ impl Sums {
                     region: group.external.get("region").unwrap_or_default().into(),
                 };
                 for (end, delta) in windows {
-                    *sums.spans.entry(series.clone(), WindowEnd(end.0)) =
-                        Delta::from_weighted(delta.count, delta.sum_us, &delta.buckets);
+                    *sums.spans.entry(series.clone(), WindowEnd(end.0)) = Delta::from_weighted(
+                        delta.count,
+                        delta.sum,
+                        &delta.classic_buckets(layout, layout.bounds_ns()),
+                    );
                 }
             }
             for series in content.samples.values() {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::batches::section::DELTA_SET_V2;
+use crate::batches::section::DELTA_SET_V3;
 use crate::codec::Writer;
 use crate::{
     Delta, Layout, Point, RequestSamples, SampleRow, Tenant, WindowEnd, day_of, keep_first_values,
@@ -80,8 +80,6 @@ impl<'a> BatchWriter<'a> {
 
     pub fn add_window(&mut self, end: WindowEnd, delta: &Delta) {
         self.add_item(end.0, |w| delta.encode(w));
-        // A shard counts 8 bytes for each bucket of a group's windows, also for empty ones. This keeps that below half of its limit.
-        self.bytes += delta.buckets.len().div_ceil(8);
     }
 
     /// Writes the samples of the current tenant. The rows must be sorted by series, and within a series by arrival.
@@ -151,7 +149,7 @@ impl<'a> BatchWriter<'a> {
     fn end_batch(&mut self) {
         self.end_tenant();
         let mut w = Writer::new();
-        w.u8(DELTA_SET_V2);
+        w.u8(DELTA_SET_V3);
         self.tenants.move_to(&mut w);
         self.batches.push(w.into_bytes());
         self.bytes = 0;

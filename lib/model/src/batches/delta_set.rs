@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::batches::section::{DELTA_SET_V2, Section, sections};
+use crate::batches::section::{DELTA_SET_V3, Section, sections};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::Labels;
 use crate::sample::{SampleValue, SeriesId};
@@ -108,7 +108,7 @@ impl DeltaSet {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.u8(DELTA_SET_V2);
+        w.u8(DELTA_SET_V3);
         w.varint(self.tenants.len() as u64);
         for (tenant, content) in &self.tenants {
             w.str(tenant.as_str());
@@ -133,7 +133,7 @@ impl DeltaSet {
                 Section::Group { id, definition, deltas } => {
                     let group = Group::decode(&mut Reader::new(definition))?;
                     let mut windows = BTreeMap::new();
-                    deltas.each(&layout.1, |end, delta| {
+                    deltas.each(Some(&layout.1), &mut Delta::default(), |end, delta| {
                         windows.insert(end, delta.clone());
                     })?;
                     let of_layout = content.tenant(&tenant).layout(layout.0, &layout.1);

@@ -8,7 +8,7 @@ use crate::codec::hex;
 type Part = (u8, u8, u8, i64, u64);
 
 fn layouts() -> [Layout; 2] {
-    let coarse = Layout::explicit(60_000, vec![1_000, 1_000_000]).expect("ascends");
+    let coarse = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
     [Layout::default(), coarse]
 }
 
@@ -34,7 +34,7 @@ fn content(parts: &[Part]) -> DeltaSet {
             .entry(id)
             .or_insert(GroupContent { group, windows });
         let end = WindowEnd(window * i64::from(layout.window_ms()));
-        let delta = of_group.windows.entry(end).or_insert_with(|| Delta::empty(layout));
+        let delta = of_group.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
     content

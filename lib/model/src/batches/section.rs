@@ -7,14 +7,14 @@ use crate::batches::request_samples::read_series;
 use crate::codec::{DecodeError, Reader};
 use crate::id_hasher::IdHasher;
 use crate::sample::{Point, SeriesId};
-use crate::spans::delta::{Delta, DeltaSink};
+use crate::spans::delta::Delta;
 use crate::spans::group::{Group, GroupId};
 use crate::spans::layout::{Layout, LayoutId};
 use crate::spans::window::WindowEnd;
 use crate::tenant::Tenant;
 
 /// The first byte of an encoded set: the version of its format.
-pub(crate) const DELTA_SET_V2: u8 = 2;
+pub(crate) const DELTA_SET_V3: u8 = 3;
 
 /// A section of the canonical encoding. Each section belongs to the tenant and the layout that were read
 /// last.
@@ -49,38 +49,20 @@ impl<'a> Deltas<'a> {
         self.0
     }
 
-    /// Passes the end of each window to `take`.
-    pub fn ends(self, mut take: impl FnMut(WindowEnd)) -> Result<(), DecodeError> {
-        let mut r = Reader::new(self.0);
-        while !r.is_empty() {
-            take(WindowEnd(r.signed()?));
-            Delta::skip(&mut r)?;
-        }
-        Ok(())
-    }
-
-    /// Passes the deltas to `sink` part by part, in the order of the bytes. This is faster than `each`, since most buckets
-    /// are empty. `counts_only` leaves out sums and buckets.
-    pub fn read(self, counts_only: bool, sink: &mut impl DeltaSink) -> Result<(), DecodeError> {
-        let mut r = Reader::new(self.0);
-        while !r.is_empty() {
-            let end = WindowEnd(r.signed()?);
-            Delta::read_parts(&mut r, end, counts_only, sink)?;
-        }
-        Ok(())
-    }
-
-    /// Passes each window's end and delta to `take`, in the order of the bytes.
+    /// Passes each window's end and delta to `take`, in the order of the bytes. Without a layout the deltas have no buckets, which is
+    /// faster. `delta` is the memory into which they are decoded.
+    #[inline]
     pub fn each(
         self,
-        layout: &Layout,
+        layout: Option<&Layout>,
+        delta: &mut Delta,
         mut take: impl FnMut(WindowEnd, &Delta),
     ) -> Result<(), DecodeError> {
-        let (mut r, mut delta) = (Reader::new(self.0), Delta::empty(layout));
+        let mut r = Reader::new(self.0);
         while !r.is_empty() {
             let end = WindowEnd(r.signed()?);
-            delta.read(&mut r)?;
-            take(end, &delta);
+            delta.read(&mut r, layout)?;
+            take(end, delta);
         }
         Ok(())
     }
@@ -94,7 +76,7 @@ pub fn sections(
 ) -> Result<(), DecodeError> {
     let mut r = Reader::new(bytes);
     match r.u8()? {
-        DELTA_SET_V2 => {}
+        DELTA_SET_V3 => {}
         other => return Err(DecodeError::UnknownVersion(other)),
     }
     let mut tenants = Ascending::default();
@@ -123,7 +105,7 @@ fn groups<'a>(
     take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let width = i64::from(layout.window_ms());
-    let (mut groups, mut delta) = (Ascending::default(), Delta::empty(layout));
+    let (mut groups, mut delta) = (Ascending::default(), Delta::default());
     let at = |r: &Reader<'_>| bytes.len() - r.left();
     for _ in 0..r.varint()? {
         let begin = at(r);
@@ -139,7 +121,7 @@ fn groups<'a>(
                 return Err(DecodeError::Bad("window: its layout does not have it"));
             }
             ends.next(end)?;
-            delta.read(r)?;
+            delta.read(r, Some(layout))?;
         }
         take(Section::Group { id, definition, deltas: Deltas(&bytes[begin..at(r)]) })?;
     }

@@ -5,153 +5,195 @@
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::spans::layout::Layout;
-use crate::spans::window::WindowEnd;
 
-/// What one span adds to `count` and `buckets`. A sampled span adds a multiple of it.
+/// The weight of a span that stands only for itself. A span that was sampled with a probability of 1/10 has ten times this weight.
 pub const SPAN_WEIGHT: u64 = 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// The number of spans, in units of 1/1024 span.
+    /// The sum of the spans' weights: the number of calls, in units of 1/1024.
     pub count: u64,
-    /// The sum of durations in microseconds. Each span's duration is rounded half up.
-    pub sum_us: u128,
-    /// The number of spans in each bucket of the layout, in units of 1/1024 span.
-    pub buckets: Vec<u64>,
+    /// The number of spans that were seen, whatever their weights.
+    pub spans: u64,
+    /// The sum of the spans' values in millionths, each multiplied by its weight. A duration counts in whole microseconds, rounded half up.
+    pub sum: u128,
+    /// The fine buckets that are not empty, in ascending order, each with the sum of its spans' weights.
+    pub buckets: Vec<(u16, u64)>,
 }
 
-/// Receives the parts of deltas.
-pub trait DeltaSink {
-    /// A window begins. Its buckets follow.
-    fn window(&mut self, end: WindowEnd, count: u64, sum_us: u128);
-
-    /// A bucket of the latest window that has spans.
-    fn bucket(&mut self, bucket: usize, units: u64);
-}
+/// A bucket's number of spans shares a byte with its position, up to this number.
+const MAX_INLINE_SPANS: u64 = 4;
 
 impl Delta {
-    pub fn empty(layout: &Layout) -> Self {
-        Delta { count: 0, sum_us: 0, buckets: vec![0; layout.buckets()] }
-    }
-
     pub fn clear(&mut self) {
-        self.count = 0;
-        self.sum_us = 0;
-        self.buckets.fill(0);
+        (self.count, self.spans, self.sum) = (0, 0, 0);
+        self.buckets.clear();
     }
 
     /// Adds another delta of the same layout. Overflow wraps, so that addition stays associative; 2^64 units
     /// are 18 quadrillion spans in one window.
     pub fn merge(&mut self, other: &Delta) {
-        debug_assert_eq!(self.buckets.len(), other.buckets.len(), "deltas of two layouts");
         self.count = self.count.wrapping_add(other.count);
-        self.sum_us = self.sum_us.wrapping_add(other.sum_us);
-        for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
-            *mine = mine.wrapping_add(*theirs);
+        self.spans = self.spans.wrapping_add(other.spans);
+        self.sum = self.sum.wrapping_add(other.sum);
+        let (mut at, known) = (0, self.buckets.len());
+        for &(bucket, units) in &other.buckets {
+            at += self.buckets[at..known].iter().take_while(|(mine, _)| *mine < bucket).count();
+            match self.buckets[..known].get_mut(at) {
+                Some((mine, sum)) if *mine == bucket => *sum = sum.wrapping_add(units),
+                _ => self.buckets.push((bucket, units)),
+            }
         }
+        self.buckets.retain(|(_, units)| *units > 0);
+        self.buckets.sort_by_key(|(bucket, _)| *bucket);
     }
 
-    /// Encodes the delta. Most buckets are empty, so only the others are written, each after its distance
-    /// from the one before.
+    /// The weight that divides all numbers, as it does if all spans had the same one. Encodings store it once.
+    pub fn common_weight(&self) -> Option<u64> {
+        let weight = self.count.checked_div(self.spans).filter(|weight| *weight > 0)?;
+        let divides = weight * self.spans == self.count
+            && self.sum.is_multiple_of(weight.into())
+            && self.buckets.iter().all(|(_, units)| units.is_multiple_of(weight));
+        divides.then_some(weight)
+    }
+
+    /// The weights in each bucket of a classic histogram with these bounds, not cumulative.
+    pub fn classic_buckets(&self, layout: &Layout, bounds_ns: &[u64]) -> Vec<u64> {
+        let (classic, mut sums) =
+            (layout.classic_buckets(bounds_ns), vec![0u64; bounds_ns.len() + 1]);
+        for (bucket, units) in &self.buckets {
+            let sum = &mut sums[usize::from(classic[usize::from(*bucket)])];
+            *sum = sum.wrapping_add(*units);
+        }
+        sums
+    }
+
+    /// Encodes the delta. A bucket mostly takes one byte, for its distance from the one before and for its number of spans.
+    ///
+    /// ```text
+    /// spans · common weight, or zero and the count · sum · number of integers that follow · buckets
+    /// ```
     pub fn encode(&self, w: &mut Writer) {
-        w.varint(self.count);
-        w.varint(self.sum_us);
-        let filled = || self.buckets.iter().enumerate().filter(|(_, units)| **units > 0);
-        w.varint(filled().count() as u64);
+        let weight = self.common_weight();
+        w.varint_u64(self.spans);
+        w.varint_u64(weight.unwrap_or(0));
+        if weight.is_none() {
+            w.varint_u64(self.count);
+        }
+        let unit = weight.unwrap_or(1);
+        w.varint(self.sum / u128::from(unit));
+        let large =
+            self.buckets.iter().filter(|(_, units)| units / MAX_INLINE_SPANS >= unit).count();
+        w.varint_u64((self.buckets.len() + large) as u64);
         let mut next = 0;
-        for (at, &units) in filled() {
-            w.varint((at - next) as u64);
-            w.varint(units);
-            next = at + 1;
-        }
-    }
-
-    pub fn decode(r: &mut Reader<'_>, layout: &Layout) -> Result<Self, DecodeError> {
-        let mut delta = Delta::empty(layout);
-        delta.read(r)?;
-        Ok(delta)
-    }
-
-    /// Decodes a delta in place. `self` must have the same layout.
-    pub fn read(&mut self, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        self.count = r.varint()?;
-        self.sum_us = r.varint_u128()?;
-        self.buckets.fill(0);
-        let filled = r.varint()?;
-        let mut next = 0u64;
-        for _ in 0..filled {
-            let at = next.checked_add(r.varint()?).ok_or(DecodeError::Bad("bucket"))?;
-            let bucket = usize::try_from(at).ok().and_then(|at| self.buckets.get_mut(at));
-            *bucket.ok_or(DecodeError::Bad("bucket"))? = match r.varint()? {
-                0 => return Err(DecodeError::Bad("bucket: empty")),
-                units => units,
-            };
-            next = at + 1;
-        }
-        Ok(())
-    }
-}
-
-impl Delta {
-    pub(crate) fn read_parts(
-        r: &mut Reader<'_>,
-        end: WindowEnd,
-        counts_only: bool,
-        sink: &mut impl DeltaSink,
-    ) -> Result<(), DecodeError> {
-        let count = r.varint()?;
-        if counts_only {
-            sink.window(end, count, 0);
-            r.skip_varints(1)?;
-            let filled = r.varint()?;
-            return r.skip_varints(2 * filled);
-        }
-        sink.window(end, count, r.varint_u128()?);
-        let mut next = 0u64;
-        for _ in 0..r.varint()? {
-            let (empty, units) = r.varint_pair()?;
-            let bucket = next.checked_add(empty).ok_or(DecodeError::Bad("bucket"))?;
-            sink.bucket(usize::try_from(bucket).unwrap_or(usize::MAX), units);
+        for &(bucket, units) in &self.buckets {
+            let spans = units / unit;
+            w.varint_u64(
+                u64::from(bucket - next) * MAX_INLINE_SPANS + spans.min(MAX_INLINE_SPANS) - 1,
+            );
+            if spans >= MAX_INLINE_SPANS {
+                w.varint_u64(spans - MAX_INLINE_SPANS);
+            }
             next = bucket + 1;
         }
-        Ok(())
     }
 
-    /// Skips an encoded delta that was checked before.
-    pub(crate) fn skip(r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        r.varint()?;
-        r.varint_u128()?;
-        for _ in 0..r.varint()? {
-            r.varint()?;
-            r.varint()?;
+    /// Decodes a delta in place. Without a layout, the buckets are skipped, which requires that they were checked before.
+    #[inline]
+    pub(crate) fn read(
+        &mut self,
+        r: &mut Reader<'_>,
+        layout: Option<&Layout>,
+    ) -> Result<(), DecodeError> {
+        const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
+        self.spans = r.varint()?;
+        let weight = r.varint()?;
+        self.count = if weight == 0 {
+            r.varint()?
+        } else {
+            self.spans.checked_mul(weight).ok_or(TOO_LARGE)?
+        };
+        let unit = weight.max(1);
+        self.sum = r.varint_u128()?.checked_mul(unit.into()).ok_or(TOO_LARGE)?;
+        self.buckets.clear();
+        let mut left = r.varint()?;
+        let Some(layout) = layout else { return r.skip_varints(left) };
+        let mut next = 0;
+        while left > 0 {
+            let head = r.varint()?;
+            let (bucket, mut spans) = (next + head / MAX_INLINE_SPANS, head % MAX_INLINE_SPANS + 1);
+            left -= 1;
+            if spans == MAX_INLINE_SPANS {
+                left = left.checked_sub(1).ok_or(DecodeError::Truncated)?;
+                spans = spans.checked_add(r.varint()?).ok_or(TOO_LARGE)?;
+            }
+            if bucket >= layout.buckets() as u64 {
+                return Err(DecodeError::Bad("bucket"));
+            }
+            self.buckets.push((bucket as u16, spans.checked_mul(unit).ok_or(TOO_LARGE)?));
+            next = bucket + 1;
         }
-        Ok(())
+        let is_canonical =
+            if weight == 0 { self.common_weight().is_none() } else { self.spans > 0 };
+        if is_canonical { Ok(()) } else { Err(DecodeError::Bad("delta: its weight")) }
     }
 }
 
 /// For tests. Production code counts spans in smaller integers, and does its own rounding.
 impl Delta {
     pub fn observe(&mut self, layout: &Layout, duration_ns: u64) {
-        self.count += SPAN_WEIGHT;
-        self.sum_us += (u128::from(duration_ns) + 500) / 1000;
-        self.buckets[layout.bucket(duration_ns)] += SPAN_WEIGHT;
+        self.observe_weighted(layout, duration_ns, SPAN_WEIGHT);
+    }
+
+    pub fn observe_weighted(&mut self, layout: &Layout, duration_ns: u64, weight: u64) {
+        let sum = (u128::from(duration_ns) + 500) / 1000 * u128::from(weight);
+        self.merge(&Delta {
+            count: weight,
+            spans: 1,
+            sum,
+            buckets: vec![(layout.bucket(duration_ns), weight)],
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
-    #[test]
-    fn encoding_round_trips() {
-        let layout = Layout::default();
-        let mut delta = Delta::empty(&layout);
-        for ns in [0, 5_000_000, 5_000_001, u64::MAX] {
-            delta.observe(&layout, ns);
-        }
+    fn encoded(delta: &Delta) -> Vec<u8> {
         let mut w = Writer::new();
         delta.encode(&mut w);
-        let bytes = w.into_bytes();
-        assert_eq!(Delta::decode(&mut Reader::new(&bytes), &layout), Ok(delta));
+        w.into_bytes()
+    }
+
+    fn decoded(bytes: &[u8], layout: Option<&Layout>) -> Result<Delta, DecodeError> {
+        let (mut r, mut delta) = (Reader::new(bytes), Delta::default());
+        delta.read(&mut r, layout)?;
+        r.finish().map(|()| delta)
+    }
+
+    proptest! {
+        #[test]
+        fn encoding_round_trips(
+            spans in prop::collection::vec((prop_oneof![0..9_000u64, any::<u64>()], 0..9u8), 0..40),
+            weights in [1..20_000u64, 1..20_000],
+        ) {
+            let (layout, mut delta) = (Layout::default(), Delta::default());
+            for (ns, kind) in spans {
+                delta.observe_weighted(&layout, ns, weights[usize::from(kind / 8)]);
+            }
+            let bytes = encoded(&delta);
+            prop_assert_eq!(decoded(&bytes, None), Ok(Delta { buckets: Vec::new(), ..delta.clone() }));
+            prop_assert_eq!(decoded(&bytes, Some(&layout)), Ok(delta));
+        }
+
+        #[test]
+        fn each_delta_has_only_one_encoding(bytes in prop::collection::vec(0..6u8, 4..8)) {
+            if let Ok(delta) = decoded(&bytes, Some(&Layout::default())) {
+                prop_assert_eq!(encoded(&delta), bytes);
+            }
+        }
     }
 }

@@ -1,35 +1,41 @@
-//! The bucket bounds of a histogram and the width of its windows.
+//! The buckets of a histogram and the width of its windows.
 //!
-//! Bounds are either listed one by one, or grow exponentially. Exponential bounds keep the relative error of
-//! quantiles constant without knowing the durations in advance. Most of their buckets are empty and take no
-//! space.
+//! Every span is counted in a **fine bucket**. The fine buckets are those of the [grid](GRID_NS), divided further by the configured
+//! **bounds**, which are the `le` values of the classic histogram. So each `le` series is an exact sum of fine buckets. Most fine
+//! buckets are empty and take no space.
 //!
 //! A layout's id is a hash of its contents, so edges with the same configuration have the same id. The id is
 //! part of every delta's key: deltas of different layouts are never added.
 
+use std::sync::{Arc, OnceLock};
+
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::spans::grid::{self, GRID_NS};
 use crate::spans::window::WindowEnd;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LayoutId(pub u64);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct Layout {
     window_ms: u32,
-    /// For exponential bounds, the number of buckets until the bound has doubled.
-    buckets_per_doubling: Option<u64>,
-    /// Inclusive upper bounds, ascending. One more bucket without a bound follows.
+    /// The configured bounds, ascending. They are inclusive.
+    bounds_ns: Arc<[u64]>,
+    /// Those of them that are not on the grid.
+    dividing_ns: Vec<u64>,
+    /// They are computed at their first use, since each batch contains a layout.
+    fine: OnceLock<Arc<FineBuckets>>,
+}
+
+struct FineBuckets {
     bounds_ns: Vec<u64>,
+    middles_ns: Vec<u64>,
 }
 
 /// The first byte of an encoded layout. The values of removed encodings are never used again.
-const EXPLICIT_V1: u8 = 1;
-const EXPONENTIAL_V1: u8 = 2;
-
-/// The range of exponential bounds, as powers of two in nanoseconds: from a microsecond to 36 minutes.
-const DOUBLINGS: std::ops::Range<u32> = 10..41;
+const LAYOUT_V3: u8 = 3;
 
 impl Layout {
     pub const MAX_BOUNDS: usize = 1024;
@@ -37,50 +43,73 @@ impl Layout {
     pub const MIN_WINDOW_MS: u32 = 1000;
 
     /// A layout with the given bounds. `None` unless they ascend strictly and the window divides a day.
-    pub fn explicit(window_ms: u32, bounds_ns: Vec<u64>) -> Option<Self> {
-        let ascending = bounds_ns.windows(2).all(|pair| pair[0] < pair[1]);
+    pub fn new(window_ms: u32, bounds_ns: Vec<u64>) -> Option<Self> {
+        let ascending = bounds_ns.is_sorted_by(|a, b| a < b);
         let aligned = window_ms > 0 && 86_400_000 % window_ms == 0;
-        (ascending && aligned && bounds_ns.len() <= Self::MAX_BOUNDS).then_some(Layout {
+        let divides = |bound: &u64| GRID_NS.get(grid::bounds_below(*bound)) != Some(bound);
+        (ascending && aligned && bounds_ns.len() <= Self::MAX_BOUNDS).then(|| Layout {
             window_ms,
-            buckets_per_doubling: None,
-            bounds_ns,
+            dividing_ns: bounds_ns.iter().copied().filter(divides).collect(),
+            bounds_ns: bounds_ns.into(),
+            fine: OnceLock::new(),
         })
     }
-
-    /// A layout with exponential bounds, with `buckets_per_doubling` buckets until the bound has doubled.
-    /// `None` unless that number is one of [`Self::DOUBLINGS`] and the window divides a day.
-    pub fn exponential(window_ms: u32, buckets_per_doubling: u64) -> Option<Self> {
-        if !Self::DOUBLINGS.contains(&buckets_per_doubling) {
-            return None;
-        }
-        let steps = factors(buckets_per_doubling);
-        let bounds = DOUBLINGS.flat_map(|power| steps.iter().map(move |step| step >> (60 - power)));
-        let bounds_ns = bounds.chain([1 << DOUBLINGS.end]).collect();
-        Some(Layout {
-            buckets_per_doubling: Some(buckets_per_doubling),
-            ..Layout::explicit(window_ms, bounds_ns)?
-        })
-    }
-
-    /// The values of `buckets_per_doubling` that [`Self::exponential`] accepts.
-    pub const DOUBLINGS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 
     pub fn window_ms(&self) -> u32 {
         self.window_ms
     }
 
+    /// The configured bounds.
     pub fn bounds_ns(&self) -> &[u64] {
         &self.bounds_ns
     }
 
-    pub fn buckets(&self) -> usize {
-        self.bounds_ns.len() + 1
+    /// The upper bounds of all fine buckets but the last, which has none.
+    pub fn fine_bounds_ns(&self) -> &[u64] {
+        &self.fine().bounds_ns
     }
 
-    /// The index of the first bucket whose bound is not below the duration.
+    /// For each fine bucket, the duration that stands for its spans: the geometric mean of its bounds.
+    pub fn middles_ns(&self) -> &[u64] {
+        &self.fine().middles_ns
+    }
+
+    /// The number of fine buckets.
+    pub fn buckets(&self) -> usize {
+        GRID_NS.len() + self.dividing_ns.len() + 1
+    }
+
+    /// The index of the first fine bucket whose bound is not below the duration.
     #[inline]
-    pub fn bucket(&self, duration_ns: u64) -> usize {
-        self.bounds_ns.partition_point(|&bound| bound < duration_ns)
+    pub fn bucket(&self, duration_ns: u64) -> u16 {
+        let dividing = self.dividing_ns.partition_point(|&bound| bound < duration_ns);
+        (grid::bounds_below(duration_ns) + dividing) as u16
+    }
+
+    /// For each fine bucket, the index of the bucket that it belongs to in a classic histogram with these bounds. If one of them lies
+    /// inside a fine bucket, that belongs to the side which has its middle.
+    pub fn classic_buckets(&self, bounds_ns: &[u64]) -> Vec<u16> {
+        let mut below = 0;
+        let index = |middle: &u64| {
+            below += bounds_ns[below..].iter().take_while(|bound| *bound < middle).count();
+            below as u16
+        };
+        self.middles_ns().iter().map(index).collect()
+    }
+
+    fn fine(&self) -> &FineBuckets {
+        self.fine.get_or_init(|| {
+            let mut bounds_ns = [&GRID_NS[..], &self.dividing_ns].concat();
+            bounds_ns.sort();
+            let middle = |pair: &[u64]| {
+                ((u128::from(pair[0]) * u128::from(pair[1])).isqrt() as u64).max(pair[0] + 1)
+            };
+            let (first, last) = (bounds_ns[0], bounds_ns[bounds_ns.len() - 1]);
+            let inner = bounds_ns.windows(2).map(middle);
+            let middles_ns =
+                [first / 2].into_iter().chain(inner).chain([last.saturating_add(1)]).collect();
+            Arc::new(FineBuckets { bounds_ns, middles_ns })
+        })
     }
 
     /// The window that contains `time_ns`. A time on a boundary belongs to the window that starts there.
@@ -99,16 +128,11 @@ impl Layout {
     }
 
     pub fn encode(&self, w: &mut Writer) {
-        if let Some(buckets_per_doubling) = self.buckets_per_doubling {
-            w.u8(EXPONENTIAL_V1);
-            w.varint(self.window_ms);
-            return w.varint(buckets_per_doubling);
-        }
-        w.u8(EXPLICIT_V1);
+        w.u8(LAYOUT_V3);
         w.varint(self.window_ms);
         w.varint(self.bounds_ns.len() as u64);
         let mut previous = 0;
-        for &bound in &self.bounds_ns {
+        for &bound in self.bounds_ns() {
             w.varint(bound - previous);
             previous = bound;
         }
@@ -116,13 +140,10 @@ impl Layout {
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let tag = r.u8()?;
-        if ![EXPLICIT_V1, EXPONENTIAL_V1].contains(&tag) {
+        if tag != LAYOUT_V3 {
             return Err(DecodeError::UnknownVersion(tag));
         }
         let window_ms = r.varint()?.try_into().map_err(|_| DecodeError::Bad("window width"))?;
-        if tag == EXPONENTIAL_V1 {
-            return Layout::exponential(window_ms, r.varint()?).ok_or(DecodeError::Bad("layout"));
-        }
         let count = r.varint()?;
         if count > Self::MAX_BOUNDS as u64 {
             return Err(DecodeError::Bad("layout: too many bounds"));
@@ -133,20 +154,22 @@ impl Layout {
             previous = previous.checked_add(r.varint()?).ok_or(DecodeError::Bad("bound"))?;
             bounds_ns.push(previous);
         }
-        Layout::explicit(window_ms, bounds_ns).ok_or(DecodeError::Bad("layout"))
+        Layout::new(window_ms, bounds_ns).ok_or(DecodeError::Bad("layout"))
     }
 }
 
-/// The bounds within one doubling, in units of 2^-60 of its first. They are computed with integers only, so
-/// that all machines get the same bounds.
-fn factors(buckets_per_doubling: u64) -> Vec<u64> {
-    let one = 1u128 << 60;
-    let mut root = 2 * one;
-    for _ in 0..buckets_per_doubling.ilog2() {
-        root = (root * one).isqrt();
+impl PartialEq for Layout {
+    fn eq(&self, other: &Self) -> bool {
+        (self.window_ms, &self.bounds_ns) == (other.window_ms, &other.bounds_ns)
     }
-    let steps = std::iter::successors(Some(one), |step| Some(step * root / one));
-    steps.take(buckets_per_doubling as usize).map(|step| step as u64).collect()
+}
+
+impl Eq for Layout {}
+
+impl std::fmt::Debug for Layout {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "windows of {} ms with the bounds {:?} ns", self.window_ms, self.bounds_ns)
+    }
 }
 
 /// Windows of ten seconds and bounds from 2 ms to 15 s, which are the defaults of the Collector's span
@@ -156,7 +179,7 @@ impl Default for Layout {
         const BOUNDS_MS: [u64; 16] =
             [2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1000, 1400, 2000, 5000, 10_000, 15_000];
         let bounds_ns = BOUNDS_MS.iter().map(|ms| ms * 1_000_000).collect();
-        Layout { window_ms: 10_000, buckets_per_doubling: None, bounds_ns }
+        Layout::new(10_000, bounds_ns).expect("the bounds ascend")
     }
 }
 
@@ -165,13 +188,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_inclusive() {
+    fn configured_bounds_divide_the_grid_and_are_inclusive() {
         let layout = Layout::default();
-        assert_eq!(layout.bucket(0), 0);
-        assert_eq!(layout.bucket(2_000_000), 0);
-        assert_eq!(layout.bucket(2_000_001), 1);
-        assert_eq!(layout.bucket(15_000_000_000), 15);
-        assert_eq!(layout.bucket(u64::MAX), 16);
+        assert_eq!(layout.buckets(), 297 + 14 + 1, "1 s and 2 s are on the grid");
+        for (bucket, bound) in (0..).zip(layout.fine_bounds_ns()) {
+            assert_eq!([layout.bucket(*bound), layout.bucket(bound + 1)], [bucket, bucket + 1]);
+        }
+        let classic = layout.classic_buckets(layout.bounds_ns());
+        let of = |ns| classic[usize::from(layout.bucket(ns))];
+        assert_eq!([0, 2_000_000, 2_000_001, 15_000_000_000, u64::MAX].map(of), [0, 0, 1, 15, 16]);
+    }
+
+    #[test]
+    fn a_bound_that_the_layout_lacks_moves_to_the_nearest_one_of_the_grid() {
+        let layout = Layout::default();
+        // The grid has 297.3 ms and 324.2 ms.
+        let classic = |bound_ms: u64, ms: u64| {
+            layout.classic_buckets(&[bound_ms * 1_000_000])
+                [usize::from(layout.bucket(ms * 1_000_000))]
+        };
+        assert_eq!(
+            [classic(300, 297), classic(300, 298), classic(320, 324), classic(320, 325)],
+            [0, 1, 0, 1]
+        );
+    }
+
+    #[test]
+    fn extreme_bounds_stay_exact() {
+        let bounds = vec![0, 1, 2, 954, u64::MAX - 1, u64::MAX];
+        let layout = Layout::new(1000, bounds.clone()).expect("ascends");
+        let classic = layout.classic_buckets(&bounds);
+        assert_eq!(
+            Vec::from_iter(bounds.iter().map(|ns| classic[usize::from(layout.bucket(*ns))])),
+            [0, 1, 2, 3, 4, 5]
+        );
     }
 
     #[test]
@@ -189,35 +239,12 @@ mod tests {
 
     #[test]
     fn unordered_bounds_and_unaligned_windows_are_rejected() {
-        assert!(Layout::explicit(10_000, vec![2, 2]).is_none());
-        assert!(Layout::explicit(7_000, vec![2]).is_none());
+        assert!(Layout::new(10_000, vec![2, 2]).is_none());
+        assert!(Layout::new(7_000, vec![2]).is_none());
         let mut w = Writer::new();
         Layout::default().encode(&mut w);
         let bytes = w.into_bytes();
         assert_eq!(Layout::decode(&mut Reader::new(&bytes)), Ok(Layout::default()));
-    }
-
-    #[test]
-    fn exponential_bounds_grow_by_a_constant_factor() {
-        for buckets_per_doubling in Layout::DOUBLINGS {
-            let layout =
-                Layout::exponential(10_000, buckets_per_doubling).expect("a supported value");
-            let bounds = layout.bounds_ns();
-            assert_eq!((bounds[0], bounds.last()), (1 << 10, Some(&(1 << 41))));
-            let growth = 2f64.powf(1.0 / buckets_per_doubling as f64);
-            for pair in bounds.windows(2) {
-                let exact = pair[0] as f64 * growth;
-                assert!((pair[1] as f64 - exact).abs() <= 3.0, "{pair:?} by {growth}");
-            }
-            let mut w = Writer::new();
-            layout.encode(&mut w);
-            assert_eq!(Layout::decode(&mut Reader::new(&w.into_bytes())), Ok(layout));
-        }
-        let eight = Layout::exponential(10_000, 8).expect("a supported value");
-        assert_eq!(eight.bounds_ns()[..9], [1024, 1116, 1217, 1327, 1448, 1579, 1722, 1878, 2048]);
-        assert!(
-            Layout::exponential(10_000, 3).is_none() && Layout::exponential(7_000, 8).is_none()
-        );
     }
 
     const DEFAULT_ID: u64 = 1_686_878_073_621_659_162;

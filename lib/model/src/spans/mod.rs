@@ -3,6 +3,7 @@
 pub(crate) mod delta;
 pub(crate) mod exemplar;
 pub(crate) mod field;
+pub(crate) mod grid;
 pub(crate) mod group;
 pub(crate) mod layout;
 pub(crate) mod naming;

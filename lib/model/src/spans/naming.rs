@@ -7,6 +7,7 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
+use crate::spans::delta::SPAN_WEIGHT;
 use crate::spans::field::Field;
 use crate::spans::group::Group;
 
@@ -168,9 +169,14 @@ impl Naming {
         }
     }
 
-    /// Converts a sum of microseconds to the unit of `_sum`.
-    pub fn sum(&self, sum_us: u128) -> f64 {
-        sum_us as f64 / (self.unit_ns as f64 / 1000.0)
+    /// Converts the sum of a delta to the unit of `_sum`.
+    pub fn sum(&self, sum: u128) -> f64 {
+        sum as f64 / self.units_of_sum()
+    }
+
+    /// How many units of a delta's sum make one unit of `_sum`.
+    pub fn units_of_sum(&self) -> f64 {
+        SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0
     }
 }
 

@@ -19,7 +19,6 @@ use pco::data_types::Number;
 use pco::errors::PcoResult;
 use pco::wrapped::{FileCompressor, FileDecompressor};
 use pco::{ChunkConfig, DecompressorScratch, PagingSpec};
-use tributary_model::SPAN_WEIGHT;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::bits;
@@ -37,10 +36,6 @@ const MAX_KEPT_BUFFER_LEN: usize = 1 << 16;
 const PCO_LEVEL: usize = 8;
 /// The sparse encoding is used if at most one value in `SPARSE_RATIO` is not zero.
 const SPARSE_RATIO: usize = 8;
-
-/// Number of low bits that are zero in the counts of unsampled spans, as these are multiples of [`SPAN_WEIGHT`].
-/// Decoding is twice as fast with a constant shift, so this one has a loop of its own.
-pub(super) const SPAN_WEIGHT_SHIFT: u32 = SPAN_WEIGHT.trailing_zeros();
 
 const ZERO: u8 = 0;
 const SAME: u8 = 1;
@@ -108,29 +103,10 @@ fn write_sparse(values: &[u64], nonzero: usize, w: &mut Writer) {
 
 /// Reads a column of `len` values. Returns an empty one if all values are zero.
 pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeError> {
-    let mut values = Vec::new();
-    read_into(r, len, 0, &mut values, 0)?;
-    Ok(values)
-}
-
-/// Reads `len` values, shifts each left by `shift` bits, and appends them to `column`, which has `len_before` values so
-/// far. Zeros at the end of `column` may be missing, before and after the call.
-pub(super) fn read_into(
-    r: &mut Reader<'_>,
-    len: usize,
-    shift: u32,
-    column: &mut Vec<u64>,
-    len_before: usize,
-) -> Result<(), DecodeError> {
-    let len_after = len_before + len;
-    let tag = r.u8()?;
-    if tag == ZERO && column.is_empty() {
-        return Ok(());
-    }
-    column.resize(len_before, 0);
-    match tag {
-        ZERO => column.resize(len_after, 0),
-        SAME => column.resize(len_after, r.varint()? << shift),
+    let mut column = Vec::new();
+    match r.u8()? {
+        ZERO => {}
+        SAME => column.resize(len, r.varint()?),
         PACKED => {
             let min = r.varint()?;
             let bit_width = u32::from(r.u8()?);
@@ -138,7 +114,7 @@ pub(super) fn read_into(
                 return Err(DecodeError::Bad("column: more than 64 bits for each value"));
             }
             let packed = r.raw(bits::bytes(len, bit_width))?;
-            column.extend(bits::unpack(packed, len, min, bit_width).map(|value| value << shift));
+            column.extend(bits::unpack(packed, len, min, bit_width));
         }
         SPARSE => {
             let nonzero = usize::try_from(r.varint()?).unwrap_or(usize::MAX);
@@ -146,25 +122,25 @@ pub(super) fn read_into(
                 return Err(DecodeError::Bad("column: too many nonzero values"));
             }
             let (zeros_before, minus_one) = (read(r, nonzero)?, read(r, nonzero)?);
-            column.resize(len_after, 0);
-            let mut next = len_before;
+            column.resize(len, 0);
+            let mut next = 0usize;
             for at in 0..nonzero {
                 let zeros = zeros_before.get(at).copied().unwrap_or_default();
                 let minus_one = minus_one.get(at).copied().unwrap_or_default();
                 let index = usize::try_from(zeros).ok().and_then(|zeros| next.checked_add(zeros));
                 let value = index.and_then(|index| column.get_mut(index));
                 *value.ok_or(DecodeError::Bad("column: a nonzero value after its end"))? =
-                    minus_one.wrapping_add(1) << shift;
+                    minus_one.wrapping_add(1);
                 next = index.unwrap_or(next) + 1;
             }
         }
-        PCO_8 => decompress::<u8>(r.bytes()?, len, shift, column)?,
-        PCO_16 => decompress::<u16>(r.bytes()?, len, shift, column)?,
-        PCO_32 => decompress::<u32>(r.bytes()?, len, shift, column)?,
-        PCO_64 => decompress::<u64>(r.bytes()?, len, shift, column)?,
+        PCO_8 => decompress::<u8>(r.bytes()?, len, &mut column)?,
+        PCO_16 => decompress::<u16>(r.bytes()?, len, &mut column)?,
+        PCO_32 => decompress::<u32>(r.bytes()?, len, &mut column)?,
+        PCO_64 => decompress::<u64>(r.bytes()?, len, &mut column)?,
         _ => return Err(DecodeError::Bad("column: unknown tag")),
     }
-    Ok(())
+    Ok(column)
 }
 
 fn compress<T: Number>(values: &[u64], narrow: impl Fn(u64) -> T) -> Vec<u8> {
@@ -206,7 +182,6 @@ impl_pco_integer!(u8, u16, u32, u64);
 fn decompress<T: PcoInteger>(
     bytes: &[u8],
     len: usize,
-    shift: u32,
     column: &mut Vec<u64>,
 ) -> Result<(), DecodeError> {
     thread_local! {
@@ -226,11 +201,7 @@ fn decompress<T: PcoInteger>(
         if !matches!(SCRATCH.with_borrow_mut(|scratch| read(values, scratch)), Ok(true)) {
             return Err(DecodeError::Bad("column: pco cannot decompress it"));
         }
-        let values = values.iter().map(|value| (*value).into());
-        match shift {
-            SPAN_WEIGHT_SHIFT => column.extend(values.map(|value: u64| value << SPAN_WEIGHT_SHIFT)),
-            _ => column.extend(values.map(|value: u64| value << shift)),
-        }
+        column.extend(values.iter().map(|value| (*value).into()));
         Ok(())
     })
 }

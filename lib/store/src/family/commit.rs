@@ -56,7 +56,7 @@ const PRODUCER_PREFIX: &[u8] = b"source/";
 /// Followed by the tenant: see [`super::RetentionCutoffs`].
 const CUTOFFS_PREFIX: &[u8] = b"kept/";
 const LAYOUT_PREFIX: &[u8] = b"layout/";
-const LAYOUT_V1: u8 = 1;
+const LAYOUT_V2: u8 = 2;
 /// Followed by the number of the log entry that made the delete.
 const TOMBSTONE_PREFIX: &[u8] = b"deleted/";
 const CLEARED_KEY: &[u8] = b"cleared";
@@ -138,7 +138,8 @@ pub(crate) enum StateRow {
     Checkpoint(CheckpointRow),
     Producer(ProducerId, ProducerState),
     RetentionCutoffs(Tenant, RetentionCutoffs),
-    Layout(Tenant, Layout),
+    /// With the time at which a batch with this layout was last received.
+    Layout(Tenant, Layout, i64),
     Tombstone(Tombstone),
     /// Compaction has removed all data that the deletes up to this log entry hide.
     Cleared(u64),
@@ -161,7 +162,7 @@ impl StateRow {
             StateRow::RetentionCutoffs(tenant, _) => {
                 [CUTOFFS_PREFIX, tenant.as_str().as_bytes()].concat()
             }
-            StateRow::Layout(tenant, layout) => {
+            StateRow::Layout(tenant, layout, _) => {
                 let id = layout.id().0.to_be_bytes();
                 [LAYOUT_PREFIX, &id, tenant.as_str().as_bytes()].concat()
             }
@@ -180,7 +181,10 @@ impl StateRow {
             StateRow::Checkpoint(row) => row.value(),
             StateRow::Producer(_, state) => state.value(),
             StateRow::RetentionCutoffs(_, cutoffs) => cutoffs.value(),
-            StateRow::Layout(_, layout) => super::seal(LAYOUT_V1, |w| layout.encode(w)),
+            StateRow::Layout(_, layout, used_ms) => super::seal(LAYOUT_V2, |w| {
+                layout.encode(w);
+                w.signed(*used_ms);
+            }),
             StateRow::Tombstone(deleted) => deleted.value(),
             StateRow::Cleared(at) => super::seal(CLEARED_V1, |w| w.varint(*at)),
             StateRow::Replaced => super::seal(REPLACED_V1, |_| {}),
@@ -211,7 +215,9 @@ impl StateRow {
         } else if let Some((_, name)) =
             key.strip_prefix(LAYOUT_PREFIX).and_then(|rest| rest.split_first_chunk::<8>())
         {
-            Ok(StateRow::Layout(tenant(name)?, super::open(LAYOUT_V1, value, Layout::decode)?))
+            let (layout, used_ms) =
+                super::open(LAYOUT_V2, value, |r| Ok((Layout::decode(r)?, r.signed()?)))?;
+            Ok(StateRow::Layout(tenant(name)?, layout, used_ms))
         } else if let Some(at) = key.strip_prefix(TOMBSTONE_PREFIX) {
             let at = u64::from_be_bytes(at.try_into().map_err(|_| bad_key)?);
             Ok(StateRow::Tombstone(Tombstone::decode(at, value)?))
@@ -239,10 +245,11 @@ impl StateRow {
 mod tests {
     use std::sync::Arc;
 
-    use super::*;
-    use crate::delete::{DeleteCommand, DeleteId, TimeRange};
     use tributary_model::{GroupId, SeriesId};
     use tributary_proto::{BootId, EdgeId};
+
+    use super::*;
+    use crate::delete::{DeleteCommand, DeleteId, TimeRange};
 
     #[test]
     fn the_bytes_are_pinned() {
@@ -256,7 +263,7 @@ mod tests {
         let closed = ProducerState { closed: true, digests: VecDeque::new(), ..state.clone() };
         let tenant = Tenant::new("shop").expect("valid");
         let shop = tenant.clone();
-        let layout = Layout::explicit(60_000, vec![1_000, 1_000_000]).expect("ascends");
+        let layout = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
         let deleted = |is_expired_series, at| {
             let delete = DeleteCommand {
                 id: DeleteId(7),
@@ -282,7 +289,7 @@ mod tests {
                 tenant.clone(),
                 RetentionCutoffs { raw_ms: 3, minutes_ms: -1, ..RetentionCutoffs::default() },
             ),
-            StateRow::Layout(tenant.clone(), layout),
+            StateRow::Layout(tenant.clone(), layout, 5),
             deleted(false, 9),
             deleted(true, 10),
             StateRow::Cleared(300),

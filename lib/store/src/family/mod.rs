@@ -24,7 +24,6 @@ mod calendar;
 mod check;
 mod column;
 pub(crate) mod commit;
-pub(crate) mod delta_columns;
 pub(crate) mod dictionary;
 mod envelope;
 pub(crate) mod exemplars;
@@ -37,8 +36,6 @@ mod tier;
 pub(crate) mod tombstone;
 pub(crate) mod totals;
 
-use tributary_journal::disk::FamilyId;
-
 pub use calendar::date;
 pub(crate) use check::check;
 pub(crate) use envelope::{Damaged, open, seal};
@@ -46,6 +43,7 @@ pub(crate) use key::{KeyReader, KeyWriter, after_key, after_prefix, all_of, one}
 pub(crate) use partition::{DAY, DAY_MS, Day, HOUR, MAX_WINDOWS, OF_SAMPLES, TimePartition};
 pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};
+use tributary_journal::disk::FamilyId;
 
 pub(crate) const NAMES: &[&str] = &[
     "commit",

@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn partitions_have_at_most_the_best_number_of_windows() {
         let of = |window_ms| {
-            let layout = Layout::explicit(window_ms, vec![1]).expect("divides a day");
+            let layout = Layout::new(window_ms, vec![1]).expect("divides a day");
             TimePartition::of(&layout).end(0)
         };
         assert_eq!([10_000, 15_000, 60_000, 600_000].map(of), [8 * H, 12 * H, 24 * H, 24 * H]);

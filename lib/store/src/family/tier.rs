@@ -120,7 +120,7 @@ impl RetentionCutoffs {
     }
 
     /// The end of the stored window that contains this one.
-    pub(crate) fn window(self, end: WindowEnd) -> WindowEnd {
+    pub fn window(self, end: WindowEnd) -> WindowEnd {
         self.storage_tier(end).window_end(end)
     }
 

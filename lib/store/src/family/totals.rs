@@ -4,7 +4,8 @@
 //! its month. So late data changes the sums of one partition and one month only, a damaged block affects nothing
 //! after it, and counters do not change when the blocks of a month expire.
 
-use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant};
+use tributary_model::codec::DecodeError;
+use tributary_model::{Delta, GroupId, LayoutId, Tenant};
 
 use super::{Damaged, KeyReader, KeyWriter};
 
@@ -45,78 +46,102 @@ impl MonthKey {
 pub struct CounterSum {
     /// In units of 1/1024 span.
     pub count: u128,
-    pub sum_us: u128,
-    /// One for each bucket of the layout, in units of 1/1024 span. Empty if nothing was added.
+    pub spans: u128,
+    pub sum: u128,
+    /// In units of 1/1024 span. Zeros at the end may be missing.
     pub buckets: Vec<u128>,
 }
 
-/// Versions 1 and 2 are retired.
-const TOTALS_V3: u8 = 3;
+/// Versions 1 to 3 are retired.
+const TOTALS_V4: u8 = 4;
 
 impl CounterSum {
     /// Sets everything to zero, and keeps the memory.
     pub(crate) fn clear(&mut self) {
-        (self.count, self.sum_us) = (0, 0);
+        (self.count, self.spans, self.sum) = (0, 0, 0);
         self.buckets.clear();
     }
 
-    pub fn add_delta(&mut self, delta: &Delta) {
-        self.count = self.count.wrapping_add(delta.count.into());
-        self.sum_us = self.sum_us.wrapping_add(delta.sum_us);
-        self.buckets.resize(self.buckets.len().max(delta.buckets.len()), 0);
-        for (mine, theirs) in self.buckets.iter_mut().zip(&delta.buckets) {
-            *mine = mine.wrapping_add((*theirs).into());
-        }
+    /// Adds a delta. `bucket` says where each of its buckets is added.
+    #[inline]
+    pub(crate) fn add_delta(&mut self, delta: &Delta, bucket: impl Fn(u16) -> usize) {
+        self.add_totals([delta.count.into(), delta.spans.into(), delta.sum]);
+        delta
+            .buckets
+            .iter()
+            .for_each(|(theirs, units)| self.add_bucket(bucket(*theirs), (*units).into()));
     }
 
-    pub fn add(&mut self, other: &CounterSum) {
-        self.count = self.count.wrapping_add(other.count);
-        self.sum_us = self.sum_us.wrapping_add(other.sum_us);
-        self.buckets.resize(self.buckets.len().max(other.buckets.len()), 0);
-        for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
-            *mine = mine.wrapping_add(*theirs);
-        }
+    /// Adds the count, the number of spans and the sum.
+    #[inline]
+    pub(crate) fn add_totals(&mut self, [count, spans, sum]: [u128; 3]) {
+        self.count = self.count.wrapping_add(count);
+        self.spans = self.spans.wrapping_add(spans);
+        self.sum = self.sum.wrapping_add(sum);
     }
 
+    #[inline]
+    pub(crate) fn add_bucket(&mut self, bucket: usize, units: u128) {
+        if self.buckets.len() <= bucket {
+            self.buckets.resize(bucket + 1, 0);
+        }
+        self.buckets[bucket] = self.buckets[bucket].wrapping_add(units);
+    }
+
+    /// Encodes the buckets from the first one that is not empty, without the low bits that are zero in all of them.
     pub(crate) fn value(&self) -> Vec<u8> {
-        super::seal(TOTALS_V3, |w| {
-            w.varint(self.count);
-            w.varint(self.sum_us);
-            self.buckets.iter().for_each(|units| w.varint(*units));
+        let first = self.buckets.iter().take_while(|units| **units == 0).count();
+        let shift =
+            self.buckets.iter().fold(0, |all, units| all | units).trailing_zeros() % u128::BITS;
+        super::seal(TOTALS_V4, |w| {
+            [self.count, self.spans, self.sum, first as u128, shift.into()]
+                .into_iter()
+                .for_each(|number| w.varint(number));
+            self.buckets[first..].iter().for_each(|units| w.varint(units >> shift));
         })
     }
 
-    pub(crate) fn decode(value: &[u8], layout: &Layout) -> Result<Self, Damaged> {
-        super::open(TOTALS_V3, value, |r| {
-            let (count, sum_us) = (r.varint_u128()?, r.varint_u128()?);
-            let buckets = (0..layout.buckets()).map(|_| r.varint_u128());
-            Ok(CounterSum { count, sum_us, buckets: buckets.collect::<Result<_, _>>()? })
+    /// Adds an encoded sum. `buckets` says where each of the layout's buckets is added. Without it they are left out.
+    pub(crate) fn add_value(
+        &mut self,
+        value: &[u8],
+        buckets: Option<&[u16]>,
+    ) -> Result<(), Damaged> {
+        super::open(TOTALS_V4, value, |r| {
+            self.add_totals([r.varint_u128()?, r.varint_u128()?, r.varint_u128()?]);
+            let Some(buckets) = buckets else { return r.raw(r.left()).map(drop) };
+            let (first, shift) = (r.varint()?, r.varint()? % u64::from(u128::BITS));
+            let mut buckets = buckets.iter().skip(usize::try_from(first).unwrap_or(usize::MAX));
+            while !r.is_empty() {
+                let bucket = buckets.next().ok_or(DecodeError::Bad("sum: buckets"))?;
+                self.add_bucket(usize::from(*bucket), r.varint_u128()? << shift);
+            }
+            Ok(())
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::WindowEnd;
     use tributary_model::codec::hex;
+    use tributary_model::{Layout, WindowEnd};
 
     use super::*;
     use crate::family::blocks::Block;
-    use crate::family::delta_columns::DeltaColumns;
 
     #[test]
     fn the_bytes_are_pinned() {
-        let layout = Layout::explicit(1000, vec![5, 6]).expect("ascends");
-        let mut delta = Delta::empty(&layout);
+        let layout = Layout::new(1000, vec![5, 6]).expect("ascends");
+        let mut delta = Delta::default();
         delta.observe(&layout, 6);
-        let mut windows = DeltaColumns::new(layout.buckets());
-        windows.push(WindowEnd(1000), &delta);
-        windows.push(WindowEnd(3000), &delta);
+        let windows = [1000, 3000].map(|end| (WindowEnd(end), delta.clone())).into_iter().collect();
         let block = Block { visible: windows, ..Block::default() };
         let value = block.sum().value();
         let hex = hex(&value);
         assert_eq!(hex, PINNED);
-        assert_eq!(CounterSum::decode(&value, &layout), Ok(block.sum()));
+        let mut read = CounterSum::default();
+        assert_eq!(read.add_value(&value, Some(&[0, 1])), Ok(()));
+        assert_eq!(read, block.sum());
     }
 
     const PINNED: &str = "038010000080100032399acb";

@@ -14,9 +14,9 @@ use tributary_model::{
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_store::{Options, Projection, StoreHandle, View};
+use tributary_store::{Options, StoreHandle, View};
 
-use crate::support::RunningStore;
+use crate::support::{RunningStore, everything};
 
 const SHARD: ShardId = ShardId(0);
 /// Enough for compactions of compactions.
@@ -31,7 +31,7 @@ type SpanPart = (u8, u8, i64, i64, u64);
 type SamplePart = (u8, i64, i64, i8);
 
 fn layouts() -> [Layout; 2] {
-    let coarse = Layout::explicit(60_000, vec![1_000, 1_000_000]).expect("ascends");
+    let coarse = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
     [Layout::default(), coarse]
 }
 
@@ -57,7 +57,7 @@ fn content(spans: &[SpanPart], samples: &[SamplePart]) -> DeltaSet {
         let of_layout = of_tenant.layout(layout.id(), layout);
         let of_group = of_layout.groups.entry(id).or_insert(empty);
         let end = WindowEnd(partition * PARTITION_MS + minute * 60_000);
-        let delta = of_group.windows.entry(end).or_insert_with(|| Delta::empty(layout));
+        let delta = of_group.windows.entry(end).or_default();
         delta.observe(layout, duration_ns);
     }
     for &(number, partition, second, value) in samples {
@@ -99,15 +99,14 @@ type Answers = Vec<(Vec<(u128, u128)>, Vec<(i64, Delta)>)>;
 
 async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
     let tenant = Tenant::default();
-    let histories =
-        view.group_histories(&tenant, groups, (from_ms, i64::MAX), Projection::Sums).await;
+    let histories = view.group_histories(&tenant, groups, (from_ms, i64::MAX), &everything()).await;
     let histories = histories.expect("the shard can be read").into_iter();
     histories
         .map(|history| {
             let layouts = history.layouts.into_values();
             let (mut openings, mut windows) = (Vec::new(), Vec::new());
             for of_layout in layouts {
-                openings.push((of_layout.opening.count, of_layout.opening.sum_us));
+                openings.push((of_layout.opening.count, of_layout.opening.sum));
                 windows.extend(of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)));
             }
             (openings, windows)
@@ -132,7 +131,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
             for (end, delta) in &of_group.windows {
                 if end.0 <= from_ms {
                     opening.0 = opening.0.wrapping_add(delta.count.into());
-                    opening.1 = opening.1.wrapping_add(delta.sum_us);
+                    opening.1 = opening.1.wrapping_add(delta.sum);
                 } else {
                     windows.push((end.0, delta.clone()));
                 }

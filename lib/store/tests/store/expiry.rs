@@ -9,11 +9,11 @@ use tributary_model::{
 };
 use tributary_proto::{Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
 use tributary_store::{
-    DeleteId, DeleteRequest, MatchOp, Matcher, Options, Projection, RetentionCutoffs, SetRetention,
+    DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention,
     ShardCommand, TimeRange,
 };
 
-use crate::support::{RunningStore, batch_of};
+use crate::support::{RunningStore, batch_of, everything};
 
 /// In days since 1970: the fifteenth of months.
 const JANUARY: i64 = 14;
@@ -64,7 +64,7 @@ impl Running {
         let view = self.store.views().remove(0);
         let (tenant, ids) = (Tenant::default(), [group(number).id(&Tenant::default())]);
         let all =
-            view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), Projection::Sums).await;
+            view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), &everything()).await;
         let history = all.expect("it can be read").remove(0);
         history.layouts.values().map(|of| of.opening.count / 1024).sum()
     }
@@ -81,7 +81,7 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
     let noon = day * DAY_MS + DAY_MS / 2;
     let mut content = DeltaSet::default();
     for number in groups {
-        let mut delta = Delta::empty(&layout);
+        let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
         let windows = BTreeMap::from([(WindowEnd(noon), delta)]);
         let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);

@@ -31,7 +31,7 @@ fn batch(seq: u64) -> ProducerMessage {
     let mut content = DeltaSet::default();
     let (time_ms, value) = (seq as i64 * 1000, seq as f64);
     content.tenant(&tenant).sample(&tenant, series(), time_ms, value);
-    let mut delta = Delta::empty(&layout);
+    let mut delta = Delta::default();
     delta.observe(&layout, seq);
     let windows = [(WindowEnd(seq as i64 * i64::from(layout.window_ms())), delta)].into();
     let of_group = GroupContent { group: group(), windows };
@@ -78,7 +78,7 @@ impl Shard {
     async fn spans(&self) -> u128 {
         let (tenant, all) = (Tenant::default(), (i64::MIN, i64::MAX));
         let ids = [group().id(&tenant)];
-        let read = self.view().group_histories(&tenant, &ids, all, Projection::Counts).await;
+        let read = self.view().group_histories(&tenant, &ids, all, &Projection::default()).await;
         let layouts = read.expect("the shard can be read").remove(0).layouts.into_values();
         let units = layouts.flat_map(|of_layout| of_layout.windows.counts().to_vec());
         units.map(u128::from).sum::<u128>() / u128::from(SPAN_WEIGHT)

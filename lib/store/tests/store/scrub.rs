@@ -11,9 +11,9 @@ use tributary_journal::disk::{ErrorKind, Files};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
-use tributary_store::{Options, Projection, ScrubHandle, Scrubber};
+use tributary_store::{Options, ScrubHandle, Scrubber};
 
-use crate::support::{RunningStore, batch_of, producer};
+use crate::support::{RunningStore, batch_of, everything, producer};
 
 const PARTITION_MS: i64 = 8 * 3600 * 1000;
 const GROUPS: u8 = 6;
@@ -57,7 +57,7 @@ impl Running {
         let ids: Vec<_> = (0..GROUPS).map(id).collect();
         let view = self.store.views().remove(0);
         let histories = view
-            .group_histories(&Tenant::default(), &ids, (from_ms, i64::MAX), Projection::Sums)
+            .group_histories(&Tenant::default(), &ids, (from_ms, i64::MAX), &everything())
             .await;
         let histories = histories.expect("the shard can be read").into_iter();
         histories
@@ -82,7 +82,7 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
     let (tenant, layout) = (Tenant::default(), Layout::default());
     let mut content = DeltaSet::default();
     for number in 0..GROUPS {
-        let mut delta = Delta::empty(&layout);
+        let mut delta = Delta::default();
         delta.observe(&layout, 5_000_000);
         let end = WindowEnd(partition * PARTITION_MS + seq as i64 * 10_000);
         let of_group =
@@ -137,7 +137,7 @@ async fn a_reader_that_meets_a_damaged_row_makes_the_shard_fail() {
     let running = filled(&disk).await;
     assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
     let (tenant, view) = (Tenant::default(), running.store.views().remove(0));
-    let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), Projection::Sums).await;
+    let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), &everything()).await;
     assert_eq!(read.map(drop).expect_err("it is damaged").kind, ErrorKind::Corrupt);
     let failed = async {
         while running.store.failed_shards().is_empty() {

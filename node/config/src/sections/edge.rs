@@ -52,13 +52,11 @@ section! {
 section! {
     /// The shape of the latency histogram.
     pub struct Histogram {
-        /// Upper bounds of the buckets, ascending. The bucket +Inf is added.
+        /// The `le` values of the `_bucket` series, ascending. +Inf is added. Quantiles do not depend on them, since every span
+        /// is also counted in a fine bucket.
         pub bounds: Vec<Duration> = [
             2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1_000, 1_400, 2_000, 5_000, 10_000, 15_000,
         ].map(Duration::ms).to_vec(),
-        /// Number of buckets for each power of two from 1us to 36m, instead of `bounds`. With 8, quantiles are accurate
-        /// to 9 % at every latency. 0: use `bounds`.
-        pub buckets_per_doubling: u64 = 0,
     }
 }
 
@@ -189,6 +187,10 @@ pub(crate) fn check_dimensions(dimensions: &[String], checks: &mut Checks) {
 }
 
 impl Histogram {
+    pub fn bounds_ns(&self) -> Vec<u64> {
+        self.bounds.iter().map(|bound| bound.as_ns()).collect()
+    }
+
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.count("bounds", self.bounds.len(), 1..=Layout::MAX_BOUNDS);
         let mut before = Duration::ZERO;
@@ -198,14 +200,6 @@ impl Histogram {
                 checks.invalid(&format!("bounds[{at}]"), bound, wanted);
             }
             before = before.max(*bound);
-        }
-        if self.buckets_per_doubling != 0 && !Layout::DOUBLINGS.contains(&self.buckets_per_doubling)
-        {
-            checks.invalid(
-                "buckets_per_doubling",
-                self.buckets_per_doubling,
-                "0, 1, 2, 4, 8, 16 or 32",
-            );
         }
     }
 }

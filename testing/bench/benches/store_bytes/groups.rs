@@ -16,8 +16,8 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn of(shape: &Shape) -> anyhow::Result<Self> {
-        let layout =
-            Layout::explicit(WINDOW_MS as u32, shape.bounds_ns()).context("a legal layout")?;
+        let layout = Layout::new(WINDOW_MS as u32, Layout::default().bounds_ns().into())
+            .context("a legal layout")?;
         let tenant = Tenant::default();
         let catalogue = shape.catalogue();
         let groups = catalogue.groups().iter().map(|group| {
@@ -43,7 +43,12 @@ fn named(group: &spans::Group) -> anyhow::Result<Group> {
 pub(crate) fn weighed(delta: tributary_oracle::Delta) -> Delta {
     Delta {
         count: delta.count * SPAN_WEIGHT,
-        sum_us: delta.sum_us,
-        buckets: delta.buckets.into_iter().map(|calls| calls * SPAN_WEIGHT).collect(),
+        spans: delta.count,
+        sum: delta.sum_us * u128::from(SPAN_WEIGHT),
+        buckets: (0..)
+            .zip(delta.buckets)
+            .filter(|(_, calls)| *calls > 0)
+            .map(|(bucket, calls)| (bucket, calls * SPAN_WEIGHT))
+            .collect(),
     }
 }

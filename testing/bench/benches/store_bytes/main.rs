@@ -61,7 +61,8 @@ struct Report {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
+    arguments.shape.bounds_ns = Some(tributary_model::Layout::default().fine_bounds_ns().into());
     arguments.shape.check()?;
     let folder = match &arguments.dir {
         Some(above) => tempfile::tempdir_in(above),
@@ -91,7 +92,10 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     anyhow::ensure!(read_back == load.filled, "{read_back} of {} windows were found", load.filled);
     store.stop(folder).await?;
     let mut scanned = Vec::new();
-    for depth in [Projection::Counts, Projection::Buckets, Projection::Sums] {
+    let (counts, bounds_ns) = (Projection::default(), Some(groups.layout.bounds_ns().into()));
+    let (buckets, sums) =
+        (Projection { bounds_ns, ..counts.clone() }, Projection { sums: true, ..counts.clone() });
+    for depth in [("counts", &counts), ("buckets", &buckets), ("sums", &sums)] {
         let store = Running::open(folder).await?;
         scanned.push(reading::scan(&store.handle, &groups, &arguments.shape, depth).await?);
         store.stop(folder).await?;

@@ -30,7 +30,7 @@ pub(crate) async fn scan(
     store: &StoreHandle,
     groups: &Groups,
     shape: &Shape,
-    depth: Projection,
+    (columns, depth): (&str, &Projection),
 ) -> anyhow::Result<Scanned> {
     let views = store.views();
     let mut of_shards = vec![Vec::new(); views.len()];
@@ -57,7 +57,7 @@ pub(crate) async fn scan(
     let first = rates.remove(0);
     rates.sort_by(f64::total_cmp);
     let pairs_a_cpu_second = rates[rates.len() / 2];
-    Ok(Scanned { columns: format!("{depth:?}").to_lowercase(), first, pairs_a_cpu_second })
+    Ok(Scanned { columns: columns.into(), first, pairs_a_cpu_second })
 }
 
 /// Compares all deltas with the expected ones, and returns their number.
@@ -89,8 +89,12 @@ async fn read(
     from_ms: i64,
     to_ms: i64,
 ) -> anyhow::Result<GroupHistory> {
-    let found =
-        view.group_histories(&groups.tenant, &[group], (from_ms, to_ms), Projection::Sums).await?;
+    let all = Projection {
+        sums: true,
+        bounds_ns: Some(groups.layout.fine_bounds_ns().into()),
+        ..Projection::default()
+    };
+    let found = view.group_histories(&groups.tenant, &[group], (from_ms, to_ms), &all).await?;
     found.into_iter().next().context("one history for one group")
 }
 
@@ -129,6 +133,6 @@ fn same(opening: &CounterSum, before: &Delta) -> bool {
     let weighed = |calls: u64| u128::from(calls * SPAN_WEIGHT);
     let buckets = opening.buckets.iter().copied().chain(std::iter::repeat(0));
     opening.count == weighed(before.count)
-        && opening.sum_us == before.sum_us
+        && opening.sum == before.sum_us * u128::from(SPAN_WEIGHT)
         && before.buckets.iter().zip(buckets).all(|(calls, units)| weighed(*calls) == units)
 }

@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_values_and_another_gives_others() {
-        let shape = Shape { groups: 2, hours: 1, seed: 7, variant: Variant::Full, doubling: 0 };
+        let shape = Shape { groups: 2, hours: 1, seed: 7, variant: Variant::Full, bounds_ns: None };
         let values = |shape: &Shape, group| History::of(shape, group).collect::<Vec<_>>();
         assert_eq!(values(&shape, 1), values(&shape, 1));
         assert_ne!(values(&shape, 0), values(&shape, 1));

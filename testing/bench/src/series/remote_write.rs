@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn every_series_has_what_was_counted_up_to_each_window() {
-        let shape = Shape { groups: 4, hours: 1, seed: 1, variant: Variant::Full, doubling: 0 };
+        let shape = Shape { groups: 4, hours: 1, seed: 1, variant: Variant::Full, bounds_ns: None };
         let mut requests = Requests::of(&shape, 7);
         let received = received(&mut requests);
         let summary = requests.survey().summary();
@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_group_is_not_scraped_before_its_first_call_and_always_after() {
-        let shape = Shape { groups: 6, hours: 2, seed: 1, variant: Variant::Sparse, doubling: 0 };
+        let shape =
+            Shape { groups: 6, hours: 2, seed: 1, variant: Variant::Sparse, bounds_ns: None };
         let received = received(&mut Requests::of(&shape, 8));
         assert!(received.values().any(|points| points.len() < 480), "all began at once");
         for points in received.values() {

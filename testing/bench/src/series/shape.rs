@@ -18,9 +18,9 @@ pub struct Shape {
     pub seed: u64,
     #[arg(long, value_enum, default_value_t = Variant::Usual)]
     pub variant: Variant,
-    /// So many buckets for each doubling, in place of the shipped bounds
-    #[arg(long, default_value_t = 0, value_name = "BUCKETS")]
-    pub doubling: u32,
+    /// The upper bounds of the buckets, in place of the default ones
+    #[arg(skip)]
+    pub bounds_ns: Option<Vec<u64>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -64,13 +64,7 @@ impl Shape {
 
     /// The upper bounds of the buckets.
     pub fn bounds_ns(&self) -> Vec<u64> {
-        match self.doubling {
-            0 => BOUNDS_MS.map(|ms| ms * 1_000_000).to_vec(),
-            // From a microsecond to half an hour.
-            each => (10 * each..=41 * each)
-                .map(|step| (f64::from(step) / f64::from(each)).exp2() as u64)
-                .collect(),
-        }
+        self.bounds_ns.clone().unwrap_or_else(|| BOUNDS_MS.map(|ms| ms * 1_000_000).into())
     }
 
     pub fn windows(&self) -> u32 {
@@ -102,7 +96,8 @@ mod tests {
 
     #[test]
     fn the_month_ends_in_the_middle() {
-        let shape = Shape { groups: 20, hours: 4, seed: 1, variant: Variant::Usual, doubling: 0 };
+        let shape =
+            Shape { groups: 20, hours: 4, seed: 1, variant: Variant::Usual, bounds_ns: None };
         assert_eq!((shape.end_ms() - shape.start_ms()) / WINDOW_MS, i64::from(shape.windows()));
         assert_eq!(shape.months_end_ms() - shape.start_ms(), 2 * HOUR_MS);
         assert_eq!(shape.start_ms() % WINDOW_MS, 0);

@@ -124,7 +124,7 @@ mod tests {
 
     /// A day, so that its rhythm is in it.
     fn survey(variant: Variant) -> Summary {
-        let shape = Shape { groups: 20, hours: 24, seed: 1, variant, doubling: 0 };
+        let shape = Shape { groups: 20, hours: 24, seed: 1, variant, bounds_ns: None };
         let mut found = Survey::of(&shape);
         Feed::of(&shape).for_each(|window| found.add(&window));
         let summary = found.summary();

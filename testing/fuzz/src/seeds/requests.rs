@@ -87,7 +87,7 @@ fn batch(groups: usize) -> ProducerMessage {
     let (tenant, layout, mut content) = (Tenant::default(), Layout::default(), DeltaSet::default());
     for number in 0..groups {
         let group = Group { service: format!("service-{number}"), ..Group::default() };
-        let mut delta = Delta::empty(&layout);
+        let mut delta = Delta::default();
         delta.observe(&layout, 1_000_000);
         let (id, windows) = (group.id(&tenant), [(WindowEnd(10_000), delta)].into());
         content

@@ -31,6 +31,7 @@ struct Burst {
     operation: u8,
     has_errors: bool,
     layout: u8,
+    weight: u64,
     /// The windows after midnight in which the spans end, with their durations in milliseconds.
     spans: Vec<(i64, u64)>,
     checkpoint_after: bool,
@@ -69,18 +70,21 @@ fn histories() -> impl Strategy<Value = History> {
         0..3u8,
         prop::bool::weighted(0.2),
         prop::sample::select(vec![0, 0, 0, 0, 0, 0, 1, 2]),
+        prop::sample::select(vec![1024, 1024, 1024, 10_239]),
         spans,
         any::<bool>(),
     );
-    let burst =
-        burst.prop_map(|(service, operation, has_errors, layout, spans, checkpoint_after)| Burst {
+    let burst = burst.prop_map(
+        |(service, operation, has_errors, layout, weight, spans, checkpoint_after)| Burst {
             service,
             operation,
             has_errors,
             layout,
+            weight,
             spans,
             checkpoint_after,
-        });
+        },
+    );
     let deleted = prop::option::weighted(0.15, (0..2u8, -20..60i64, 1..30i64));
     (prop::collection::vec(burst, 1..8), deleted, prop::bool::weighted(0.15), 20..110i64).prop_map(
         |(bursts, deleted, is_cut_at_midnight, complete_to)| History {
@@ -132,8 +136,7 @@ fn questions() -> impl Strategy<Value = Question> {
 async fn world(history: &History) -> World {
     let mut world = World::new().await;
     let bounds = vec![3_000_000, 10_000_000];
-    let other_widths =
-        [WIDTH, 2 * WIDTH].map(|width| Layout::explicit(width as u32, bounds.clone()));
+    let other_widths = [WIDTH, 2 * WIDTH].map(|width| Layout::new(width as u32, bounds.clone()));
     let [other_bounds, wider] = other_widths.map(|layout| layout.expect("ascends"));
     let layouts = [Layout::default(), other_bounds, wider];
     let tenant = Tenant::default();
@@ -145,12 +148,12 @@ async fn world(history: &History) -> World {
             status: if burst.has_errors { StatusCode::Error } else { StatusCode::Unset },
             ..Group::default()
         };
-        let mut windows = std::collections::BTreeMap::new();
+        let mut windows = std::collections::BTreeMap::<_, Delta>::new();
         for (window, ms) in &burst.spans {
             let width = i64::from(layout.window_ms());
             let end = WindowEnd((MIDNIGHT + window * WIDTH).div_euclid(width) * width);
-            let delta = windows.entry(end).or_insert_with(|| Delta::empty(layout));
-            delta.observe(layout, ms * 1_000_000);
+            let delta = windows.entry(end).or_default();
+            delta.observe_weighted(layout, ms * 1_000_000, burst.weight);
         }
         let mut content = DeltaSet::default();
         let of_layout = content.tenant(&tenant).layout(layout.id(), layout);
@@ -247,6 +250,7 @@ async fn long_ranges_are_read_in_portions() {
         operation: 0,
         has_errors: false,
         layout: 0,
+        weight: 1024,
         spans: days.iter().map(|day| (day * DAY + 7, 3)).collect(),
         checkpoint_after: true,
     };
@@ -264,6 +268,8 @@ async fn long_ranges_are_read_in_portions() {
     assert_eq!(difference(&fast, &slow), None);
 }
 
+#[path = "quantiles_test.rs"]
+mod quantiles;
 #[path = "summaries_test.rs"]
 mod summaries;
 

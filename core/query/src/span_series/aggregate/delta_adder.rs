@@ -11,7 +11,6 @@ use std::ops::Range;
 use tributary_model::WindowEnd;
 use tributary_store::{GroupHistory, LayoutHistory};
 
-use super::buckets::Buckets;
 use super::rows::Rows;
 use super::sampled_stretches::{Sampled, SampledStretches};
 use super::step_ranges::StepRanges;
@@ -95,11 +94,11 @@ struct Correction {
 
 impl DeltaAdder {
     /// Adds the values of the group that `find` was called for last.
-    pub(super) fn add(&mut self, history: &GroupHistory, buckets: &Buckets, rows: &mut Rows) {
+    pub(super) fn add(&mut self, history: &GroupHistory, rows: &mut Rows) {
         let Scratch { whole, partial, .. } = &self.scratch;
         whole.iter().for_each(|steps| rows.groups[steps.clone()].iter_mut().for_each(|n| *n += 1));
         partial.iter().for_each(|(step, _)| rows.groups[*step] += 1);
-        self.read_columns(history, buckets);
+        self.read_columns(history);
         if self.function.is_latest() {
             return self.add_latest(rows);
         }
@@ -107,9 +106,9 @@ impl DeltaAdder {
         if self.function.is_count() {
             return;
         }
-        let may_be_below_zero = self.may_be_below_zero(buckets.len());
+        let may_be_below_zero = self.may_be_below_zero(rows.buckets());
         if may_be_below_zero || !self.scratch.partial.is_empty() {
-            self.correct(buckets.len(), may_be_below_zero, rows);
+            self.correct(rows.buckets(), may_be_below_zero, rows);
         }
     }
 
@@ -164,13 +163,13 @@ impl DeltaAdder {
         if whole.is_empty() && partial.is_empty() { Found::NoValue } else { Found::Values }
     }
 
-    fn read_columns(&mut self, history: &GroupHistory, buckets: &Buckets) {
+    fn read_columns(&mut self, history: &GroupHistory) {
         let Scratch { steps, positions, columns, sums, .. } = &mut self.scratch;
         columns.clear();
         sums.clear();
         positions.resize_with(history.layouts.len().max(positions.len()), Positions::default);
-        let layouts = history.layouts.values().zip(&buckets.of_layouts).zip(positions).enumerate();
-        for (layout, ((of_layout, of_buckets), positions)) in layouts {
+        for (layout, (of_layout, positions)) in history.layouts.values().zip(positions).enumerate()
+        {
             let LayoutHistory { opening, windows, .. } = of_layout;
             positions.find(windows.ends(), &self.ranges, steps.clone());
             let rows = windows.len();
@@ -196,23 +195,25 @@ impl DeltaAdder {
                 Metric::Sum => {
                     // Durations of broken clocks may add up to more than 64 bits.
                     let mut sum = 0u128;
-                    let running = windows.sums_us().iter().map(|us| {
-                        sum = sum.wrapping_add(*us);
+                    let running = windows.sums().iter().map(|delta| {
+                        sum = sum.wrapping_add(*delta);
                         sum as f64
                     });
                     let sums_at = sums.len();
                     sums.push(0.0);
                     sums.extend(running);
                     sums.resize(sums_at + rows + 1, sum as f64);
-                    let opening = opening.sum_us as f64;
+                    let opening = opening.sum as f64;
                     columns.push(Column { bucket: 0, layout, opening, sums_at: Some(sums_at) });
                 }
                 Metric::Buckets => {
-                    for (of, (bucket, units)) in
-                        of_buckets.iter().zip(windows.buckets()).enumerate()
-                    {
-                        let opening = opening.buckets.get(of).copied().unwrap_or_default();
-                        add(*bucket, opening, units);
+                    for bucket in 0..opening.buckets.len().max(windows.buckets().len()) {
+                        let units = windows.buckets().get(bucket).map_or(&[][..], |units| units);
+                        add(
+                            bucket,
+                            opening.buckets.get(bucket).copied().unwrap_or_default(),
+                            units,
+                        );
                     }
                 }
             }

@@ -1,41 +1,67 @@
 //! Makes series of the sums.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use tributary_model::{Labels, METRIC_NAME, Naming};
+use tributary_model::{Labels, METRIC_NAME};
 
-use super::outputs::{OfLayout, Outputs};
+use super::outputs::{OfWidth, Outputs};
 use super::rows::{Extreme, Rows};
 use super::step_ranges::StepRanges;
 use crate::eval::KeyOf;
+use crate::fine::HistogramSeries;
 use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, TimeMs};
+use crate::span_series::reading::Reading;
 use crate::span_series::requested_series::{Metric, RequestedSeries};
 
 pub(super) struct Finish<'a> {
     pub(super) request: &'a AggregateRequest,
     pub(super) metric: Metric,
     pub(super) requested: &'a RequestedSeries<'a>,
-    pub(super) complete_to: Option<TimeMs>,
-    pub(super) naming: &'a Naming,
+    pub(super) reading: &'a Reading,
 }
 
 impl Finish<'_> {
     pub(super) fn series(&self, outputs: Outputs, answer: &mut AggregatedSeries) {
         let keeps_bounds = self.metric == Metric::Buckets && self.keeps("le");
-        if keeps_bounds && outputs.by_layout.len() == 1 {
+        if keeps_bounds && outputs.by_width.len() == 1 {
             self.histograms(outputs, answer);
         } else {
             self.merged(outputs, keeps_bounds, answer);
         }
     }
 
+    /// Makes fine histograms of the outputs. Their rows say at which steps they have a value.
+    pub(super) fn fine_series(&self, mut outputs: Outputs) -> Vec<HistogramSeries> {
+        let (layout, unit_ns) = (self.reading.layout(), self.reading.naming.unit_ns as f64);
+        let bounds: Arc<[f64]> =
+            layout.fine_bounds_ns().iter().map(|ns| *ns as f64 / unit_ns).collect();
+        let mut series = Vec::new();
+        for (index, labels) in std::mem::take(&mut outputs.labels).into_iter().enumerate() {
+            let rows = Vec::from_iter(
+                outputs.by_width.iter().filter_map(|of| of.rows.get(index)?.as_ref()),
+            );
+            let has_value = |step: usize| rows.iter().any(|rows: &&Rows| rows.groups[step] > 0);
+            let present = Vec::from_iter((0..self.request.steps.count()).map(has_value));
+            if present.contains(&true) {
+                series.push(HistogramSeries {
+                    labels,
+                    present,
+                    bounds: bounds.clone(),
+                    sums: std::mem::take(outputs.fine_sums(index)),
+                });
+            }
+        }
+        series
+    }
+
     /// One output histogram after the other, all with the same bounds.
     fn histograms(&self, outputs: Outputs, answer: &mut AggregatedSeries) {
-        let Some(OfLayout { width_ms, bounds, rows }) = outputs.by_layout.into_iter().next() else {
+        let Some(OfWidth { width_ms, rows }) = outputs.by_width.into_iter().next() else {
             return;
         };
         let (steps, ranges) = (self.request.steps.count(), self.ranges(width_ms));
-        let wanted = self.buckets(&bounds);
+        let wanted = self.buckets();
         answer.bounds = Some(wanted.iter().map(|(_, le)| le.clone()).collect());
         answer.values.reserve_exact(rows.len() * wanted.len() * steps);
         for (labels, rows) in outputs.labels.into_iter().zip(rows) {
@@ -55,8 +81,8 @@ impl Finish<'_> {
     fn merged(&self, outputs: Outputs, keeps_bounds: bool, answer: &mut AggregatedSeries) {
         let (steps, extreme) = (self.request.steps.count(), Extreme::of(self.request));
         let mut all = BTreeMap::<Labels, Rows>::new();
-        for OfLayout { width_ms, bounds, rows } in outputs.by_layout {
-            let (wanted, ranges) = (self.buckets(&bounds), self.ranges(width_ms));
+        for OfWidth { width_ms, rows } in outputs.by_width {
+            let (wanted, ranges) = (self.buckets(), self.ranges(width_ms));
             for (labels, rows) in outputs.labels.iter().zip(rows) {
                 let Some(rows) = rows.filter(Rows::has_values) else { continue };
                 let values = self.values(&rows, &ranges);
@@ -83,22 +109,31 @@ impl Finish<'_> {
     }
 
     /// The requested buckets, each with its index and its `le`.
-    fn buckets(&self, bounds: &[u64]) -> Vec<(usize, String)> {
+    fn buckets(&self) -> Vec<(usize, String)> {
         if self.metric != Metric::Buckets {
             return vec![(0, String::new())];
         }
-        let all = bounds.iter().copied().map(Some).chain([None]).map(|bound| self.naming.le(bound));
+        let all = self
+            .reading
+            .bounds_ns
+            .iter()
+            .copied()
+            .map(Some)
+            .chain([None])
+            .map(|bound| self.reading.naming.le(bound));
         all.enumerate().filter(|(_, le)| self.requested.has_bucket(le)).collect()
     }
 
     fn ranges(&self, width_ms: TimeMs) -> StepRanges {
-        StepRanges::of(self.request, self.complete_to, width_ms)
+        StepRanges::of(self.request, self.reading.complete_to, width_ms)
     }
 
     fn values(&self, rows: &Rows, ranges: &StepRanges) -> Vec<f64> {
         match Extreme::of(self.request) {
             Some(_) => rows.cumulative.clone(),
-            None => rows.values(self.request.function, ranges, self.metric.units(self.naming)),
+            None => {
+                rows.values(self.request.function, ranges, self.metric.units(&self.reading.naming))
+            }
         }
     }
 
@@ -124,7 +159,7 @@ impl Finish<'_> {
     /// Adds the metric's name if the request keeps it. The results of functions have none.
     fn with_name(&self, mut labels: Labels) -> Labels {
         if self.request.function.is_latest() && self.keeps(METRIC_NAME) {
-            labels.set(METRIC_NAME, self.requested.name(self.naming));
+            labels.set(METRIC_NAME, self.requested.name(&self.reading.naming));
         }
         labels
     }

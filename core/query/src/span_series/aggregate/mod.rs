@@ -9,16 +9,16 @@
 //! ```
 //!
 //! Deltas are integers, so those of all groups of an output are added up first, bucket by bucket and step by step. Only
-//! the sums become series. `SeriesAdder` takes the groups for which this is not possible.
+//! the sums become series. `SeriesAdder` takes the groups for which this is not possible. For quantiles, `FineAdder` adds up the fine
+//! buckets while they are decoded, and the rows only say at which steps an output has a value.
 
-mod buckets;
 mod by_series;
 mod delta_adder;
+mod fine_adder;
 mod finish;
 mod job;
 mod output_index;
 mod outputs;
-mod request;
 mod rows;
 mod sampled_stretches;
 mod shard;
@@ -32,15 +32,23 @@ use tributary_store::View;
 
 use self::finish::Finish;
 use self::job::Job;
-pub(super) use self::outputs::{OfLayout, Outputs};
-pub(super) use self::request::NodeRequest;
-use self::rows::Extreme;
+pub(super) use self::outputs::{OfWidth, Outputs};
 pub(super) use self::rows::Rows;
 use super::lag::Lag;
-use super::requested_series::RequestedSeries;
+use super::reading::{NodeRequest, Reading};
+use super::requested_series::{Metric, RequestedSeries};
 use super::{Options, SpanSeries, resolution, store_error};
+use crate::fine::FineHistograms;
 use crate::source::{AggregateRequest, AggregatedSeries, Selection, SourceError, TimeMs};
 use crate::steps::Steps;
+
+/// The outputs of all shards.
+struct Aggregated {
+    outputs: Outputs,
+    reading: Reading,
+    warnings: Vec<String>,
+    infos: Vec<String>,
+}
 
 impl SpanSeries {
     /// `None` if the request also selects other series than those of one span metric.
@@ -50,56 +58,91 @@ impl SpanSeries {
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         let requested = RequestedSeries::of(&request.matchers, &self.options.naming);
         let Some(metric) = requested.only_metric() else { return Ok(None) };
+        let Some(Aggregated { outputs, reading, warnings, infos }) =
+            self.add_up(request, &requested, metric, false).await?
+        else {
+            return Ok(None);
+        };
+        let mut answer = AggregatedSeries {
+            metric: requested.name(&reading.naming),
+            warnings,
+            infos,
+            ..AggregatedSeries::default()
+        };
+        Finish { request, metric, requested: &requested, reading: &reading }
+            .series(outputs, &mut answer);
+        Ok(Some(answer))
+    }
+
+    pub(super) async fn read_fine_histograms(
+        &self,
+        request: &AggregateRequest,
+    ) -> Result<Option<FineHistograms>, SourceError> {
+        let (requested, metric) =
+            (RequestedSeries::of(&request.matchers, &self.options.naming), Metric::Calls);
+        if !requested.is_whole_histogram() {
+            return Ok(None);
+        }
+        let Some(Aggregated { outputs, reading, warnings, infos }) =
+            self.add_up(request, &requested, metric, true).await?
+        else {
+            return Ok(None);
+        };
+        let has_exact_bounds = !outputs.has_other_bounds;
+        let series = Finish { request, metric, requested: &requested, reading: &reading }
+            .fine_series(outputs);
+        Ok(Some(FineHistograms {
+            series,
+            bounds_ns: reading.bounds_ns.to_vec(),
+            has_exact_bounds,
+            warnings,
+            infos,
+        }))
+    }
+
+    /// `None` if the request also selects stored series.
+    async fn add_up(
+        &self,
+        request: &AggregateRequest,
+        requested: &RequestedSeries<'_>,
+        metric: Metric,
+        is_fine: bool,
+    ) -> Result<Option<Aggregated>, SourceError> {
         let selection = request.selection();
         let shards = self.open_shards(&selection).await?;
-        if has_stored_series(&shards.views, &selection, &requested).await? {
+        if has_stored_series(&shards.views, &selection, requested).await? {
             return Ok(None);
         }
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
-        let mut answer = AggregatedSeries {
-            metric: requested.name(&self.options.naming),
-            warnings: shards.warnings.clone(),
-            ..AggregatedSeries::default()
-        };
+        let reading = self.reading(&shards, &request.tenant, lag.complete_to);
         let (mut outputs, points) = (Outputs::default(), Arc::default());
         for (at, steps) in portions(request) {
-            let part = AggregateRequest { steps, ..request.clone() };
-            let part = self.node_request(part, lag.complete_to);
+            let aggregate = AggregateRequest { steps, ..request.clone() };
+            let part = NodeRequest { aggregate, reading: reading.clone(), is_fine };
             let job = Job::new(part.clone(), metric, &self.options, Arc::clone(&points));
             let (mut of_part, of_others) = try_join(
                 job.run(shards.views.clone()),
-                self.outputs_of_others(&shards.parts, part),
+                self.outputs_of_others(&shards.parts, part.clone(), metric.buckets(&reading)),
             )
             .await?;
             let Some(of_others) = of_others else { return Ok(None) };
-            of_others.into_iter().for_each(|outputs| of_part.add(outputs, Extreme::of(request)));
+            of_others.into_iter().for_each(|outputs| of_part.add(outputs, &part.aggregate));
             if steps.count() == request.steps.count() {
                 outputs = of_part;
             } else {
                 outputs.place(of_part, at, request.steps.count());
             }
         }
+        let (mut warnings, mut infos) = (shards.warnings.clone(), Vec::new());
         if outputs.first_sample < TimeMs::MAX {
-            answer.infos =
+            infos =
                 resolution::infos(shards.cutoffs(&selection), outputs.first_sample, selection.end);
         }
         if outputs.have_samples {
-            answer.warnings.extend(lag.warnings);
+            warnings.extend(lag.warnings);
         }
-        let (complete_to, naming) = (lag.complete_to, &self.options.naming);
-        let finish = Finish { request, metric, requested: &requested, complete_to, naming };
-        finish.series(outputs, &mut answer);
-        Ok(Some(answer))
-    }
-
-    fn node_request(
-        &self,
-        aggregate: AggregateRequest,
-        complete_to: Option<TimeMs>,
-    ) -> NodeRequest {
-        let (naming, idle_ms) = (self.options.naming.clone(), self.options.idle.as_millis());
-        NodeRequest { aggregate, naming, idle_ms: idle_ms as TimeMs, complete_to }
+        Ok(Some(Aggregated { outputs, reading, warnings, infos }))
     }
 }
 
@@ -109,11 +152,11 @@ pub(super) async fn run_node_request(
     options: &Options,
     views: Vec<View>,
 ) -> Result<Option<Outputs>, SourceError> {
-    let requested = RequestedSeries::of(&request.aggregate.matchers, &request.naming);
+    let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
     if has_stored_series(&views, &request.aggregate.selection(), &requested).await? {
         return Ok(None);
     }
-    let metric = requested.only_metric();
+    let metric = if request.is_fine { Some(Metric::Calls) } else { requested.only_metric() };
     let metric = metric.ok_or_else(|| SourceError::Store("more than one metric".into()))?;
     Job::new(request, metric, options, Arc::default()).run(views).await.map(Some)
 }
@@ -129,8 +172,7 @@ fn portions(request: &AggregateRequest) -> impl Iterator<Item = (usize, Steps)> 
     let steps = request.steps;
     let in_portion = usize::try_from(longest_ms / step).unwrap_or(usize::MAX).max(1);
     (0..steps.count()).step_by(in_portion).map(move |first| {
-        let last = first.saturating_add(in_portion).min(steps.count()) - 1;
-        (first, Steps { start: steps.at(first), end: steps.at(last), step })
+        (first, steps.part(first..first.saturating_add(in_portion).min(steps.count())))
     })
 }
 

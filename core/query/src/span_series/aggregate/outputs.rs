@@ -1,12 +1,12 @@
 //! The output series of a request, with the sums of the groups that were read so far.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use tributary_model::Labels;
 
 use super::rows::{Extreme, Rows};
-use crate::source::TimeMs;
+use crate::fine::StepSums;
+use crate::source::{AggregateRequest, TimeMs};
 
 /// The outputs of several shards add up, entry by entry.
 #[derive(Debug, PartialEq)]
@@ -14,20 +14,22 @@ pub(in crate::span_series) struct Outputs {
     /// The labels of each output, without `le`.
     pub(in crate::span_series) labels: Vec<Labels>,
     indexes: HashMap<Labels, usize>,
-    /// Mostly one: groups have different layouts after the configuration was changed.
-    pub(in crate::span_series) by_layout: Vec<OfLayout>,
+    /// Mostly one: windows have different widths after the configuration was changed.
+    pub(in crate::span_series) by_width: Vec<OfWidth>,
+    /// The fine buckets of each output, if they are requested. Those at the end may be missing.
+    pub(in crate::span_series) fine: Vec<StepSums>,
+    /// Whether fine buckets had to be divided, because their layout lacks one of the present bounds.
+    pub(in crate::span_series) has_other_bounds: bool,
     /// Whether any group has samples in the time range of the request.
     pub(in crate::span_series) have_samples: bool,
     /// The time of the first sample, of those groups whose series were evaluated one by one. `MAX` if there are none.
     pub(in crate::span_series) first_sample: TimeMs,
 }
 
-/// The outputs of groups with the same windows and buckets.
+/// The outputs of groups whose windows have the same width.
 #[derive(Debug, PartialEq)]
-pub(in crate::span_series) struct OfLayout {
+pub(in crate::span_series) struct OfWidth {
     pub(in crate::span_series) width_ms: TimeMs,
-    /// The upper bounds of all buckets but the last, in nanoseconds.
-    pub(in crate::span_series) bounds: Arc<[u64]>,
     /// The rows of each output, by the index of its labels.
     pub(in crate::span_series) rows: Vec<Option<Rows>>,
 }
@@ -37,7 +39,9 @@ impl Default for Outputs {
         Outputs {
             labels: Vec::new(),
             indexes: HashMap::new(),
-            by_layout: Vec::new(),
+            by_width: Vec::new(),
+            fine: Vec::new(),
+            has_other_bounds: false,
             have_samples: false,
             first_sample: TimeMs::MAX,
         }
@@ -57,16 +61,15 @@ impl Outputs {
     pub(in crate::span_series) fn rows(
         &mut self,
         width_ms: TimeMs,
-        bounds: &Arc<[u64]>,
         index: usize,
     ) -> &mut Option<Rows> {
-        let is_it = |of: &OfLayout| of.width_ms == width_ms && of.bounds == *bounds;
-        let known = self.by_layout.iter().position(is_it);
+        let is_it = |of: &OfWidth| of.width_ms == width_ms;
+        let known = self.by_width.iter().position(is_it);
         let known = known.unwrap_or_else(|| {
-            self.by_layout.push(OfLayout { width_ms, bounds: bounds.clone(), rows: Vec::new() });
-            self.by_layout.len() - 1
+            self.by_width.push(OfWidth { width_ms, rows: Vec::new() });
+            self.by_width.len() - 1
         });
-        let rows = &mut self.by_layout[known].rows;
+        let rows = &mut self.by_width[known].rows;
         if rows.len() <= index {
             rows.resize_with(index + 1, || None);
         }
@@ -76,23 +79,26 @@ impl Outputs {
     /// Adds the outputs of some of the steps, of which the first is `at`. `steps` is the number of all steps.
     pub(super) fn place(&mut self, part: Outputs, at: usize, steps: usize) {
         let indexes: Vec<_> = part.labels.into_iter().map(|labels| self.index(labels)).collect();
-        for OfLayout { width_ms, bounds, rows } in part.by_layout {
+        for OfWidth { width_ms, rows } in part.by_width {
             for (rows, index) in rows.into_iter().zip(&indexes) {
                 let Some(rows) = rows else { continue };
-                let all = self.rows(width_ms, &bounds, *index);
-                all.get_or_insert_with(|| Rows::new(bounds.len() + 1, steps)).place(&rows, at);
+                let all = self.rows(width_ms, *index);
+                all.get_or_insert_with(|| Rows::new(rows.buckets(), steps)).place(&rows, at);
             }
         }
+        self.add_fine(part.fine, &indexes, at, steps);
+        self.has_other_bounds |= part.has_other_bounds;
         self.have_samples |= part.have_samples;
         self.first_sample = self.first_sample.min(part.first_sample);
     }
 
-    pub(super) fn add(&mut self, other: Outputs, extreme: Option<Extreme>) {
+    pub(super) fn add(&mut self, other: Outputs, request: &AggregateRequest) {
+        let (extreme, steps) = (Extreme::of(request), request.steps.count());
         let indexes: Vec<_> = other.labels.into_iter().map(|labels| self.index(labels)).collect();
-        for OfLayout { width_ms, bounds, rows } in other.by_layout {
+        for OfWidth { width_ms, rows } in other.by_width {
             let rows = rows.into_iter().zip(&indexes);
             for (theirs, index) in rows.filter_map(|(rows, index)| Some((rows?, *index))) {
-                match (self.rows(width_ms, &bounds, index), extreme) {
+                match (self.rows(width_ms, index), extreme) {
                     (mine @ None, _) => *mine = Some(theirs),
                     (Some(mine), None) => mine.add(&theirs),
                     (Some(mine), Some(extreme)) => {
@@ -101,7 +107,24 @@ impl Outputs {
                 }
             }
         }
+        self.add_fine(other.fine, &indexes, 0, steps);
+        self.has_other_bounds |= other.has_other_bounds;
         self.have_samples |= other.have_samples;
         self.first_sample = self.first_sample.min(other.first_sample);
+    }
+
+    /// Returns the fine buckets of an output.
+    pub(super) fn fine_sums(&mut self, index: usize) -> &mut StepSums {
+        if self.fine.len() <= index {
+            self.fine.resize_with(index + 1, StepSums::default);
+        }
+        &mut self.fine[index]
+    }
+
+    fn add_fine(&mut self, theirs: Vec<StepSums>, indexes: &[usize], at: usize, steps: usize) {
+        theirs
+            .into_iter()
+            .zip(indexes)
+            .for_each(|(sums, index)| self.fine_sums(*index).add(sums, at, steps));
     }
 }

@@ -36,6 +36,10 @@ impl Rows {
         self.groups.resize(steps, 0);
     }
 
+    pub(super) fn buckets(&self) -> usize {
+        self.bucket_sums.len() / self.groups.len()
+    }
+
     pub(super) fn has_values(&self) -> bool {
         self.groups.iter().any(|groups| *groups > 0)
     }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use tributary_model::{GroupId, Naming, SPAN_WEIGHT};
-use tributary_store::{GroupHistory, Precision};
+use tributary_model::{Delta, GroupId, Layout, Naming, SPAN_WEIGHT, WindowEnd};
+use tributary_store::{GroupHistory, HistoryVisitor, Precision, Projection};
 
-use super::buckets::KnownBuckets;
 use super::by_series::SeriesAdder;
 use super::delta_adder::{DeltaAdder, Found, Scratch};
+use super::fine_adder::FineAdder;
 use super::output_index::OutputIndex;
 use super::outputs::Outputs;
 use super::rows::{Extreme, Rows};
@@ -15,6 +15,7 @@ use super::step_ranges::StepRanges;
 use crate::eval::KeyOf;
 use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
 use crate::span_series::grid::Grid;
+use crate::span_series::reading::{NodeRequest, Reading};
 use crate::span_series::requested_series::Metric;
 use crate::span_series::{ShardReader, store_error};
 
@@ -36,7 +37,13 @@ struct GroupReader<'a> {
     by_series: SeriesAdder<'a>,
     is_full_resolution: bool,
     extreme: Option<Extreme>,
-    buckets: KnownBuckets,
+    /// `None` unless fine buckets are requested.
+    fine: Option<FineAdder<'a>>,
+    /// The groups that are read together, each with the index of its output.
+    page: &'a [(GroupId, usize)],
+    outputs: &'a mut Outputs,
+    /// The first error. Later groups are skipped.
+    outcome: Result<(), SourceError>,
     /// The values of one group, if extremes are searched. Its memory is reused.
     one_group: Rows,
 }
@@ -45,12 +52,15 @@ impl ShardReader<'_> {
     /// Adds the shard's groups to `outputs`.
     pub(super) async fn aggregate(
         &self,
-        request: &AggregateRequest,
+        node_request: &NodeRequest,
         metric: Metric,
         outputs: &mut Outputs,
     ) -> Result<(), SourceError> {
-        let range = self.delta_range();
+        let (request, range) = (&node_request.aggregate, self.delta_range());
         let groups = self.output_of_groups(request, range, outputs).await?;
+        if groups.is_empty() {
+            return Ok(());
+        }
         let Selection { tenant, start, end, .. } = self.selection;
         let mut reader = GroupReader {
             shard: self,
@@ -59,37 +69,51 @@ impl ShardReader<'_> {
             adders: Vec::new(),
             by_series: SeriesAdder {
                 request,
-                requested: self.requested.with_all_buckets(),
-                naming: &self.options.naming,
+                requested: if node_request.is_fine {
+                    self.requested.only_count()
+                } else {
+                    self.requested.with_all_buckets()
+                },
+                reading: self.reading,
                 grid: Grid {
                     start: *start,
                     end: *end,
-                    idle: self.idle_ms(),
-                    complete_to: self.complete_to,
+                    idle: self.reading.idle_ms,
+                    complete_to: self.reading.complete_to,
                     cutoffs: self.cutoffs,
                 },
-                units: metric.units(&self.options.naming),
+                units: metric.units(&self.reading.naming),
             },
             is_full_resolution: range.0 >= self.cutoffs.raw_ms,
             extreme: Extreme::of(request),
-            buckets: KnownBuckets::default(),
+            fine: node_request.is_fine.then(|| FineAdder::new(node_request, self.cutoffs)),
+            page: &[],
+            outputs,
+            outcome: Ok(()),
             one_group: Rows::default(),
         };
-        let projection = self.requested.projection();
+        let mut projection = if node_request.is_fine {
+            Projection { fine_after_ms: Some(*start), ..Projection::default() }
+        } else {
+            self.requested.projection(self.reading)
+        };
+        // The running sums of a group's columns take as much memory again.
+        projection.max_values =
+            Some(self.options.max_points / 2 / self.options.parallel_tasks.max(1));
         let precision = self.precision(request, range.1).filter(|_| reader.is_full_resolution);
         for page in groups.chunks(self.groups_at_once(range, MAX_GROUPS, MAX_WINDOWS)) {
             let ids: Vec<_> = page.iter().map(|(id, _)| *id).collect();
-            let mut outcome = Ok(());
-            let take = |index: usize, history: &mut GroupHistory| {
-                if outcome.is_ok() {
-                    outcome = reader.add(history, page[index].1, outputs);
-                }
-            };
-            self.view
-                .read_histories(tenant, &ids, range, projection, precision.as_ref(), take)
-                .await
-                .map_err(store_error)?;
-            outcome?;
+            reader.page = page;
+            let read = self.view.read_histories(
+                tenant,
+                &ids,
+                range,
+                &projection,
+                precision.as_ref(),
+                &mut reader,
+            );
+            read.await.map_err(store_error)?;
+            std::mem::replace(&mut reader.outcome, Ok(()))?;
             // Reading from memory never waits, so let other tasks run here.
             tokio::task::yield_now().await;
         }
@@ -100,7 +124,7 @@ impl ShardReader<'_> {
     fn precision(&self, request: &AggregateRequest, to: TimeMs) -> Option<Precision> {
         let (_, layout) = self.view.layouts(&request.tenant).next()?;
         let width_ms = TimeMs::from(layout.window_ms());
-        let ranges = StepRanges::of(request, self.complete_to, width_ms);
+        let ranges = StepRanges::of(request, self.reading.complete_to, width_ms);
         let ranges = (0..ranges.len()).map(|step| ranges.at(step));
         let firsts =
             ranges.clone().map(|range| range.first).filter(|_| !request.function.is_latest());
@@ -109,7 +133,7 @@ impl ShardReader<'_> {
         let mut cuts_ms: Vec<_> =
             ranges.map(|range| range.last).chain(firsts).chain([newest]).collect();
         cuts_ms.sort_unstable();
-        Some(Precision { cuts_ms, pause_ms: self.idle_ms() })
+        Some(Precision { cuts_ms, pause_ms: self.reading.idle_ms })
     }
 
     /// Returns the groups that match, in ascending order, each with the index of the output to which it belongs.
@@ -120,7 +144,7 @@ impl ShardReader<'_> {
         outputs: &mut Outputs,
     ) -> Result<Vec<(GroupId, usize)>, SourceError> {
         let Selection { tenant, .. } = self.selection;
-        let (naming, matchers) = (&self.options.naming, self.requested.group_matchers());
+        let (naming, matchers) = (&self.reading.naming, self.requested.group_matchers());
         let found = self.view.find_groups(tenant, matchers, naming, range.0, range.1).await;
         let grouping = request.aggregation.as_ref().map(|of| KeyOf::from(&of.grouping));
         let mut index = OutputIndex::new(naming, self.requested, grouping);
@@ -129,16 +153,33 @@ impl ShardReader<'_> {
     }
 }
 
+impl HistoryVisitor for GroupReader<'_> {
+    #[inline(always)]
+    fn window(&mut self, group: usize, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
+        if let (Some(fine), Ok(())) = (&mut self.fine, &self.outcome) {
+            fine.add(self.page[group].1, layout, end.0, delta, self.outputs);
+        }
+    }
+
+    fn history(&mut self, group: usize, history: &mut GroupHistory) {
+        if self.outcome.is_ok() {
+            self.outcome = self.add(history, self.page[group].1);
+        }
+    }
+}
+
 impl GroupReader<'_> {
-    fn add(
-        &mut self,
-        history: &GroupHistory,
-        output: usize,
-        outputs: &mut Outputs,
-    ) -> Result<(), SourceError> {
+    fn add(&mut self, history: &GroupHistory, output: usize) -> Result<(), SourceError> {
+        if let Some(fine) = &mut self.fine {
+            fine.end_group(self.outputs);
+            if fine.allocated > 0 {
+                self.shard.count(std::mem::take(&mut fine.allocated))?;
+            }
+        }
         let Some(width_ms) = width_ms(history) else { return Ok(()) };
         let steps = self.request.steps.count();
         let at = self.adder(width_ms);
+        let outputs = &mut *self.outputs;
         let is_simple =
             self.is_full_resolution && history.deleted.is_empty() && has_aligned_windows(history);
         let times: Arc<[TimeMs]> =
@@ -155,21 +196,21 @@ impl GroupReader<'_> {
         if found != Found::Values {
             return Ok(());
         }
-        let buckets = self.buckets.of(history, self.metric);
-        let rows = outputs.rows(width_ms, &buckets.bounds, output);
+        let buckets = self.metric.buckets(self.shard.reading);
+        let rows = outputs.rows(width_ms, output);
         if rows.is_none() {
-            self.shard.count(buckets.len() * steps * NUMBERS)?;
+            self.shard.count(buckets * steps * NUMBERS)?;
         }
-        let output_rows = rows.get_or_insert_with(|| Rows::new(buckets.len(), steps));
+        let output_rows = rows.get_or_insert_with(|| Rows::new(buckets, steps));
         let rows = match self.extreme {
             None => &mut *output_rows,
             Some(_) => {
-                self.one_group.reset(buckets.len(), steps);
+                self.one_group.reset(buckets, steps);
                 &mut self.one_group
             }
         };
         if is_simple {
-            self.adders[at].add(history, &buckets, rows);
+            self.adders[at].add(history, rows);
         } else {
             self.by_series.add(history, &times, rows);
         }
@@ -185,12 +226,13 @@ impl GroupReader<'_> {
     fn adder(&mut self, width_ms: TimeMs) -> usize {
         let known = self.adders.iter().position(|adder| adder.ranges.width_ms == width_ms);
         known.unwrap_or_else(|| {
-            let ShardReader { complete_to, selection, .. } = *self.shard;
+            let ShardReader { reading: &Reading { complete_to, idle_ms, .. }, selection, .. } =
+                *self.shard;
             self.adders.push(DeltaAdder {
                 metric: self.metric,
                 function: self.request.function,
                 ranges: StepRanges::of(self.request, complete_to, width_ms),
-                idle_ms: self.shard.idle_ms(),
+                idle_ms,
                 complete_to,
                 range: (selection.start, selection.end),
                 scratch: Scratch::default(),
@@ -219,7 +261,12 @@ impl Metric {
     pub(super) fn units(self, naming: &Naming) -> f64 {
         match self {
             Metric::Calls | Metric::Buckets => SPAN_WEIGHT as f64,
-            Metric::Sum => naming.unit_ns as f64 / 1000.0,
+            Metric::Sum => naming.units_of_sum(),
         }
+    }
+
+    /// The number of rows of an output.
+    pub(super) fn buckets(self, reading: &Reading) -> usize {
+        if self == Metric::Buckets { reading.bounds_ns.len() + 1 } else { 1 }
     }
 }

@@ -38,6 +38,7 @@ fn bursts() -> impl Strategy<Value = Burst> {
                     operation,
                     has_errors: false,
                     layout: has_other_bounds.into(),
+                    weight: 1024 + u64::from(operation),
                     spans,
                     checkpoint_after,
                 }
@@ -105,6 +106,7 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
         operation: 0,
         has_errors: false,
         layout: 0,
+        weight: 1024,
         spans,
         checkpoint_after: true,
     };
@@ -127,12 +129,19 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
     };
     let (range, mut windows) = ((MIDNIGHT, MIDNIGHT + 24 * HOUR_MS), 0);
     for view in world.store.views() {
-        let count = |_, history: &mut GroupHistory| {
+        let mut count = |_, history: &mut GroupHistory| {
             windows += history.layouts.values().map(|of| of.windows.len()).sum::<usize>();
         };
-        view.read_histories(&tenant, &[group], range, Projection::Counts, Some(&precision), count)
-            .await
-            .expect("reads");
+        view.read_histories(
+            &tenant,
+            &[group],
+            range,
+            &Projection::default(),
+            Some(&precision),
+            &mut count,
+        )
+        .await
+        .expect("reads");
     }
     assert_eq!(windows, 4 * 24 + 1, "the late span is in a block of its own");
 
@@ -162,6 +171,10 @@ proptest! {
             for question in &questions {
                 if let Some(difference) = difference(&ask(&source, question).await, &ask(&general, question).await) {
                     return Err(TestCaseError::fail(format!("{question:?}: {difference}")));
+                }
+                if let Some((_, range)) = question.query.split_once('[').filter(|_| history.deleted.is_none()) {
+                    let range_s = range.trim_end_matches(['s', ']', ')']).parse().expect("a number");
+                    super::quantiles::compare(&source, &history, question.steps, range_s).await?;
                 }
             }
             Ok(())

@@ -7,16 +7,17 @@ use std::sync::Arc;
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Exemplar, Labels, SpanIds};
-use tributary_proto::ProducerId;
-use tributary_proto::query as proto;
 use tributary_proto::query::answer::Kind;
-use tributary_proto::query::layout_sums::Content;
+use tributary_proto::query::width_sums::Content;
+use tributary_proto::{ProducerId, query as proto};
 use tributary_store::{Completeness, RetentionCutoffs};
 
 use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
+use crate::fine::StepSums;
 use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
 use crate::span_series::PartOfSeries;
-use crate::span_series::aggregate::{OfLayout, Outputs, Rows};
+use crate::span_series::aggregate::{OfWidth, Outputs, Rows};
+use crate::span_series::reading::UsedBounds;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
@@ -27,6 +28,7 @@ const WRONG_KIND: DecodeError = Bad("kind of answer for this request");
 pub(super) struct ShardState {
     pub(super) completeness: Completeness,
     pub(super) cutoffs: RetentionCutoffs,
+    pub(super) bounds: Vec<UsedBounds>,
 }
 
 pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
@@ -34,7 +36,11 @@ pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
         producer: producer.to_bytes().to_vec().into(),
         time_ms,
     };
-    let shards = states.map(|ShardState { completeness, cutoffs }| proto::ShardState {
+    let shards = states.map(|ShardState { completeness, cutoffs, bounds }| proto::ShardState {
+        bounds: bounds
+            .into_iter()
+            .map(|(used_ms, bounds_ns)| proto::UsedBounds { used_ms, bounds_ns })
+            .collect(),
         complete_to_ms: completeness.complete_to_ms,
         watermarks: completeness.live.iter().map(watermark).collect(),
         raw_cutoff_ms: cutoffs.raw_ms,
@@ -60,7 +66,8 @@ pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> 
             hours_ms: state.hours_cutoff_ms,
             exemplars_ms: state.exemplars_cutoff_ms,
         };
-        Ok(ShardState { completeness, cutoffs })
+        let bounds = state.bounds.into_iter().map(|used| (used.used_ms, used.bounds_ns)).collect();
+        Ok(ShardState { completeness, cutoffs, bounds })
     };
     answer.shards.into_iter().map(state).collect()
 }
@@ -152,16 +159,24 @@ pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
 }
 
 pub(super) fn write_aggregate(outputs: &Outputs) -> Kind {
+    let mut fine = Writer::new();
+    outputs.fine.iter().for_each(|sums| sums.encode(&mut fine));
     Kind::Aggregate(proto::AggregateAnswer {
+        fine_sums: fine.into_bytes().into(),
+        has_other_bounds: outputs.has_other_bounds,
         labels: Some(write_label_sets(outputs.labels.iter())),
-        layouts: outputs.by_layout.iter().map(write_layout).collect(),
+        widths: outputs.by_width.iter().map(write_width).collect(),
         have_samples: outputs.have_samples,
         first_sample_ms: outputs.first_sample,
     })
 }
 
-/// Returns `None` if the request also selects stored series. `steps` is the number of steps of the request.
-pub(super) fn read_aggregate(answer: Kind, steps: usize) -> Result<Option<Outputs>> {
+/// Returns `None` if the request also selects stored series. The numbers of buckets and steps are those of the request.
+pub(super) fn read_aggregate(
+    answer: Kind,
+    buckets: usize,
+    steps: usize,
+) -> Result<Option<Outputs>> {
     let answer = match answer {
         Kind::Aggregate(answer) => answer,
         Kind::HasStoredSeries(_) => return Ok(None),
@@ -173,9 +188,15 @@ pub(super) fn read_aggregate(answer: Kind, steps: usize) -> Result<Option<Output
     for (index, labels) in read_label_sets(answer.labels)?.into_iter().enumerate() {
         check(outputs.index(labels) == index, "outputs: two have the same labels")?;
     }
-    for layout in answer.layouts {
-        check(layout.outputs.len() <= outputs.labels.len(), "number of label sets")?;
-        outputs.by_layout.push(read_layout(layout, steps)?);
+    for of_width in answer.widths {
+        check(of_width.outputs.len() <= outputs.labels.len(), "number of label sets")?;
+        outputs.by_width.push(read_width(of_width, buckets, steps)?);
+    }
+    outputs.has_other_bounds = answer.has_other_bounds;
+    let mut fine = Reader::new(&answer.fine_sums);
+    while !fine.is_empty() {
+        check(outputs.fine.len() < outputs.labels.len(), "number of label sets")?;
+        outputs.fine.push(StepSums::decode(&mut fine, steps)?);
     }
     Ok(Some(outputs))
 }
@@ -186,9 +207,9 @@ pub(super) fn read_statistics(answer: Kind, shards: usize) -> Result<Vec<proto::
     Ok(answer.shards)
 }
 
-fn write_layout(layout: &OfLayout) -> proto::LayoutSums {
+fn write_width(of_width: &OfWidth) -> proto::WidthSums {
     let mut w = Writer::new();
-    let outputs = layout.rows.iter().map(|rows| {
+    let outputs = of_width.rows.iter().map(|rows| {
         let Some(Rows { groups, bucket_sums, cumulative }) = rows else { return Content::Nothing };
         let groups: Vec<_> = groups.iter().copied().map(f64::from).collect();
         for numbers in [&groups, bucket_sums, cumulative] {
@@ -196,19 +217,17 @@ fn write_layout(layout: &OfLayout) -> proto::LayoutSums {
         }
         if cumulative.is_empty() { Content::Sums } else { Content::SumsAndCumulative }
     });
-    proto::LayoutSums {
-        width_ms: layout.width_ms,
-        bounds_ns: layout.bounds.to_vec(),
+    proto::WidthSums {
+        width_ms: of_width.width_ms,
         outputs: outputs.map(i32::from).collect(),
         rows: w.into_bytes().into(),
     }
 }
 
-fn read_layout(layout: proto::LayoutSums, steps: usize) -> Result<OfLayout> {
-    check(layout.width_ms > 0, "width of windows")?;
-    let buckets = layout.bounds_ns.len() + 1;
-    let mut r = Reader::new(&layout.rows);
-    let rows = layout.outputs.iter().map(|content| {
+fn read_width(of_width: proto::WidthSums, buckets: usize, steps: usize) -> Result<OfWidth> {
+    check(of_width.width_ms > 0, "width of windows")?;
+    let mut r = Reader::new(&of_width.rows);
+    let rows = of_width.outputs.iter().map(|content| {
         let cumulative_rows = match Content::try_from(*content).map_err(|_| Bad("output"))? {
             Content::Nothing => return Ok(None),
             Content::Sums => 0,
@@ -222,7 +241,7 @@ fn read_layout(layout: proto::LayoutSums, steps: usize) -> Result<OfLayout> {
     });
     let rows = rows.collect::<Result<_>>()?;
     r.finish()?;
-    Ok(OfLayout { width_ms: layout.width_ms, bounds: layout.bounds_ns.into(), rows })
+    Ok(OfWidth { width_ms: of_width.width_ms, rows })
 }
 
 fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSets {

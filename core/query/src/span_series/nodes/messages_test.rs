@@ -6,6 +6,7 @@ use tributary_store::{MatchOp, Matcher};
 
 use super::answers::*;
 use super::*;
+use crate::fine::PAGE;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
 };
@@ -36,7 +37,13 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Node
         aggregation,
         only_complete: true,
     };
-    NodeRequest { aggregate, naming: Naming::default(), idle_ms: 60, complete_to: Some(0) }
+    let reading = Reading {
+        naming: Naming::default(),
+        idle_ms: 60,
+        complete_to: Some(0),
+        bounds_ns: [5].into(),
+    };
+    NodeRequest { aggregate, reading, is_fine: true }
 }
 
 fn outputs() -> Outputs {
@@ -48,8 +55,10 @@ fn outputs() -> Outputs {
         let index = outputs.index(labels(service));
         let bucket_sums = vec![1.0, 5.0, 3.0, 0.0, 0.0, 0.0];
         let rows = Rows { bucket_sums, cumulative, groups: vec![1, 2, 0] };
-        *outputs.rows(10_000, &Arc::from([5]), index) = Some(rows);
+        *outputs.rows(10_000, index) = Some(rows);
     }
+    outputs.fine.resize_with(2, Default::default);
+    outputs.fine[1].add_page(2, &[2048; PAGE], &(1..3), 3);
     outputs
 }
 
@@ -77,6 +86,7 @@ fn answers_survive_a_round_trip() {
     let states = vec![ShardState {
         completeness: Completeness { complete_to_ms: Some(0), live },
         cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
+        bounds: vec![(7, vec![5, 6])],
     }];
     assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
 
@@ -102,9 +112,9 @@ fn answers_survive_a_round_trip() {
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
     assert_eq!(read_exemplars(answered(write_exemplars(&set))), Ok(set));
 
-    assert_eq!(read_aggregate(answered(write_aggregate(&outputs())), 3), Ok(Some(outputs())));
+    assert_eq!(read_aggregate(answered(write_aggregate(&outputs())), 2, 3), Ok(Some(outputs())));
     let has_stored_series = answer::Kind::HasStoredSeries(proto::HasStoredSeries {});
-    assert_eq!(read_aggregate(answered(has_stored_series), 3), Ok(None));
+    assert_eq!(read_aggregate(answered(has_stored_series), 2, 3), Ok(None));
 }
 
 #[test]
@@ -126,12 +136,13 @@ fn invalid_answers_are_refused() {
     let is_refused = |damage: fn(&mut proto::AggregateAnswer)| {
         let answer::Kind::Aggregate(mut answer) = write_aggregate(&outputs()) else { panic!() };
         damage(&mut answer);
-        read_aggregate(answer::Kind::Aggregate(answer), 3).is_err()
+        read_aggregate(answer::Kind::Aggregate(answer), 2, 3).is_err()
     };
-    assert!(is_refused(|answer| answer.layouts[0].width_ms = 0));
-    assert!(is_refused(|answer| answer.layouts[0].rows.truncate(20)));
-    assert!(is_refused(|answer| answer.layouts[0].outputs.truncate(2)));
-    assert!(is_refused(|answer| answer.layouts[0].outputs.push(0)));
+    assert!(is_refused(|answer| answer.widths[0].width_ms = 0));
+    assert!(is_refused(|answer| answer.fine_sums.truncate(9)));
+    assert!(is_refused(|answer| answer.widths[0].rows.truncate(20)));
+    assert!(is_refused(|answer| answer.widths[0].outputs.truncate(2)));
+    assert!(is_refused(|answer| answer.widths[0].outputs.push(0)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().texts.truncate(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(0)));

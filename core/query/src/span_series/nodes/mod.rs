@@ -27,8 +27,8 @@ use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, View};
 
 use self::answers::ShardState;
-use self::requests::ReadRequest;
-use super::aggregate::{NodeRequest, Outputs};
+use super::aggregate::Outputs;
+use super::reading::{NodeRequest, ReadRequest, Reading, present_bounds, recent_bounds};
 use super::{PartOfSeries, SpanSeries, missing};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
@@ -130,11 +130,10 @@ impl SpanSeries {
     pub(super) async fn series_of_others(
         &self,
         parts: &[NodePart],
-        selection: &Selection,
-        complete_to: Option<TimeMs>,
+        request: ReadRequest,
         labels_only: bool,
     ) -> Result<Vec<PartOfSeries>, SourceError> {
-        let request = self.read_request(selection, complete_to);
+        let request = request.into();
         if labels_only {
             self.ask_parts(parts, request::Kind::Labels(request), answers::read_labels).await
         } else {
@@ -145,9 +144,9 @@ impl SpanSeries {
     pub(super) async fn exemplars_of_others(
         &self,
         parts: &[NodePart],
-        selection: &Selection,
+        request: ReadRequest,
     ) -> Result<Vec<ExemplarSet>, SourceError> {
-        let request = request::Kind::Exemplars(self.read_request(selection, None));
+        let request = request::Kind::Exemplars(request.into());
         self.ask_parts(parts, request, answers::read_exemplars).await
     }
 
@@ -156,21 +155,39 @@ impl SpanSeries {
         &self,
         parts: &[NodePart],
         request: NodeRequest,
+        buckets: usize,
     ) -> Result<Option<Vec<Outputs>>, SourceError> {
         let steps = request.aggregate.steps.count();
-        let read = |answer| answers::read_aggregate(answer, steps);
+        let read = |answer| answers::read_aggregate(answer, buckets, steps);
         let outputs = self.ask_parts(parts, request::Kind::Aggregate(request.into()), read).await?;
         Ok(outputs.into_iter().collect())
     }
 
-    fn read_request(
+    /// How a query reads these shards.
+    pub(super) fn reading(
         &self,
-        selection: &Selection,
+        shards: &OpenShards,
+        tenant: &Tenant,
         complete_to: Option<TimeMs>,
-    ) -> proto::ReadRequest {
-        let naming = self.options.naming.clone();
-        let idle_ms = self.options.idle.as_millis() as TimeMs;
-        ReadRequest { selection: selection.clone(), naming, idle_ms, complete_to }.into()
+    ) -> Reading {
+        let bounds_ns = (self.options.bounds_ns)(tenant).unwrap_or_else(|| {
+            let others = shards
+                .parts
+                .iter()
+                .flat_map(|part| &part.states)
+                .flat_map(|state| state.bounds.clone());
+            present_bounds(
+                shards
+                    .views
+                    .iter()
+                    .flat_map(|view| recent_bounds(view, tenant))
+                    .chain(others)
+                    .collect(),
+            )
+        });
+        let (naming, idle_ms) =
+            (self.options.naming.clone(), self.options.idle.as_millis() as TimeMs);
+        Reading { naming, idle_ms, complete_to, bounds_ns: bounds_ns.into() }
     }
 
     /// Sends a request to the node of each part, and converts the answers with `read`.

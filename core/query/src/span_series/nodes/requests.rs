@@ -1,35 +1,25 @@
 //! Converts requests to the messages of `query.proto` and back. The way back checks what protobuf cannot.
 
 use tributary_model::codec::DecodeError::{self, Bad};
-use tributary_model::{Naming, Tenant};
+use tributary_model::{Layout, Naming, Tenant};
 use tributary_proto::query as proto;
 use tributary_proto::query::aggregate_request::Function;
 use tributary_proto::query::{aggregation, matcher};
 use tributary_store::{MatchOp, Matcher};
 
 use crate::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, TimeMs,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection,
 };
-use crate::span_series::aggregate::NodeRequest;
+use crate::span_series::reading::{NodeRequest, ReadRequest, Reading};
 use crate::steps::{MAX_TIME_MS, Steps};
 
 /// More steps than any node permits.
 const MAX_STEPS: usize = 1 << 24;
 
-/// A selection, with the settings by which the asking node turns groups into series.
-#[derive(Clone, Debug)]
-pub(super) struct ReadRequest {
-    pub(super) selection: Selection,
-    pub(super) naming: Naming,
-    /// How long a group's series continue after its last delta.
-    pub(super) idle_ms: TimeMs,
-    /// The time up to which all shards are complete.
-    pub(super) complete_to: Option<TimeMs>,
-}
-
 impl From<ReadRequest> for proto::ReadRequest {
     fn from(request: ReadRequest) -> Self {
-        let Naming { calls, latency, unit_ns, service, span_name, kind, status } = request.naming;
+        let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
+            request.reading.naming;
         proto::ReadRequest {
             tenant: request.selection.tenant.as_str().to_owned(),
             matchers: request.selection.matchers.iter().map(write_matcher).collect(),
@@ -44,8 +34,9 @@ impl From<ReadRequest> for proto::ReadRequest {
                 kind,
                 status,
             }),
-            idle_ms: request.idle_ms,
-            complete_to_ms: request.complete_to,
+            idle_ms: request.reading.idle_ms,
+            complete_to_ms: request.reading.complete_to,
+            bounds_ns: request.reading.bounds_ns.to_vec(),
         }
     }
 }
@@ -58,17 +49,21 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
             request.naming.filter(|naming| naming.unit_ns > 0).ok_or(Bad("naming"))?;
         let tenant = read_tenant(&request.tenant)?;
         let matchers = request.matchers.into_iter().map(read_matcher).collect::<Result<_, _>>()?;
+        let layout = Layout::new(Layout::MIN_WINDOW_MS, request.bounds_ns).ok_or(Bad("bounds"))?;
         Ok(ReadRequest {
             selection: Selection { tenant, matchers, start: request.start_ms, end: request.end_ms },
-            naming: Naming { calls, latency, unit_ns, service, span_name, kind, status },
-            idle_ms: request.idle_ms,
-            complete_to: request.complete_to_ms,
+            reading: Reading {
+                naming: Naming { calls, latency, unit_ns, service, span_name, kind, status },
+                idle_ms: request.idle_ms.saturating_abs(),
+                complete_to: request.complete_to_ms,
+                bounds_ns: layout.bounds_ns().into(),
+            },
         })
     }
 }
 
 impl From<NodeRequest> for proto::AggregateRequest {
-    fn from(NodeRequest { aggregate, naming, idle_ms, complete_to }: NodeRequest) -> Self {
+    fn from(NodeRequest { aggregate, reading, is_fine }: NodeRequest) -> Self {
         let AggregateRequest { tenant, matchers, steps, .. } = aggregate;
         let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
         let function = match aggregate.function {
@@ -78,13 +73,14 @@ impl From<NodeRequest> for proto::AggregateRequest {
             SampleFunction::Count { .. } => Function::Count,
         };
         proto::AggregateRequest {
-            read: Some(ReadRequest { selection, naming, idle_ms, complete_to }.into()),
+            read: Some(ReadRequest { selection, reading }.into()),
             step_ms: steps.step,
             offset_ms: aggregate.offset,
             function: function.into(),
             range_ms: aggregate.function.range_ms(),
             aggregation: aggregate.aggregation.map(write_aggregation),
             only_complete: aggregate.only_complete,
+            is_fine,
         }
     }
 }
@@ -93,7 +89,7 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
     type Error = DecodeError;
 
     fn try_from(request: proto::AggregateRequest) -> Result<Self, DecodeError> {
-        let proto::AggregateRequest { range_ms, offset_ms, .. } = request;
+        let proto::AggregateRequest { range_ms, offset_ms, is_fine, .. } = request;
         if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
             return Err(Bad("range or offset"));
         }
@@ -104,7 +100,7 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
             Function::Count => SampleFunction::Count { range_ms },
             Function::Unspecified => return Err(Bad("function")),
         };
-        let ReadRequest { selection, naming, idle_ms, complete_to } =
+        let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
         let steps = Steps { start: selection.start, end: selection.end, step: request.step_ms };
         steps.check(MAX_STEPS).map_err(|_| Bad("steps"))?;
@@ -117,7 +113,7 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
             aggregation: request.aggregation.map(read_aggregation).transpose()?,
             only_complete: request.only_complete,
         };
-        Ok(NodeRequest { aggregate, naming, idle_ms, complete_to })
+        Ok(NodeRequest { aggregate, reading, is_fine })
     }
 }
 

@@ -1,7 +1,6 @@
 //! Answers the requests of other nodes about shards of this one.
 
 use std::sync::Mutex;
-use std::time::Duration;
 
 use prost::Message;
 use tributary_model::Labels;
@@ -12,11 +11,13 @@ use tributary_proto::query::{self as proto, answer, request};
 use tributary_store::View;
 
 use super::answers::{self, ShardState};
-use super::requests::{ReadRequest, read_tenant};
+use super::requests::read_tenant;
 use crate::source::SourceError;
 use crate::span_series::aggregate::run_node_request;
+use crate::span_series::exemplars::exemplars_in;
+use crate::span_series::reading::recent_bounds;
 use crate::span_series::statistics::statistics_in;
-use crate::span_series::{Options, SpanSeries, task};
+use crate::span_series::{SpanSeries, task};
 
 impl SpanSeries {
     /// Reads some of this node's shards for another node. The request and the answer are encoded messages of `query.proto`.
@@ -57,27 +58,25 @@ impl SpanSeries {
                 answers::write_open(views.iter().map(|view| ShardState {
                     completeness: view.completeness(),
                     cutoffs: view.cutoffs(&tenant),
+                    bounds: recent_bounds(view, &tenant),
                 }))
             }
             request::Kind::Series(request) => {
-                let (source, ReadRequest { selection, complete_to, .. }) =
-                    self.as_asked(request)?;
-                let part = source.read_views(&views, &selection, complete_to, None).await?;
+                let request = request.try_into().map_err(invalid)?;
+                let part = self.read_views(&views, &request, None).await?;
                 answers::write_series(&part)
             }
             request::Kind::Labels(request) => {
-                let (source, ReadRequest { selection, complete_to, .. }) =
-                    self.as_asked(request)?;
+                let request = request.try_into().map_err(invalid)?;
                 let labels = Mutex::new(Vec::new());
                 let visit = |found: &Labels| labels.lock().expect("no panics").push(found.clone());
-                let mut part =
-                    source.read_views(&views, &selection, complete_to, Some(&visit)).await?;
+                let mut part = self.read_views(&views, &request, Some(&visit)).await?;
                 part.labels = labels.into_inner().expect("no panics");
                 answers::write_labels(&part)
             }
             request::Kind::Exemplars(request) => {
-                let (source, request) = self.as_asked(request)?;
-                answers::write_exemplars(&source.exemplars_in(&views, &request.selection).await?)
+                let request = request.try_into().map_err(invalid)?;
+                answers::write_exemplars(&exemplars_in(&views, &request).await?)
             }
             request::Kind::Aggregate(request) => {
                 let request = request.try_into().map_err(invalid)?;
@@ -92,14 +91,6 @@ impl SpanSeries {
                 answer::Kind::Statistics(proto::StatisticsAnswer { shards })
             }
         })
-    }
-
-    /// Checks a request, and returns it with a source that has the settings of the asking node.
-    fn as_asked(&self, request: proto::ReadRequest) -> Result<(Self, ReadRequest), SourceError> {
-        let request = ReadRequest::try_from(request).map_err(invalid)?;
-        let idle = Duration::from_millis(request.idle_ms.unsigned_abs());
-        let options = Options { naming: request.naming.clone(), idle, ..self.options.clone() };
-        Ok((SpanSeries { options, ..self.clone() }, request))
     }
 }
 

@@ -50,7 +50,7 @@ fn sums_us(json: &str) -> Vec<u128> {
     let folded = fold(json).unwrap_or_else(|refused| panic!("{refused}: {json}"));
     let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
     let groups = layouts.flat_map(|layout| layout.groups.values());
-    groups.flat_map(|group| group.windows.values()).map(|delta| delta.sum_us).collect()
+    groups.flat_map(|group| group.windows.values()).map(|delta| delta.sum / 1024).collect()
 }
 
 fn refused(json: &str) -> String {

@@ -50,7 +50,7 @@ fn windows(folded: &Folded) -> Vec<(WindowEnd, u64, u128)> {
     layouts
         .flat_map(|layout| layout.groups.values())
         .flat_map(|group| &group.windows)
-        .map(|(end, delta)| (*end, delta.count, delta.sum_us))
+        .map(|(end, delta)| (*end, delta.count, delta.sum / 1024))
         .collect()
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use tributary_model::{Delta, DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
+use tributary_model::{DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
 
 use crate::text::text;
 use crate::walker::*;
@@ -114,10 +114,7 @@ pub(crate) fn expected(
                 .groups
                 .entry(group.id(tenant))
                 .or_insert_with(|| GroupContent { group, windows });
-            let delta = of_group
-                .windows
-                .entry(layout.window(end_ns))
-                .or_insert_with(|| Delta::empty(layout));
+            let delta = of_group.windows.entry(layout.window(end_ns)).or_default();
             delta.observe(layout, end_ns.saturating_sub(span.start_time_unix_nano));
         }
     }

@@ -3,29 +3,24 @@
 //! Deleted windows (`hidden`) make no samples, but counters still include them. A block that has some uses an
 //! encoding of its own, in which they come first, with a resolution of a millisecond.
 
-use tributary_model::{Layout, WindowEnd};
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_model::{Delta, Deltas, Layout, WindowEnd};
 
-use super::{MAX_WINDOWS, read, write};
-use crate::family::delta_columns::{DeltaColumns, Projection};
+use super::{BLOCK_V4, MAX_WINDOWS, Wanted, Windows, is_plain, read, write};
 use crate::family::totals::CounterSum;
 use crate::family::{self, Damaged, RetentionCutoffs};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Block {
-    pub(crate) visible: DeltaColumns,
-    pub(crate) hidden: DeltaColumns,
+    pub(crate) visible: Windows,
+    pub(crate) hidden: Windows,
 }
 
-const WITH_SILENT_V1: u8 = 3;
+const WITH_HIDDEN_V5: u8 = 5;
 /// Limits the number of deleted windows in a block. Each delete adds at most one for each hour.
 const MAX_HIDDEN: u64 = 1 << 20;
 
 impl Block {
-    /// `buckets`: number of buckets in the layout.
-    pub(crate) fn new(buckets: usize) -> Self {
-        Block { visible: DeltaColumns::new(buckets), hidden: DeltaColumns::default() }
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.visible.is_empty() && self.hidden.is_empty()
     }
@@ -35,21 +30,24 @@ impl Block {
     }
 
     pub(crate) fn first(&self) -> Option<WindowEnd> {
-        self.visible.ends().first().into_iter().chain(self.hidden.ends().first()).min().copied()
+        self.visible.ends().next().into_iter().chain(self.hidden.ends().next()).min()
     }
 
     pub(crate) fn last(&self) -> Option<WindowEnd> {
-        self.visible.ends().last().max(self.hidden.ends().last()).copied()
+        self.visible.ends().next_back().max(self.hidden.ends().next_back())
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.visible.clear();
-        self.hidden.clear();
+    /// Adds deltas of the head.
+    pub(crate) fn add_deltas(&mut self, deltas: Deltas<'_>, layout: &Layout) {
+        let read = deltas.each(Some(layout), &mut Delta::default(), |end, delta| {
+            self.visible.add(end, delta.clone())
+        });
+        read.expect("the deltas were checked when their batch was read");
     }
 
     pub(crate) fn add(&mut self, other: Block) {
-        self.visible.add(other.visible);
-        self.hidden.add(other.hidden);
+        self.visible.merge(other.visible);
+        self.hidden.merge(other.hidden);
     }
 
     /// Merges windows into the wider ones of the tier that they belong to.
@@ -69,7 +67,7 @@ impl Block {
         if self.hidden.is_empty() {
             return super::encode(&self.visible, layout, width_ms);
         }
-        family::seal(WITH_SILENT_V1, |w| {
+        family::seal(WITH_HIDDEN_V5, |w| {
             w.varint((self.len() as u64).min(MAX_WINDOWS));
             write(&self.hidden, layout, 1, w);
             if !self.visible.is_empty() {
@@ -79,27 +77,30 @@ impl Block {
     }
 
     pub(crate) fn decode(value: &[u8], layout: &Layout, width_ms: i64) -> Result<Self, Damaged> {
-        if value.first() != Some(&WITH_SILENT_V1) {
-            let visible = super::decode(value, layout, width_ms)?;
-            return Ok(Block { visible, hidden: DeltaColumns::default() });
+        let windows = |r: &mut Reader<'_>, width_ms, max_rows| {
+            let mut windows = Windows::default();
+            let take = |end, delta: &Delta| windows.add(end, delta.clone());
+            read(r, (layout, width_ms), max_rows, Wanted::ALL, &mut Delta::default(), take)?;
+            Ok::<_, DecodeError>(windows)
+        };
+        if is_plain(value) {
+            let visible = family::open(BLOCK_V4, value, |r| windows(r, width_ms, MAX_WINDOWS))?;
+            return Ok(Block { visible, hidden: Windows::default() });
         }
-        family::open(WITH_SILENT_V1, value, |r| {
+        family::open(WITH_HIDDEN_V5, value, |r| {
             r.varint()?;
-            let mut block = Block::new(layout.buckets());
-            block.hidden = DeltaColumns::new(layout.buckets());
-            read(r, layout, 1, MAX_HIDDEN, Projection::Sums, &mut block.hidden)?;
-            if !r.is_empty() {
-                read(r, layout, width_ms, MAX_WINDOWS, Projection::Sums, &mut block.visible)?;
-            }
-            Ok(block)
+            let hidden = windows(r, 1, MAX_HIDDEN)?;
+            let visible =
+                if r.is_empty() { Windows::default() } else { windows(r, width_ms, MAX_WINDOWS)? };
+            Ok(Block { visible, hidden })
         })
     }
 
     /// The sum of all windows, including the deleted ones.
     pub(crate) fn sum(&self) -> CounterSum {
         let mut sum = CounterSum::default();
-        for windows in [&self.visible, &self.hidden] {
-            windows.add_to(0..windows.len(), &mut sum);
+        for (_, delta) in self.visible.iter().chain(self.hidden.iter()) {
+            sum.add_delta(delta, usize::from);
         }
         sum
     }
@@ -107,21 +108,17 @@ impl Block {
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::Delta;
     use tributary_model::codec::hex;
 
     use super::*;
 
     #[test]
     fn the_bytes_are_pinned() {
-        let layout = Layout::explicit(1000, vec![5, 6]).expect("ascends");
-        let mut delta = Delta::empty(&layout);
+        let layout = Layout::new(1000, vec![5, 6]).expect("ascends");
+        let mut delta = Delta::default();
         delta.observe(&layout, 6);
-        let windows = |ends: &[i64]| {
-            let mut windows = DeltaColumns::new(layout.buckets());
-            ends.iter().for_each(|end| windows.push(WindowEnd(*end), &delta));
-            windows
-        };
+        let windows =
+            |ends: &[i64]| ends.iter().map(|end| (WindowEnd(*end), delta.clone())).collect();
         let blocks = [
             Block { visible: windows(&[4000, 6000]), hidden: windows(&[1, 2500]) },
             Block { visible: windows(&[]), hidden: windows(&[1]) },

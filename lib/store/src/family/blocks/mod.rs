@@ -2,28 +2,30 @@
 //! deltas are summed when they are read.
 //!
 //! ```text
-//! rows · first end · gaps · shift │ counts │ which buckets are not empty · omitted bucket · other buckets … │ sums
+//! rows · first end · gaps │ spans │ weights │ remainders │ sums │ the buckets of 128 windows │ of the next 128 │ …
 //! ```
 //!
-//! Gaps, counts, buckets and sums are encoded by [`mod@column`]. Counts and buckets are stored without their common low
-//! zero bits (`shift`): an unsampled span counts as 1024 units. The largest bucket is omitted if it follows from the
-//! counts and the other buckets. A reader that needs only counts does not decode the rest.
+//! Gaps, spans, weights and remainders are encoded by [`mod@column`]. A window's count is its number of spans times their weight, plus
+//! a remainder if the weights differ; mostly the last two columns take a few bytes. The [`sums`] and each chunk of [`buckets`] begin
+//! with their length, so a reader skips what it does not need.
 
+mod bit_stream;
 mod block;
+mod buckets;
 pub(crate) mod summary;
 mod sums;
-
-use std::ops::Range;
+mod windows;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{GroupId, Layout, LayoutId, Tenant, WindowEnd};
+use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 pub(crate) use self::block::Block;
+use self::buckets::{CHUNK_WINDOWS, ChunkReader, encode_chunk};
 use self::summary::Resolution;
-use self::sums::EstimatedSums;
+use self::sums::{Sums, encode_sums};
+pub(crate) use self::windows::Windows;
 use super::partition::TimePartition;
 use super::{Damaged, KeyReader, KeyWriter, MAX_WINDOWS, Tier, column};
-use crate::family::delta_columns::{DeltaColumns, Projection};
 
 /// The key of a block, in any tier. The sum of a raw block has the same key in the family `totals`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,40 +74,44 @@ impl BlockKey {
     }
 }
 
-/// Version 1 is retired.
-const BLOCK_V2: u8 = 2;
+/// Versions 1 to 3 are retired.
+const BLOCK_V4: u8 = 4;
+
+/// The parts of a block that a reader needs, beside the counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    /// Later windows are left out.
+    pub(crate) until_ms: i64,
+    /// Windows that end at this time or before may lack their buckets.
+    pub(crate) buckets_after_ms: i64,
+    pub(crate) sums: bool,
+}
+
+impl Wanted {
+    pub(crate) const ALL: Wanted =
+        Wanted { until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
+}
 
 /// Encodes windows. There must be some, and their ends must be multiples of `width_ms` apart.
-fn encode(windows: &DeltaColumns, layout: &Layout, width_ms: i64) -> Vec<u8> {
-    super::seal(BLOCK_V2, |w| write(windows, layout, width_ms, w))
+fn encode(windows: &Windows, layout: &Layout, width_ms: i64) -> Vec<u8> {
+    super::seal(BLOCK_V4, |w| write(windows, layout, width_ms, w))
 }
 
-fn decode(value: &[u8], layout: &Layout, width_ms: i64) -> Result<DeltaColumns, Damaged> {
-    let mut windows = DeltaColumns::new(layout.buckets());
-    read_behind(value, layout, width_ms, Projection::Sums, &mut windows)?;
-    Ok(windows)
+/// Whether [`each_window`] can read the block, which requires that it has no deleted windows.
+pub(crate) fn is_plain(value: &[u8]) -> bool {
+    value.first() == Some(&BLOCK_V4)
 }
 
-/// Whether a block can be appended with [`read_behind`]: it has no deleted windows, and begins after the end of
-/// `windows`.
-pub(crate) fn is_lagging(value: &[u8], windows: &DeltaColumns) -> bool {
-    let first_end = || {
-        let mut r = Reader::new(value.strip_prefix(&[BLOCK_V2])?);
-        rows(&mut r, MAX_WINDOWS).ok()?;
-        r.signed().ok()
-    };
-    first_end().is_some_and(|end| windows.ends.last() < Some(&WindowEnd(end)))
-}
-
-/// Appends the windows of a block. Leaves `windows` unchanged on error.
-pub(crate) fn read_behind(
+/// Passes the windows of a block to `take`, in ascending order. `delta` is the memory into which they are decoded.
+#[inline]
+pub(crate) fn each_window(
     value: &[u8],
-    layout: &Layout,
-    width_ms: i64,
-    projection: Projection,
-    windows: &mut DeltaColumns,
+    (layout, width_ms): (&Layout, i64),
+    wanted: Wanted,
+    delta: &mut Delta,
+    take: impl FnMut(WindowEnd, &Delta),
 ) -> Result<(), Damaged> {
-    super::open(BLOCK_V2, value, |r| read(r, layout, width_ms, MAX_WINDOWS, projection, windows))
+    super::open(BLOCK_V4, value, |r| read(r, (layout, width_ms), MAX_WINDOWS, wanted, delta, take))
 }
 
 /// Number of windows in a block, read from its first bytes only.
@@ -114,63 +120,57 @@ pub(crate) fn windows_of(value: &[u8]) -> u64 {
     rows(&mut r, MAX_WINDOWS).map_or(0, |rows| rows as u64)
 }
 
-fn write(windows: &DeltaColumns, layout: &Layout, width_ms: i64, w: &mut Writer) {
-    w.varint(windows.len() as u64);
-    write_ends(windows.ends(), width_ms, w);
-    let units = || windows.buckets().iter().flatten().chain(windows.counts());
-    let shift = units().fold(0, |all, units| all | units).trailing_zeros() % u64::BITS;
-    w.u8(shift as u8);
-    write_units(windows.counts(), shift, w);
-    write_buckets(windows, shift, w);
-    let estimated = EstimatedSums::of(layout, windows.buckets(), 0..windows.len(), shift);
-    estimated.write(&windows.sum_us, w);
+fn write(windows: &Windows, layout: &Layout, width_ms: i64, w: &mut Writer) {
+    let (ends, deltas): (Vec<_>, Vec<_>) = windows.iter().unzip();
+    w.varint(ends.len() as u64);
+    write_ends(&ends, width_ms, w);
+    let spans = |delta: &&Delta| delta.spans;
+    let weight = |delta: &&Delta| delta.count.checked_div(delta.spans).unwrap_or(0);
+    let remainder = |delta: &&Delta| delta.count.checked_rem(delta.spans).unwrap_or(delta.count);
+    for value in [spans, weight, remainder] {
+        column::write(&Vec::from_iter(deltas.iter().map(value)), w);
+    }
+    w.bytes(&encode_sums(&deltas, layout));
+    deltas.chunks(CHUNK_WINDOWS).for_each(|deltas| w.bytes(&encode_chunk(deltas)));
 }
 
-/// Appends windows. Leaves `windows` unchanged on error.
+#[inline]
 fn read(
     r: &mut Reader<'_>,
-    layout: &Layout,
-    width_ms: i64,
+    (layout, width_ms): (&Layout, i64),
     max_rows: u64,
-    projection: Projection,
-    windows: &mut DeltaColumns,
+    wanted: Wanted,
+    delta: &mut Delta,
+    mut take: impl FnMut(WindowEnd, &Delta),
 ) -> Result<(), DecodeError> {
-    let before = windows.len();
-    let read = rows(r, max_rows)
-        .and_then(|rows| read_columns(r, layout, width_ms, rows, projection, windows));
-    read.inspect_err(|_| windows.truncate(before))
-}
-
-fn read_columns(
-    r: &mut Reader<'_>,
-    layout: &Layout,
-    width_ms: i64,
-    rows: usize,
-    projection: Projection,
-    windows: &mut DeltaColumns,
-) -> Result<(), DecodeError> {
-    let before = windows.len();
-    read_ends(r, rows, width_ms, &mut windows.ends)?;
-    reserve_rows(&mut windows.count, windows.ends.capacity());
-    let shift = match u32::from(r.u8()?) {
-        shift @ 0..u64::BITS => shift,
-        _ => return Err(DecodeError::Bad("block: shift")),
-    };
-    column::read_into(r, rows, shift, &mut windows.count, before)?;
-    windows.count.resize(before + rows, 0);
-    if projection >= Projection::Buckets {
-        read_buckets(r, before..before + rows, shift, windows)?;
+    let rows = rows(r, max_rows)?;
+    let ends = read_ends(r, rows, width_ms)?;
+    let columns = [column::read(r, rows)?, column::read(r, rows)?, column::read(r, rows)?];
+    let sums = r.bytes()?;
+    let sums = wanted.sums.then(|| Sums::decode(sums, rows, layout)).transpose()?;
+    for (first, ends) in (0..).step_by(CHUNK_WINDOWS).zip(ends.chunks(CHUNK_WINDOWS)) {
+        let (chunk, until) = (r.bytes()?, ends.partition_point(|end| end.0 <= wanted.until_ms));
+        let needs_buckets = ends[..until]
+            .last()
+            .is_some_and(|last| wanted.sums || last.0 > wanted.buckets_after_ms);
+        let mut buckets =
+            if needs_buckets { ChunkReader::new(chunk, layout.buckets())? } else { None };
+        delta.clear();
+        for (row, end) in (first..).zip(&ends[..until]) {
+            let [spans, weight, remainder] =
+                columns.each_ref().map(|column| column.get(row).copied().unwrap_or(0));
+            (delta.spans, delta.count) =
+                (spans, spans.wrapping_mul(weight).wrapping_add(remainder));
+            if let Some(buckets) = &mut buckets {
+                buckets.read(spans, weight, &mut delta.buckets)?;
+            }
+            if let Some(sums) = &sums {
+                delta.sum = sums.of(row, &delta.buckets);
+            }
+            take(*end, delta);
+        }
+        buckets.filter(|_| until == ends.len()).map_or(Ok(()), ChunkReader::finish)?;
     }
-    if projection >= Projection::Sums {
-        let estimated = EstimatedSums::of(layout, &windows.buckets, before..before + rows, shift);
-        reserve_rows(&mut windows.sum_us, windows.ends.capacity());
-        windows.sum_us.resize(before, 0);
-        estimated.read(r, &mut windows.sum_us)?;
-    } else {
-        r.raw(r.left())?;
-    }
-    // Fill columns that earlier rows have and this read did not ask for.
-    windows.level();
     Ok(())
 }
 
@@ -191,93 +191,20 @@ fn read_ends(
     r: &mut Reader<'_>,
     rows: usize,
     width_ms: i64,
-    ends: &mut Vec<WindowEnd>,
-) -> Result<(), DecodeError> {
-    let mut end = r.signed()?;
+) -> Result<Vec<WindowEnd>, DecodeError> {
+    let first = r.signed()?;
     let mut gaps = column::read(r, rows - 1)?;
     gaps.resize(rows - 1, 0);
-    ends.reserve(rows);
-    ends.push(WindowEnd(end));
-    for gap in gaps {
-        let windows = i64::try_from(gap).ok().and_then(|gap| gap.checked_add(1));
-        let next = windows.and_then(|windows| end.checked_add(windows.checked_mul(width_ms)?));
-        end = next.ok_or(DecodeError::Bad("block: window"))?;
-        ends.push(WindowEnd(end));
+    let windows: i128 = gaps.iter().map(|gap| i128::from(*gap) + 1).sum();
+    if i64::try_from(i128::from(first) + windows * i128::from(width_ms)).is_err() {
+        return Err(DecodeError::Bad("block: window"));
     }
-    Ok(())
-}
-
-fn write_buckets(windows: &DeltaColumns, shift: u32, w: &mut Writer) {
-    let buckets = windows.buckets();
-    let mut filled = vec![0u8; buckets.len().div_ceil(8)];
-    let of = || buckets.iter().enumerate().filter(|(_, units)| !units.is_empty());
-    of().for_each(|(bucket, _)| filled[bucket / 8] |= 1 << (bucket % 8));
-    w.raw(&filled);
-    let omitted = omittable_bucket(windows);
-    w.varint(omitted.map_or(0, |bucket| bucket as u64 + 1));
-    for (_, units) in of().filter(|(bucket, _)| Some(*bucket) != omitted) {
-        write_units(units, shift, w);
-    }
-}
-
-fn read_buckets(
-    r: &mut Reader<'_>,
-    rows: Range<usize>,
-    shift: u32,
-    windows: &mut DeltaColumns,
-) -> Result<(), DecodeError> {
-    let DeltaColumns { ends, count, buckets, .. } = windows;
-    let filled = r.raw(buckets.len().div_ceil(8))?;
-    let omitted = match r.varint()? {
-        0 => None,
-        bucket if bucket <= buckets.len() as u64 => Some(bucket as usize - 1),
-        _ => return Err(DecodeError::Bad("block: bucket")),
-    };
-    let is_filled = |bucket: usize| filled[bucket / 8] & 1 << (bucket % 8) != 0;
-    for (bucket, units) in buckets.iter_mut().enumerate() {
-        if is_filled(bucket) && Some(bucket) != omitted {
-            reserve_rows(units, ends.capacity());
-            column::read_into(r, rows.len(), shift, units, rows.start)?;
-        }
-    }
-    if let Some(bucket) = omitted {
-        // A column that is too short for these rows is zero in all of them, and is not subtracted.
-        let mut units = std::mem::take(&mut buckets[bucket]);
-        reserve_rows(&mut units, ends.capacity());
-        units.resize(rows.start, 0);
-        units.extend_from_slice(&count[rows.clone()]);
-        subtract(&mut units[rows.start..], buckets, rows);
-        buckets[bucket] = units;
-    }
-    Ok(())
-}
-
-/// Reserves memory for all rows at once if the column is empty.
-fn reserve_rows<T>(column: &mut Vec<T>, rows: usize) {
-    if column.is_empty() {
-        column.reserve_exact(rows);
-    }
-}
-
-fn write_units(units: &[u64], shift: u32, w: &mut Writer) {
-    column::write(&units.iter().map(|units| units >> shift).collect::<Vec<_>>(), w);
-}
-
-/// Returns the bucket with the most spans, if the buckets of each row add up to its count.
-fn omittable_bucket(windows: &DeltaColumns) -> Option<usize> {
-    let mut rest = windows.counts().to_vec();
-    subtract(&mut rest, windows.buckets(), 0..windows.len());
-    let nothing = rest.iter().all(|units| *units == 0);
-    let spans = |units: &Vec<u64>| units.iter().map(|units| u128::from(*units)).sum::<u128>();
-    let filled = windows.buckets().iter().enumerate().filter(|(_, units)| !units.is_empty());
-    filled.max_by_key(|(_, units)| spans(units)).filter(|_| nothing).map(|(bucket, _)| bucket)
-}
-
-/// Subtracts all buckets from the counts of the given rows.
-fn subtract(counts: &mut [u64], buckets: &[Vec<u64>], rows: Range<usize>) {
-    for units in buckets.iter().filter_map(|units| units.get(rows.clone())) {
-        counts.iter_mut().zip(units).for_each(|(rest, units)| *rest = rest.wrapping_sub(*units));
-    }
+    let mut end = first;
+    let later = gaps.into_iter().map(|gap| {
+        end = end.wrapping_add((gap as i64).wrapping_add(1).wrapping_mul(width_ms));
+        WindowEnd(end)
+    });
+    Ok([WindowEnd(first)].into_iter().chain(later).collect())
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@
 //! little is only a reference to its block.
 
 use tributary_journal::disk::Batch;
-use tributary_model::{Layout, Tenant, WindowEnd};
+use tributary_model::{Delta, Layout, Tenant, WindowEnd};
 
 use super::{Block, BlockKey};
 use crate::family::{self, KeyWriter, Tier};
@@ -67,8 +67,8 @@ impl Resolution {
         KeyWriter::tenant(tenant).u8(self as u8).time(month_ms)
     }
 
-    /// The indexes of the windows that a summary keeps.
-    fn kept_windows(self, ends: &[WindowEnd], width_ms: i64) -> Vec<usize> {
+    /// The windows that a summary keeps.
+    fn kept_windows(self, ends: &[WindowEnd], width_ms: i64) -> Vec<WindowEnd> {
         let (mut kept, mut last_kept_ms, mut cut_ms) = (Vec::new(), i64::MIN, i64::MIN);
         for (index, end) in ends.iter().enumerate() {
             if cut_ms < end.0 {
@@ -76,7 +76,7 @@ impl Resolution {
             }
             let latest_ms = cut_ms.min(last_kept_ms.saturating_add(self.interval_ms()));
             if ends.get(index + 1).is_none_or(|next| next.0 > latest_ms) {
-                kept.push(index);
+                kept.push(*end);
                 last_kept_ms = end.0;
             }
         }
@@ -85,15 +85,23 @@ impl Resolution {
 
     fn encode(self, block: &Block, layout: &Layout) -> Vec<u8> {
         let (windows, width_ms) = (&block.visible, Tier::Raw.width_ms(layout));
-        let kept = self.kept_windows(windows.ends(), width_ms);
+        let kept = self.kept_windows(&Vec::from_iter(windows.ends()), width_ms);
         // Deleted windows, and those without spans, make no samples.
         if !block.hidden.is_empty()
-            || windows.counts().contains(&0)
+            || windows.iter().any(|(_, delta)| delta.count == 0)
             || kept.len() * LEAST_SAVING > windows.len()
         {
             return family::seal(REFERENCE_V1, |_| {});
         }
-        super::encode(&windows.added_up_to(&kept), layout, width_ms)
+        let mut deltas = windows.iter().peekable();
+        let added_up = kept.into_iter().map(|kept| {
+            let mut sum = Delta::default();
+            while let Some((_, delta)) = deltas.next_if(|(end, _)| *end <= kept) {
+                sum.merge(delta);
+            }
+            (kept, sum)
+        });
+        super::encode(&added_up.collect(), layout, width_ms)
     }
 }
 
@@ -148,11 +156,7 @@ mod tests {
 
     fn kept_seconds(resolution: Resolution, ends: impl Iterator<Item = i64>) -> Vec<i64> {
         let ends: Vec<_> = ends.map(|seconds| WindowEnd(seconds * 1000)).collect();
-        resolution
-            .kept_windows(&ends, 10_000)
-            .into_iter()
-            .map(|index| ends[index].0 / 1000)
-            .collect()
+        resolution.kept_windows(&ends, 10_000).into_iter().map(|end| end.0 / 1000).collect()
     }
 
     #[test]

@@ -358,8 +358,12 @@ impl StateChange {
         let mut expired = 0;
         let (mut ahead, mut too_large) = (0, 0);
         let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
-        let head_batch =
-            HeadBatch::read(payload, is_home, context.active_series, |tenant, labels, points| {
+        let head_batch = HeadBatch::read(
+            payload,
+            received_ms,
+            is_home,
+            context.active_series,
+            |tenant, labels, points| {
                 // Only this series is dropped: a refused batch would hold up the data of other tenants.
                 if Limit::SERIES_BYTES.check(labels.len()).is_err() {
                     too_large += points.len() as u64;
@@ -371,7 +375,8 @@ impl StateChange {
                 expired += first as u64;
                 ahead += (points.len() - end) as u64;
                 &points[first..end]
-            });
+            },
+        );
         let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
         self.indexed_bytes += indexed_bytes;
         self.samples_too_large += too_large;
@@ -411,7 +416,7 @@ mod tests {
         let tenant = Tenant::default();
         let group = Group { service: "cart".into(), ..Group::default() };
         let id = group.id(&tenant);
-        let windows = [(WindowEnd(end_ms), Delta::empty(&layout))].into();
+        let windows = [(WindowEnd(end_ms), Delta::default())].into();
         let mut deltas = DeltaSet::default();
         let of_layout = deltas.tenant(&tenant).layout(layout.id(), &layout);
         of_layout.groups.insert(id, GroupContent { group, windows });
@@ -468,7 +473,7 @@ mod tests {
             (&too_long.answers[..], too_long.samples_too_large),
             (&[Ok(Ack::Applied)][..], 720)
         );
-        assert!(propose_with(Layout::explicit(1, vec![]).unwrap(), 20_000, true).is_err());
+        assert!(propose_with(Layout::new(1, vec![]).unwrap(), 20_000, true).is_err());
     }
 
     #[test]

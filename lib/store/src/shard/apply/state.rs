@@ -184,8 +184,9 @@ impl ShardState {
         for of_layout in &of_tenant.layouts {
             let key = (tenant.clone(), of_layout.id);
             if !self.view.layouts.contains_key(&key) {
-                Arc::make_mut(&mut self.view.layouts).insert(key, of_layout.layout.clone());
+                Arc::make_mut(&mut self.view.layouts).insert(key.clone(), of_layout.layout.clone());
             }
+            Arc::make_mut(&mut self.view.layouts_used_ms).insert(key, of_layout.received_ms);
         }
     }
 

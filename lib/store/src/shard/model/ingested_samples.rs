@@ -18,7 +18,7 @@ pub(crate) type IngestedSamples = BTreeMap<(Tenant, i64), u64>;
 pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
 
 pub(crate) fn samples_of(layout: &Layout) -> u64 {
-    layout.buckets() as u64 + 2
+    layout.bounds_ns().len() as u64 + 3
 }
 
 impl SamplesByDay {

@@ -23,7 +23,6 @@ use tributary_model::{Exemplars, Layout, Point, Tenant, WindowEnd};
 use crate::delete::{DeleteId, TimeRange};
 use crate::family::blocks::Block;
 use crate::family::commit::{CheckpointRow, checkpoint_of};
-use crate::family::delta_columns::DeltaColumns;
 use crate::family::dictionary::SeriesRef;
 use crate::family::samples::Points;
 use crate::family::tombstone::Tombstone;
@@ -214,32 +213,17 @@ impl Tombstone {
         if self.is_expired_series {
             return self.remove_expired_windows(block);
         }
-        let ends = block.visible.ends();
-        // Downsampling moves the ends of windows to later times, but keeps their order.
-        let until = |time_ms| ends.partition_point(|end| self.cutoffs.window(*end).0 <= time_ms);
-        let rows = until(self.delete.range.from_ms)..until(self.delete.range.to_ms);
-        if rows.is_empty() {
-            return false;
-        }
-        let mut hidden = DeltaColumns::new(layout.buckets());
-        for row in rows.clone() {
-            hidden.add_delta(self.silent_end(ends[row], layout), &block.visible.delta(row));
-        }
-        block.hidden.add(hidden);
-        block.visible = std::mem::take(&mut block.visible).without(rows);
-        true
+        let deleted =
+            block.visible.take(|end| self.delete.range.contains(self.cutoffs.window(end).0));
+        let has_hidden = !deleted.is_empty();
+        block.hidden.merge(deleted.moved(|end| self.silent_end(end, layout)));
+        has_hidden
     }
 
     fn remove_expired_windows(&self, block: &mut Block) -> bool {
-        let mut has_removed = false;
-        for windows in [&mut block.visible, &mut block.hidden] {
-            let expired = windows.until(self.delete.range.to_ms);
-            if expired > 0 {
-                *windows = std::mem::take(windows).without(0..expired);
-                has_removed = true;
-            }
-        }
-        has_removed
+        let before = block.len();
+        *block = std::mem::take(block).split(self.delete.range.to_ms).1;
+        block.len() < before
     }
 
     /// The time from which a hidden window counts: the start of its hour, but not before its time partition or the

@@ -31,6 +31,8 @@ pub struct View {
     /// Data that is not in the snapshot yet.
     pub(crate) head: Head,
     pub(crate) layouts: Arc<Layouts>,
+    /// When a batch with each layout was last received.
+    pub(crate) layouts_used_ms: Arc<BTreeMap<(Tenant, LayoutId), i64>>,
     pub(crate) cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) producers: Arc<Producers>,
@@ -98,6 +100,16 @@ impl View {
     pub fn layouts(&self, tenant: &Tenant) -> impl Iterator<Item = (LayoutId, &Arc<Layout>)> {
         let of_tenant = (tenant.clone(), LayoutId(0))..=(tenant.clone(), LayoutId(u64::MAX));
         self.layouts.range(of_tenant).map(|((_, id), layout)| (*id, layout))
+    }
+
+    /// The same layouts, each with the time at which a batch with it was last received.
+    pub fn layouts_with_last_use(
+        &self,
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = (i64, &Arc<Layout>)> {
+        let used_ms =
+            |id| self.layouts_used_ms.get(&(tenant.clone(), id)).copied().unwrap_or(i64::MIN);
+        self.layouts(tenant).map(move |(id, layout)| (used_ms(id), layout))
     }
 
     /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.

@@ -1,15 +1,18 @@
 //! Everything that a shard holds, in canonical form, for tests. Two shards that received the same data have the same
 //! content, however it was divided into batches and checkpoints, and however far it has been compacted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tributary_journal::disk;
 use tributary_model::codec::Writer;
-use tributary_model::{DeltaSet, GroupContent, SeriesContent, Tenant};
+use tributary_model::{
+    Delta, DeltaSet, Group, GroupContent, GroupId, Layout, SeriesContent, Tenant, WindowEnd,
+};
 use tributary_proto::Digest;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::family::delta_columns::Projection;
+use super::history_builder::{GroupHistory, HistoryVisitor, Projection};
 use crate::shard::model::view::View;
 
 impl View {
@@ -25,20 +28,11 @@ impl View {
     }
 
     async fn dump_groups(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
-        let groups = self.groups(tenant).await?;
-        let ids: Vec<_> = groups.keys().copied().collect();
-        let histories =
-            self.group_histories(tenant, &ids, (i64::MIN, i64::MAX), Projection::Sums).await?;
-        for ((id, group), history) in groups.into_iter().zip(histories) {
-            let layouts = history.layouts.into_iter().filter(|(_, of)| !of.windows.is_empty());
-            for (layout_id, of_layout) in layouts {
-                let windows = of_layout.windows.deltas().collect();
-                let of_group = GroupContent { group: group.clone(), windows };
-                let dumped = content.tenant(tenant).layout(layout_id, &of_layout.layout);
-                dumped.groups.insert(id, of_group);
-            }
-        }
-        Ok(())
+        let (ids, groups): (Vec<_>, Vec<_>) = self.groups(tenant).await?.into_iter().unzip();
+        let projection =
+            Projection { sums: true, fine_after_ms: Some(i64::MIN), ..Projection::default() };
+        let mut dump = Dump { tenant, ids: &ids, groups, content };
+        self.read_histories(tenant, &ids, (i64::MIN, i64::MAX), &projection, None, &mut dump).await
     }
 
     /// A digest of the deltas and samples alone: equal for all shards that received the same data.
@@ -93,4 +87,28 @@ impl View {
         }
         Ok(())
     }
+}
+
+struct Dump<'a> {
+    tenant: &'a Tenant,
+    ids: &'a [GroupId],
+    groups: Vec<Group>,
+    content: &'a mut DeltaSet,
+}
+
+impl HistoryVisitor for Dump<'_> {
+    fn window(&mut self, group: usize, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
+        let of_layout = self.content.tenant(self.tenant).layout(layout.id(), layout);
+        let empty = || GroupContent { group: self.groups[group].clone(), windows: BTreeMap::new() };
+        of_layout
+            .groups
+            .entry(self.ids[group])
+            .or_insert_with(empty)
+            .windows
+            .entry(end)
+            .or_default()
+            .merge(delta);
+    }
+
+    fn history(&mut self, _: usize, _: &mut GroupHistory) {}
 }

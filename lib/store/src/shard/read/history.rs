@@ -14,50 +14,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue};
+use tributary_journal::disk::{self, DiskError, ErrorKind, FamilyId, KeyRange, KeyValue};
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, Deltas, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
-use crate::delete::TimeRange;
 use crate::family::blocks::summary::{block_of_summary, is_reference};
-use crate::family::blocks::{self, Block, BlockKey};
-use crate::family::delta_columns::{DeltaColumns, Projection};
+use crate::family::blocks::{self, Block, BlockKey, Wanted};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
-use crate::family::totals::{CounterSum, MonthKey};
+use crate::family::totals::MonthKey;
 use crate::family::{
     self, DAY, Damaged, KeyWriter, RetentionCutoffs, Tier, TimePartition, all_of, one,
 };
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
-use crate::shard::read::head_windows::HeadWindows;
+use crate::shard::read::history_builder::{
+    GroupHistory, HistoryBuilder, HistoryVisitor, Projection,
+};
 use crate::shard::read::precision::{PartitionRun, Precision};
-
-/// A group's deltas in a range of time.
-#[derive(Clone, Debug, Default)]
-pub struct GroupHistory {
-    pub layouts: BTreeMap<LayoutId, LayoutHistory>,
-    /// The ranges of time that were deleted, in the order of the deletes. In them, `windows` has only data that came in
-    /// after the delete.
-    pub deleted: Vec<TimeRange>,
-}
-
-/// The part of a group's history that has one layout.
-#[derive(Clone, Debug)]
-pub struct LayoutHistory {
-    pub layout: Arc<Layout>,
-    /// The sum of all deltas before the range, or before the data that is still retained, if that begins later.
-    pub opening: CounterSum,
-    /// The deltas in the range. Older windows are merged into wider ones: see [`RetentionCutoffs`].
-    pub windows: DeltaColumns,
-    /// Deleted deltas. They produce no samples, but counters still contain them, as a counter must not decrease.
-    pub hidden: DeltaColumns,
-}
 
 /// The range that is read, and which rows contain which part of it.
 #[derive(Clone, Copy, Debug)]
 struct HistoryRange {
-    projection: Projection,
     cutoffs: RetentionCutoffs,
     from_ms: i64,
     to_ms: i64,
@@ -68,7 +46,7 @@ struct HistoryRange {
 }
 
 impl HistoryRange {
-    fn of(cutoffs: RetentionCutoffs, (from_ms, to_ms): (i64, i64), projection: Projection) -> Self {
+    fn of(cutoffs: RetentionCutoffs, (from_ms, to_ms): (i64, i64)) -> Self {
         let from_ms = from_ms.max(cutoffs.hours_ms);
         let next = from_ms.saturating_add(1);
         let tier = cutoffs.tier(WindowEnd(next)).unwrap_or(Tier::Raw);
@@ -77,7 +55,7 @@ impl HistoryRange {
             Tier::Minutes => DAY.start(next),
             Tier::Hours => TimePartition::Month.start(next),
         };
-        HistoryRange { projection, cutoffs, from_ms, to_ms, tier, totals_to_ms }
+        HistoryRange { cutoffs, from_ms, to_ms, tier, totals_to_ms }
     }
 
     fn month_ms(&self) -> i64 {
@@ -92,17 +70,15 @@ impl View {
         tenant: &Tenant,
         groups: &[GroupId],
         range: (i64, i64),
-        projection: Projection,
+        projection: &Projection,
     ) -> disk::Result<Vec<GroupHistory>> {
         let mut histories = Vec::with_capacity(groups.len());
-        let take = |_, history: &mut GroupHistory| histories.push(std::mem::take(history));
-        self.read_histories(tenant, groups, range, projection, None, take).await?;
+        let mut take = |_, history: &mut GroupHistory| histories.push(std::mem::take(history));
+        self.read_histories(tenant, groups, range, projection, None, &mut take).await?;
         Ok(histories)
     }
 
-    /// Passes the history of each group to `take`, with the group's index: the deltas of windows with
-    /// `from_ms < end <= to_ms`, and the sum up to `from_ms`. Columns that `projection` leaves out have undefined values.
-    /// The memory of a history is reused for the next one, unless `take` takes it.
+    /// Passes the history of each group to `visitor`: the deltas of windows with `from_ms < end <= to_ms`, and the sum up to `from_ms`.
     ///
     /// With a `precision`, groups without deletes may have windows that are the sum of several.
     pub async fn read_histories(
@@ -110,12 +86,14 @@ impl View {
         tenant: &Tenant,
         groups: &[GroupId],
         (from_ms, to_ms): (i64, i64),
-        projection: Projection,
+        projection: &Projection,
         precision: Option<&Precision>,
-        mut take: impl FnMut(usize, &mut GroupHistory),
+        visitor: &mut impl HistoryVisitor,
     ) -> disk::Result<()> {
-        let range = HistoryRange::of(self.cutoffs(tenant), (from_ms, to_ms), projection);
+        let range = HistoryRange::of(self.cutoffs(tenant), (from_ms, to_ms));
         let reader = HistoryReader { view: self, tenant, groups, range };
+        let precision =
+            precision.filter(|_| range.tier == Tier::Raw && reader.only_width().is_some());
         let mut scans = reader.scan_sums().await?;
         scans.extend(reader.scan_blocks(precision).await?);
         scans.extend(reader.scan_recent().await?);
@@ -124,28 +102,28 @@ impl View {
             .by_entry(tenant)
             .flat_map(|(entry, batch)| batch.layouts.iter().map(move |of| (entry, of.cursor())))
             .collect();
-        let mut history = GroupHistory::default();
+        let mut decoder = Decoder::new(&reader, projection, precision, visitor);
         for (index, group) in groups.iter().enumerate() {
             let tombstones = self.deletes.of(tenant, SeriesRef::Group(*group));
-            history.reset();
-            history.deleted.extend(tombstones.ranges());
-            let with_windows = scans.iter().filter(|scan| scan.content.has_windows());
-            let rows = with_windows.flat_map(|scan| &scan.rows[index]);
-            let windows = rows.map(|(_, value)| blocks::windows_of(value) as usize).sum();
+            decoder.begin(index, &tombstones);
             for scan in &scans {
                 for (key, value) in &scan.rows[index] {
-                    reader
-                        .add_row(scan, (key, value), &tombstones, windows, &mut history)
-                        .map_err(|damage| self.damaged(scan.family, key, damage))?;
+                    let added = decoder.add_row(scan.content, (key, value), &tombstones);
+                    added.map_err(|damage| self.damaged(scan.family, key, damage))?;
+                    decoder.check_size(&self.dir)?;
                 }
             }
             for (entry, cursor) in &mut head {
                 let Some(deltas) = cursor.find(*group) else { continue };
-                let of_layout = history.layout(cursor.batch().id, &cursor.batch().layout);
-                of_layout.add_deltas(deltas, WriteVersion::Entry(*entry), &tombstones, &range);
+                decoder.add_deltas(
+                    cursor.batch().id,
+                    deltas,
+                    WriteVersion::Entry(*entry),
+                    &tombstones,
+                );
             }
-            history.remove_empty();
-            take(index, &mut history);
+            decoder.history.finish();
+            decoder.visitor.history(index, &mut decoder.history);
         }
         Ok(())
     }
@@ -180,12 +158,6 @@ enum RowContent {
     Windows(Tier),
     /// Windows that no sum contains.
     RecentWindows,
-}
-
-impl RowContent {
-    fn has_windows(self) -> bool {
-        matches!(self, RowContent::Windows(_) | RowContent::RecentWindows)
-    }
 }
 
 impl HistoryReader<'_> {
@@ -237,7 +209,7 @@ impl HistoryReader<'_> {
             let first = longest.start(totals_to_ms.saturating_add(1));
             let all = PartitionRun { from_ms: first, until_ms: last, resolution: None };
             let runs = match precision.zip(self.only_width()) {
-                Some((precision, layout)) if range.tier == Tier::Raw => {
+                Some((precision, layout)) => {
                     let from_ms = TimePartition::of(layout).start(totals_to_ms.saturating_add(1));
                     precision.runs(
                         layout,
@@ -245,7 +217,7 @@ impl HistoryReader<'_> {
                         last.min(TimePartition::Month.end(*month_ms)),
                     )
                 }
-                _ => vec![all],
+                None => vec![all],
             };
             for PartitionRun { from_ms, until_ms, resolution } in runs {
                 let (family, month) = match resolution {
@@ -312,171 +284,205 @@ impl HistoryReader<'_> {
     fn ranges(&self, range: impl Fn(GroupId) -> KeyRange) -> Vec<KeyRange> {
         self.groups.iter().map(|group| range(*group)).collect()
     }
+}
 
-    fn layout_of<'h>(
-        &self,
-        history: &'h mut GroupHistory,
-        id: LayoutId,
-        windows: usize,
-    ) -> Result<&'h mut LayoutHistory, Damaged> {
-        let layout = self.view.layouts.get(&(self.tenant.clone(), id));
-        let of_layout = history.layout(id, layout.ok_or(UNKNOWN_LAYOUT)?);
-        if of_layout.windows.is_empty() {
-            of_layout.windows.reserve(windows);
+/// Decodes the rows of one group after the other.
+struct Decoder<'a, V> {
+    range: HistoryRange,
+    projection: &'a Projection,
+    precision: Option<&'a Precision>,
+    wanted: Wanted,
+    /// The tenant's layouts. Once one is used, it has the classic bucket of each fine one.
+    layouts: BTreeMap<LayoutId, (&'a Arc<Layout>, Option<Vec<u16>>)>,
+    visitor: &'a mut V,
+    /// The index of the group, and its history so far.
+    group: usize,
+    history: GroupHistory,
+    is_thinned: bool,
+    /// The memory into which deltas are decoded.
+    delta: Delta,
+}
+
+impl<'a, V: HistoryVisitor> Decoder<'a, V> {
+    fn new(
+        reader: &HistoryReader<'a>,
+        projection: &'a Projection,
+        precision: Option<&'a Precision>,
+        visitor: &'a mut V,
+    ) -> Self {
+        let range = reader.range;
+        let buckets_after_ms = match projection.fine_after_ms {
+            _ if projection.bounds_ns.is_some() => i64::MIN,
+            // A window moves by less than a day when it is merged into a wider one.
+            Some(after_ms) if after_ms <= range.cutoffs.raw_ms => {
+                after_ms.saturating_sub(family::DAY_MS)
+            }
+            after_ms => after_ms.unwrap_or(i64::MAX),
+        };
+        Decoder {
+            range,
+            projection,
+            precision,
+            wanted: Wanted {
+                until_ms: range.to_ms.max(range.from_ms),
+                buckets_after_ms,
+                sums: projection.sums,
+            },
+            layouts: reader
+                .view
+                .layouts(reader.tenant)
+                .map(|(id, layout)| (id, (layout, None)))
+                .collect(),
+            visitor,
+            group: 0,
+            history: GroupHistory::default(),
+            is_thinned: false,
+            delta: Delta::default(),
         }
-        Ok(of_layout)
     }
 
-    /// Adds a row to its group's history. `windows` is the number of windows in all of the group's rows, so that memory
-    /// for the columns is allocated once.
+    fn begin(&mut self, group: usize, tombstones: &SeriesTombstones<'_>) {
+        self.history.reset();
+        self.history.deleted.extend(tombstones.ranges());
+        (self.group, self.is_thinned) = (group, tombstones.is_empty());
+    }
+
+    fn check_size(&self, dir: &str) -> disk::Result<()> {
+        match self.projection.max_values {
+            Some(max) if self.history.values() > max => {
+                let reason = format!(
+                    "a label set has more than {max} points in this range, which depend on query.memory"
+                );
+                Err(DiskError::new(ErrorKind::OverBudget, dir, "reading", reason))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn builder(
+        &mut self,
+        id: LayoutId,
+    ) -> Result<(HistoryBuilder<'_, V>, &'a Layout, &mut Delta), Damaged> {
+        let (layout, classic) = self.layouts.get_mut(&id).ok_or(UNKNOWN_LAYOUT)?;
+        let bounds_ns = self.projection.bounds_ns.as_ref();
+        let history = self.history.layout(id, layout);
+        let from_ms = history.windows.ends().last().map_or(i64::MIN, |end| end.0);
+        let builder = HistoryBuilder {
+            history,
+            range_ms: (self.range.from_ms, self.range.to_ms),
+            cutoffs: self.range.cutoffs,
+            classic: bounds_ns.map(|bounds_ns| {
+                &classic.get_or_insert_with(|| layout.classic_buckets(bounds_ns))[..]
+            }),
+            thinning: self
+                .precision
+                .filter(|_| self.is_thinned)
+                .map(|precision| precision.thinning(from_ms)),
+            fine_after_ms: self.projection.fine_after_ms.unwrap_or(i64::MAX),
+            group: self.group,
+            visitor: self.visitor,
+        };
+        Ok((builder, *layout, &mut self.delta))
+    }
+
     fn add_row(
-        &self,
-        scan: &ScannedRows,
+        &mut self,
+        content: RowContent,
         (key, value): (&[u8], &[u8]),
         tombstones: &SeriesTombstones<'_>,
-        windows: usize,
-        history: &mut GroupHistory,
     ) -> Result<(), Damaged> {
-        let range = &self.range;
-        match scan.content {
-            RowContent::MonthSums => self
-                .layout_of(history, MonthKey::decode(key).ok_or(BAD_KEY)?.layout, windows)?
-                .add_totals(value),
+        let totals_to_ms = self.range.totals_to_ms;
+        let layout_of = |id| self.layouts.get(&id).map(|(layout, _)| *layout).ok_or(UNKNOWN_LAYOUT);
+        match content {
+            RowContent::MonthSums => {
+                self.add_totals(MonthKey::decode(key).ok_or(BAD_KEY)?.layout, value)
+            }
             RowContent::PartitionSums => {
                 let key = BlockKey::decode_prefix(key).ok_or(BAD_KEY)?;
-                let of_layout = self.layout_of(history, key.layout, windows)?;
-                let end_ms = TimePartition::of(&of_layout.layout).end(key.partition_ms);
-                if end_ms <= range.totals_to_ms { of_layout.add_totals(value) } else { Ok(()) }
+                let end_ms = TimePartition::of(layout_of(key.layout)?).end(key.partition_ms);
+                if end_ms <= totals_to_ms { self.add_totals(key.layout, value) } else { Ok(()) }
             }
             RowContent::Windows(tier) => {
                 let (key, version) = BlockKey::decode(key).ok_or(BAD_KEY)?;
-                let of_layout = self.layout_of(history, key.layout, windows)?;
                 // The opening sum contains earlier partitions already.
-                if tier.partition(&of_layout.layout).end(key.partition_ms) <= range.totals_to_ms {
+                if tier.partition(layout_of(key.layout)?).end(key.partition_ms) <= totals_to_ms {
                     return Ok(());
                 }
-                of_layout.add_row(value, tier, WriteVersion::Row(version), tombstones, range)
+                self.add_block(key.layout, value, tier, WriteVersion::Row(version), tombstones)
             }
             RowContent::RecentWindows => {
                 let (recent, _, version) = RecentRows::decode(key).ok_or(BAD_KEY)?;
                 let Kind::Deltas(layout) = recent.kind else { return Err(BAD_KEY) };
-                let version = WriteVersion::Row(version);
-                self.layout_of(history, layout, windows)?.add_row(
-                    value,
-                    Tier::Raw,
-                    version,
-                    tombstones,
-                    range,
-                )
+                self.add_block(layout, value, Tier::Raw, WriteVersion::Row(version), tombstones)
             }
         }
     }
-}
 
-impl LayoutHistory {
-    fn add_totals(&mut self, value: &[u8]) -> Result<(), Damaged> {
-        self.opening.add(&CounterSum::decode(value, &self.layout)?);
-        Ok(())
+    fn add_totals(&mut self, id: LayoutId, value: &[u8]) -> Result<(), Damaged> {
+        let (builder, ..) = self.builder(id)?;
+        builder.history.opening.add_value(value, builder.classic)
     }
 
-    /// Adds the block of a row.
-    fn add_row(
+    fn add_block(
         &mut self,
+        id: LayoutId,
         value: &[u8],
         tier: Tier,
         version: WriteVersion,
         tombstones: &SeriesTombstones<'_>,
-        range: &HistoryRange,
     ) -> Result<(), Damaged> {
-        let width_ms = tier.width_ms(&self.layout);
-        let is_unchanged = tier == Tier::Raw && range.cutoffs.raw_ms <= range.from_ms;
-        if is_unchanged && tombstones.is_empty() && blocks::is_lagging(value, &self.windows) {
-            blocks::read_behind(
-                value,
-                &self.layout,
-                width_ms,
-                range.projection,
-                &mut self.windows,
-            )?;
-            self.trim(range);
-            return Ok(());
+        let wanted = self.wanted;
+        let (mut builder, layout, delta) = self.builder(id)?;
+        let width_ms = tier.width_ms(layout);
+        if tombstones.is_empty() && blocks::is_plain(value) {
+            return blocks::each_window(value, (layout, width_ms), wanted, delta, |end, delta| {
+                builder.add(end, delta, false)
+            });
         }
-        let mut block = Block::decode(value, &self.layout, width_ms)?;
-        tombstones.hide(version, &mut block, &self.layout);
-        self.add(block, range);
+        add_without_deleted(
+            Block::decode(value, layout, width_ms)?,
+            layout,
+            version,
+            tombstones,
+            builder,
+        );
         Ok(())
-    }
-
-    /// Moves windows before the range to the opening sum, and drops those after it.
-    fn trim(&mut self, range: &HistoryRange) {
-        let before = self.windows.until(range.from_ms);
-        if before > 0 {
-            self.windows.add_to(0..before, &mut self.opening);
-            self.windows = std::mem::take(&mut self.windows).rows(before..usize::MAX);
-        }
-        self.windows.truncate(self.windows.until(range.to_ms));
     }
 
     /// Adds deltas of the head.
     fn add_deltas(
         &mut self,
+        id: LayoutId,
         deltas: Deltas<'_>,
         version: WriteVersion,
         tombstones: &SeriesTombstones<'_>,
-        range: &HistoryRange,
     ) {
-        if !tombstones.is_empty() {
-            let mut block = Block::new(self.layout.buckets());
-            let add = |end, delta: &Delta| block.visible.add_delta(end, delta);
-            deltas.each(&self.layout, add).expect(CHECKED);
-            tombstones.hide(version, &mut block, &self.layout);
-            return self.add(block, range);
+        let needs_buckets = self.wanted.buckets_after_ms < i64::MAX;
+        let (mut builder, layout, delta) =
+            self.builder(id).expect("a view has the layouts of its head");
+        if tombstones.is_empty() {
+            return deltas
+                .each(needs_buckets.then_some(layout), delta, |end, delta| {
+                    builder.add(end, delta, false)
+                })
+                .expect(CHECKED);
         }
-        let range_ms = (range.from_ms, range.to_ms);
-        let mut sink =
-            HeadWindows::new(&mut self.windows, &mut self.opening, range_ms, range.cutoffs);
-        deltas.read(range.projection == Projection::Counts, &mut sink).expect(CHECKED);
-    }
-
-    /// Adds a block that is not in the monthly and partition sums.
-    fn add(&mut self, block: Block, range: &HistoryRange) {
-        let block = block.retained(range.cutoffs);
-        for (windows, into) in
-            [(block.visible, &mut self.windows), (block.hidden, &mut self.hidden)]
-        {
-            let (from, to) = (windows.until(range.from_ms), windows.until(range.to_ms));
-            windows.add_to(0..from, &mut self.opening);
-            into.add(windows.rows(from..to.max(from)));
-        }
+        let mut block = Block::default();
+        block.add_deltas(deltas, layout);
+        add_without_deleted(block, layout, version, tombstones, builder);
     }
 }
 
-impl GroupHistory {
-    /// Removes all data, and keeps the memory.
-    fn reset(&mut self) {
-        self.deleted.clear();
-        for of_layout in self.layouts.values_mut() {
-            of_layout.opening.clear();
-            of_layout.windows.clear();
-            of_layout.hidden.clear();
-        }
-    }
-
-    fn layout(&mut self, id: LayoutId, layout: &Arc<Layout>) -> &mut LayoutHistory {
-        self.layouts.entry(id).or_insert_with(|| LayoutHistory {
-            layout: layout.clone(),
-            opening: CounterSum::default(),
-            windows: DeltaColumns::new(layout.buckets()),
-            hidden: DeltaColumns::default(),
-        })
-    }
-
-    /// Removes layouts without any data up to the end of the range.
-    fn remove_empty(&mut self) {
-        let is_there = |of: &LayoutHistory| {
-            !of.windows.is_empty() || !of.hidden.is_empty() || of.opening != CounterSum::default()
-        };
-        self.layouts.retain(|_, of_layout| is_there(of_layout));
-        self.layouts.values_mut().for_each(|of_layout| of_layout.windows.level());
+fn add_without_deleted(
+    mut block: Block,
+    layout: &Layout,
+    version: WriteVersion,
+    tombstones: &SeriesTombstones<'_>,
+    mut builder: HistoryBuilder<'_, impl HistoryVisitor>,
+) {
+    tombstones.hide(version, &mut block, layout);
+    builder.thinning = None;
+    for (windows, is_hidden) in [(&block.visible, false), (&block.hidden, true)] {
+        windows.iter().for_each(|(end, delta)| builder.add(end, delta, is_hidden));
     }
 }

@@ -1,12 +1,13 @@
 //! The queries on a view of a shard.
 
 pub(crate) mod cardinality;
+pub(crate) mod delta_columns;
 mod dictionary;
 #[cfg(feature = "testing")]
 mod dump;
 mod exemplars;
 pub(crate) mod find;
-mod head_windows;
 pub(crate) mod history;
+pub(crate) mod history_builder;
 pub(crate) mod precision;
 mod samples;

@@ -1,7 +1,8 @@
-//! Chooses the coarsest summaries that give a query the same answer as the blocks.
+//! Chooses the coarsest summaries that give a query the same answer as the blocks, and merges the windows that it need not tell apart.
 
-use tributary_model::Layout;
+use tributary_model::{Delta, Layout, WindowEnd};
 
+use super::delta_columns::DeltaColumns;
 use crate::family::TimePartition;
 use crate::family::blocks::summary::Resolution;
 
@@ -24,7 +25,47 @@ pub(super) struct PartitionRun {
     pub(super) resolution: Option<Resolution>,
 }
 
+/// Merges windows while they are read, as a summary does. So the size of a history depends on the steps of the query.
+pub(super) struct Thinning<'a> {
+    precision: &'a Precision,
+    /// The index of the first cut that is not before the last row.
+    next_cut: usize,
+}
+
+impl Thinning<'_> {
+    /// Moves the last row to the window that is added next, if there is no cut between them and no pause is lost.
+    #[inline(always)]
+    pub(super) fn before_adding(
+        &mut self,
+        end: WindowEnd,
+        delta: &Delta,
+        windows: &mut DeltaColumns,
+    ) {
+        // Windows without spans make no samples.
+        let have_spans = matches!(windows.counts(), [.., (1..), (1..)]) && delta.count > 0;
+        let ([.., kept, last], true) = (&mut windows.ends[..], have_spans) else { return };
+        let Precision { cuts_ms, pause_ms } = self.precision;
+        if self.next_cut > 0 && cuts_ms[self.next_cut - 1] >= last.0 {
+            self.next_cut = cuts_ms.partition_point(|cut| *cut < last.0);
+        }
+        self.next_cut += cuts_ms[self.next_cut..].iter().take_while(|cut| **cut < last.0).count();
+        let latest_ms = cuts_ms
+            .get(self.next_cut)
+            .copied()
+            .unwrap_or(i64::MAX)
+            .min(kept.0.saturating_add(*pause_ms));
+        if *kept < *last && *last < end && end.0 <= latest_ms {
+            *last = end;
+        }
+    }
+}
+
 impl Precision {
+    /// For deltas that begin with those of this time.
+    pub(super) fn thinning(&self, from_ms: i64) -> Thinning<'_> {
+        Thinning { precision: self, next_cut: self.cuts_ms.partition_point(|cut| *cut < from_ms) }
+    }
+
     /// Divides the raw partitions from that which starts at `from_ms` up to `until_ms`, all within one month. They must all have
     /// windows as wide as those of `layout`.
     pub(super) fn runs(&self, layout: &Layout, from_ms: i64, until_ms: i64) -> Vec<PartitionRun> {

@@ -41,7 +41,7 @@ pub(crate) async fn load(
     let mut deletes = TombstoneSet::default();
     let mut producers = Producers::default();
     let mut cutoffs = CutoffsByTenant::new();
-    let mut layouts = Layouts::new();
+    let (mut layouts, mut layouts_used_ms) = (Layouts::new(), std::collections::BTreeMap::new());
     let mut ingested = IngestedSamples::new();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
     for (key, value) in rows.concat() {
@@ -51,7 +51,8 @@ pub(crate) async fn load(
             StateRow::Checkpoint(found) => written = found,
             StateRow::Producer(producer, state) => producers.insert(producer, state),
             StateRow::RetentionCutoffs(tenant, found) => drop(cutoffs.insert(tenant, found)),
-            StateRow::Layout(tenant, layout) => {
+            StateRow::Layout(tenant, layout, used_ms) => {
+                layouts_used_ms.insert((tenant.clone(), layout.id()), used_ms);
                 layouts.insert((tenant, layout.id()), Arc::new(layout));
             }
             // Rows are sorted by entry number, which is the order in which the deletes were applied.
@@ -64,8 +65,10 @@ pub(crate) async fn load(
             }
         }
     }
-    if let Some(View { cutoffs: of_tenants, layouts: known, .. }) = memory {
+    if let Some(View { cutoffs: of_tenants, layouts: known, layouts_used_ms: used_ms, .. }) = memory
+    {
         (cutoffs, layouts) = ((**of_tenants).clone(), (**known).clone());
+        layouts_used_ms = (**used_ms).clone();
     }
     let catalogue = Catalogue::of(&*snapshot).await?;
     let all_deletes = Arc::new(deletes.clone());
@@ -75,6 +78,7 @@ pub(crate) async fn load(
         catalogue: Arc::new(catalogue),
         head: Head::default(),
         layouts: Arc::new(layouts),
+        layouts_used_ms: Arc::new(layouts_used_ms),
         cutoffs: Arc::new(cutoffs),
         deletes: Arc::new(deletes),
         producers: Arc::new(producers),

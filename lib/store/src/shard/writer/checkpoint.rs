@@ -7,14 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_journal::disk::Batch;
-use tributary_model::{
-    Deltas, GroupId, Layout, LayoutId, Point, SeriesId, Tenant, keep_first_values,
-};
+use tributary_model::{GroupId, Layout, LayoutId, Point, SeriesId, Tenant, keep_first_values};
 
 use super::Writer;
 use crate::family::blocks::Block;
 use crate::family::commit::{CheckpointRow, StateRow, row_version};
-use crate::family::delta_columns::DeltaColumns;
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::PartKey;
 use crate::family::recent::{Kind, RecentRows};
@@ -135,7 +132,7 @@ impl CheckpointBatch {
         let mut layouts = BTreeMap::new();
         for head_batch in head.of_tenant(tenant) {
             for of_layout in &head_batch.layouts {
-                layouts.entry(of_layout.id).or_insert_with(|| of_layout.layout.clone());
+                layouts.insert(of_layout.id, (of_layout.layout.clone(), of_layout.received_ms));
             }
             self.conflicts += head_batch.conflicts;
             for new in head_batch.pending_index.iter().filter(|entry| entry.is_new) {
@@ -149,8 +146,8 @@ impl CheckpointBatch {
                 self.batch.put(family::INDEX, part.row(number), row);
             }
         }
-        for (id, layout) in layouts {
-            self.put_state(StateRow::Layout(tenant.clone(), (*layout).clone()));
+        for (id, (layout, received_ms)) in layouts {
+            self.put_state(StateRow::Layout(tenant.clone(), (*layout).clone(), received_ms));
             self.add_deltas(tenant, id, &layout, head);
             self.layouts.insert((tenant.clone(), id), layout);
         }
@@ -165,14 +162,14 @@ impl CheckpointBatch {
     }
 
     fn add_deltas(&mut self, tenant: &Tenant, id: LayoutId, layout: &Layout, head: &Head) {
-        let (mut block, mut partitions) = (Block::new(layout.buckets()), BTreeSet::new());
+        let mut partitions = BTreeSet::new();
         let (deletes, all) = (self.deletes.clone(), head.by_group(tenant, id));
         for of_group in all.chunk_by(|a, b| a.0 == b.0) {
             let group = of_group[0].0;
             let tombstones = deletes.of(tenant, SeriesRef::Group(group));
-            block.clear();
+            let mut block = Block::default();
             if tombstones.is_empty() {
-                of_group.iter().for_each(|(_, deltas)| add(*deltas, layout, &mut block.visible));
+                of_group.iter().for_each(|(_, deltas)| block.add_deltas(*deltas, layout));
             } else {
                 for (entry, head_batch) in head.by_entry(tenant) {
                     let of_layout = head_batch.layouts.iter().find(|of_layout| of_layout.id == id);
@@ -180,7 +177,7 @@ impl CheckpointBatch {
                     else {
                         continue;
                     };
-                    let ends = more.visible.ends().iter();
+                    let ends = more.visible.ends();
                     partitions.extend(ends.map(|end| TimePartition::of(layout).start(end.0)));
                     tombstones.hide(WriteVersion::Entry(entry), &mut more, layout);
                     block.add(more);
@@ -277,9 +274,4 @@ impl CheckpointBatch {
     fn key(&self, recent: &RecentRows, series_ref: SeriesRef) -> Vec<u8> {
         recent.of_series_ref(series_ref.id()).u64(row_version(self.commit)).done()
     }
-}
-
-fn add(deltas: Deltas<'_>, layout: &Layout, windows: &mut DeltaColumns) {
-    let read = deltas.each(layout, |end, delta| windows.add_delta(end, delta));
-    read.expect("deltas are checked when a batch is received");
 }

@@ -121,7 +121,7 @@ impl Writer {
             for (tier, first, block) in by_tier(block, cutoffs) {
                 let partition_ms = tier.partition(layout).start(first.0);
                 let key = BlockKey { tier, partition_ms, ..key.clone() };
-                wide.entry(key).or_insert_with(|| Block::new(layout.buckets())).add(block);
+                wide.entry(key).or_default().add(block);
             }
         }
         for (row, _) in rows {

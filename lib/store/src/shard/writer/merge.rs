@@ -83,7 +83,7 @@ pub(super) fn merge_blocks(
     tombstones: &SeriesTombstones<'_>,
     width_ms: i64,
 ) -> Result<Block, Damaged> {
-    let mut merged = Block::new(layout.buckets());
+    let mut merged = Block::default();
     for row in rows {
         merged.add(read_block(row, layout, tombstones, width_ms)?);
     }

@@ -290,7 +290,7 @@ fn sum_with(
 ) -> Result<CounterSum, Damaged> {
     let mut sum = added.clone();
     if let Some((_, value)) = existing.first() {
-        sum.add(&CounterSum::decode(value, layout)?);
+        sum.add_value(value, Some(&Vec::from_iter(0..layout.buckets() as u16)))?;
     }
     Ok(sum)
 }

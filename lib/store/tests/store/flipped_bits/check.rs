@@ -1,16 +1,16 @@
 //! Every answer is the plain truth, or the shard has failed.
 
 use tributary_model::{Naming, Tenant};
-use tributary_store::Projection;
 
 use crate::flipped_bits::fixture::{OfGroup, Running, Told};
+use crate::support::everything;
 
 /// Whether the shard answers; an error is an answer that is wrong.
 pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
     let tenant = Tenant::default();
     let Some(view) = running.handle.views().pop() else { return Ok(false) };
     let groups =
-        view.group_histories(&tenant, &told.ids(), (from_ms, i64::MAX), Projection::Sums).await;
+        view.group_histories(&tenant, &told.ids(), (from_ms, i64::MAX), &everything()).await;
     let series = view.samples(&tenant, &told.series(), from_ms, i64::MAX).await;
     let exemplars = view.exemplars(&tenant, &told.ids(), from_ms, i64::MAX).await;
     let found = view.find_groups(&tenant, &[], &Naming::default(), 0, i64::MAX).await;
@@ -22,7 +22,7 @@ pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Resul
     {
         let mut found: OfGroup = Default::default();
         for of_layout in history.layouts.into_values() {
-            found.0 = (of_layout.opening.count, of_layout.opening.sum_us);
+            found.0 = (of_layout.opening.count, of_layout.opening.sum);
             found.1 = of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)).collect();
         }
         if found != expected {

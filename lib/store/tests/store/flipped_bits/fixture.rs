@@ -134,7 +134,7 @@ fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
         let group = group(number);
         let mut windows = BTreeMap::new();
         for window in 0..6 {
-            let mut delta = Delta::empty(&layout);
+            let mut delta = Delta::default();
             for span in 0..(window + i64::from(number)) % 5 + 1 {
                 delta.observe(&layout, (span as u64 * 7919 + u64::from(number) * 104_729) << 8);
             }
@@ -171,7 +171,7 @@ impl Told {
             for (end, delta) in &of_layout.groups[&id].windows {
                 if end.0 <= from_ms {
                     opening.0 += u128::from(delta.count);
-                    opening.1 += delta.sum_us;
+                    opening.1 += delta.sum;
                 } else {
                     windows.push((end.0, delta.clone()));
                 }

@@ -9,10 +9,14 @@ pub(crate) const TENANTS: [&str; 4] = ["shop", "shop-b", "a", "silent"];
 /// Nothing is ever said of the last group and the last series of a shard.
 const GROUPS: usize = 5;
 const SERIES: usize = 3;
+/// The bounds with which histories are read.
+pub(crate) const BOUNDS_NS: [u64; 4] = [1_000, 1_000_000, 10_000_000, 3_000_000_000];
 
 pub(crate) struct Names {
     pub(crate) tenants: Vec<Tenant>,
     pub(crate) layouts: Vec<Layout>,
+    /// For each layout, the bucket of [`BOUNDS_NS`] to which each of its fine ones belongs.
+    pub(crate) classic_buckets: Vec<Vec<u16>>,
     shards: Vec<Vec<Residents>>,
 }
 
@@ -38,7 +42,7 @@ impl Names {
     fn with(more_labels: &[(String, String)]) -> Self {
         let tenants: Vec<_> =
             TENANTS.into_iter().map(|name| Tenant::new(name).expect("valid")).collect();
-        let explicit = |window_ms, bounds| Layout::explicit(window_ms, bounds).expect("ascends");
+        let explicit = |window_ms, bounds| Layout::new(window_ms, bounds).expect("ascends");
         let layouts = vec![
             Layout::default(),
             explicit(60_000, vec![1_000, 1_000_000]),
@@ -47,7 +51,9 @@ impl Names {
         let residents =
             |shard| tenants.iter().map(|t| Residents::of(t, shard, more_labels)).collect();
         let shards = (0..SHARDS).map(residents).collect();
-        Names { tenants, layouts, shards }
+        let classic_buckets =
+            layouts.iter().map(|layout| layout.classic_buckets(&BOUNDS_NS)).collect();
+        Names { tenants, layouts, classic_buckets, shards }
     }
 
     /// How many tenants, groups of one and series of one are spoken of.

@@ -11,7 +11,7 @@ use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
 use tributary_store::{CounterSum, DeltaColumns, GroupHistory, MatchOp, Matcher, Projection, View};
 
 use crate::histories::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
-use crate::histories::names::Names;
+use crate::histories::names::{BOUNDS_NS, Names};
 use crate::histories::oracle::plain::{MinuteKey, Opening, Plain, Slowest, Told};
 use crate::histories::oracle::state::{Completeness, State};
 use crate::histories::wire;
@@ -87,11 +87,20 @@ impl Question {
                 let known = names.groups(shard, *tenant);
                 let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
                 let (tenant, range) = (&names.tenants[*tenant], (*from, *to));
-                let asked = view.group_histories(tenant, &ids, range, Projection::Sums).await;
+                let buckets =
+                    Projection { bounds_ns: Some(BOUNDS_NS.into()), ..Projection::default() };
+                let asked = view
+                    .group_histories(
+                        tenant,
+                        &ids,
+                        range,
+                        &Projection { sums: true, ..buckets.clone() },
+                    )
+                    .await;
                 let asked = asked.map_err(unreadable)?;
-                for depth in [Projection::Counts, Projection::Buckets] {
-                    let less = view.group_histories(tenant, &ids, range, depth).await;
-                    if of_depth(&less.map_err(unreadable)?, depth) != of_depth(&asked, depth) {
+                for depth in [Projection::default(), buckets] {
+                    let less = view.group_histories(tenant, &ids, range, &depth).await;
+                    if of_depth(&less.map_err(unreadable)?, &depth) != of_depth(&asked, &depth) {
                         return Ok(Answer::Wrong(format!("{depth:?} alone say something else")));
                     }
                 }
@@ -152,8 +161,13 @@ impl Question {
                 let matchers: Vec<_> = matchers.iter().map(matcher).collect();
                 let groups = names.groups(shard, *tenant).iter().enumerate();
                 let found = groups.filter(|(number, (_, group))| {
-                    let told =
-                        state.plain.group(*tenant, *number, (*from, *to), &state.cuts(*tenant));
+                    let told = state.plain.group(
+                        *tenant,
+                        *number,
+                        (*from, *to),
+                        &state.cuts(*tenant),
+                        &names.classic_buckets,
+                    );
                     let has_windows = told.values().any(|told| !told.windows.is_empty());
                     has_windows && matches(&matchers, group)
                 });
@@ -162,7 +176,13 @@ impl Question {
             Question::Groups { tenant, groups, from, to } => {
                 let cuts = state.cuts(*tenant);
                 let told = |group: &usize| {
-                    let told = state.plain.group(*tenant, *group, (*from, *to), &cuts);
+                    let told = state.plain.group(
+                        *tenant,
+                        *group,
+                        (*from, *to),
+                        &cuts,
+                        &names.classic_buckets,
+                    );
                     (told, state.deleted(*tenant, *group))
                 };
                 Answer::Groups(groups.iter().map(told).collect())
@@ -221,7 +241,7 @@ async fn find(
     let found = view.find_groups(tenant, &matchers_of, &Naming::default(), from, to).await?;
     let found: Vec<_> = found.into_iter().filter(|(_, group)| matches(matchers, group)).collect();
     let ids: Vec<_> = found.iter().map(|(id, _)| *id).collect();
-    let histories = view.group_histories(tenant, &ids, (from, to), Projection::Counts).await?;
+    let histories = view.group_histories(tenant, &ids, (from, to), &Projection::default()).await?;
     let mut numbers = BTreeSet::new();
     for (group, history) in found.iter().zip(histories) {
         if history.layouts.values().any(|of_layout| !of_layout.windows.is_empty()) {
@@ -254,24 +274,26 @@ async fn all_exemplars(
 /// What may be looked at when no more was asked for.
 fn of_depth(
     histories: &[GroupHistory],
-    depth: Projection,
-) -> Vec<(usize, LayoutId, i64, Vec<u128>)> {
+    depth: &Projection,
+) -> Vec<(usize, LayoutId, i64, BTreeMap<u16, u128>)> {
     let mut said = Vec::new();
     for (number, history) in histories.iter().enumerate() {
         for (id, of_layout) in &history.layouts {
-            let mut say = |end: i64, count: u128, buckets: Vec<u128>| {
-                let units = if depth == Projection::Counts { vec![count] } else { buckets };
-                if units.iter().any(|units| *units > 0) {
+            let mut say = |end: i64, sum: Opening| {
+                let units = if depth.bounds_ns.is_none() {
+                    [(0, sum.count), (1, sum.spans)].into()
+                } else {
+                    sum.buckets
+                };
+                if units.values().any(|units| *units > 0) {
                     said.push((number, *id, end, units));
                 }
             };
-            say(i64::MIN, of_layout.opening.count, of_layout.opening.buckets.clone());
-            let mut all = CounterSum::default();
-            of_layout.windows.add_to(0..of_layout.windows.len(), &mut all);
-            say(i64::MAX, all.count, all.buckets);
-            for (end, delta) in of_layout.windows.deltas() {
-                let buckets = delta.buckets.into_iter().map(u128::from).collect();
-                say(end.0, delta.count.into(), buckets);
+            say(i64::MIN, opening(of_layout.opening.clone()));
+            for (row, end) in of_layout.windows.ends().iter().enumerate() {
+                let mut sum = CounterSum::default();
+                of_layout.windows.add_to(row..row + 1, &mut sum);
+                say(end.0, opening(sum));
             }
         }
     }
@@ -306,10 +328,13 @@ fn of_group(told: GroupHistory, names: &Names) -> Result<OfGroup, String> {
 }
 
 fn opening(totals: CounterSum) -> Opening {
-    let CounterSum { count, sum_us, buckets } = totals;
-    let mut opening = Opening { count, sum_us, buckets };
-    opening.trim();
-    opening
+    let CounterSum { count, spans, sum, buckets } = totals;
+    Opening {
+        count,
+        spans,
+        sum,
+        buckets: (0..).zip(buckets).filter(|(_, units)| *units > 0).collect(),
+    }
 }
 
 fn some(rng: &mut StdRng, of: usize) -> Vec<usize> {

@@ -91,9 +91,19 @@ fn read_tenant(
 }
 
 pub(crate) fn cell(delta: &Delta) -> Cell {
-    Cell { count: delta.count, sum_us: delta.sum_us, buckets: delta.buckets.clone() }
+    Cell {
+        count: delta.count,
+        spans: delta.spans,
+        sum: delta.sum,
+        buckets: delta.buckets.iter().copied().collect(),
+    }
 }
 
 fn delta(cell: &Cell) -> Delta {
-    Delta { count: cell.count, sum_us: cell.sum_us, buckets: cell.buckets.clone() }
+    Delta {
+        count: cell.count,
+        spans: cell.spans,
+        sum: cell.sum,
+        buckets: cell.buckets.clone().into_iter().collect(),
+    }
 }

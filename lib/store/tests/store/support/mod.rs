@@ -7,12 +7,12 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::{self, Disk};
-use tributary_model::DeltaSet;
+use tributary_model::{DeltaSet, Layout};
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
-use tributary_store::{Options, StoreHandle};
+use tributary_store::{Options, Projection, StoreHandle};
 
 pub(crate) struct RunningStore {
     handle: StoreHandle,
@@ -74,4 +74,13 @@ pub(crate) fn batch_of(
         watermark_ms,
         payload: Bytes::from(content.encode()),
     })
+}
+
+/// Reads all that deltas of the default layout have: the classic buckets are then the fine ones.
+pub(crate) fn everything() -> Projection {
+    Projection {
+        sums: true,
+        bounds_ns: Some(Layout::default().fine_bounds_ns().into()),
+        ..Projection::default()
+    }
 }

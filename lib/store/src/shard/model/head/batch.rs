@@ -9,8 +9,8 @@ use std::sync::Arc;
 use thiserror::Error;
 use tributary_model::codec::DecodeError;
 use tributary_model::{
-    Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Limit, LimitExceeded, Point,
-    Section, Tenant, sections,
+    Delta, Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Limit, LimitExceeded,
+    Point, Section, Tenant, sections,
 };
 
 use super::pending_index::PendingIndex;
@@ -40,8 +40,8 @@ pub(crate) struct TenantBatch {
     pub(crate) conflicts: u64,
     pub(crate) pending_index: PendingIndex,
     pub(crate) ingested: SamplesByDay,
-    /// The memory that a checkpoint needs for the largest group. It has a value for each bucket of each window, which the batch has not.
-    columns_bytes: usize,
+    /// The memory that a checkpoint needs for the largest group. Decoded, a bucket takes up to 16 times as many bytes.
+    decoded_bytes: usize,
 }
 
 /// Why a shard refuses the content of a batch.
@@ -57,6 +57,8 @@ pub(crate) enum InvalidBatch {
 pub(crate) struct LayoutBatch {
     pub(crate) id: LayoutId,
     pub(crate) layout: Arc<Layout>,
+    /// When the last of its parts was received.
+    pub(crate) received_ms: i64,
     /// In ascending order.
     groups: Vec<GroupId>,
     /// For each group, where its part of `deltas` ends.
@@ -75,6 +77,7 @@ impl HeadBatch {
     /// Also returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
     pub(crate) fn read(
         payload: &[u8],
+        received_ms: i64,
         is_home: impl Fn(u128) -> bool,
         active_series: &ActiveSeriesCache,
         mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
@@ -96,15 +99,18 @@ impl HeadBatch {
                 Section::Layout(_, layout) if layout.window_ms() < Layout::MIN_WINDOW_MS => {
                     return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
                 }
-                Section::Layout(id, layout) => of_tenant.layouts.push(LayoutBatch::new(id, layout)),
+                Section::Layout(id, layout) => {
+                    of_tenant.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms))
+                }
                 Section::Group { id, definition, deltas } => {
                     has_strays |= !is_home(id.0);
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
                     let (days, windows) =
                         days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
-                    let columns_bytes = windows * of_layout.layout.buckets() * size_of::<u64>();
-                    of_tenant.columns_bytes = of_tenant.columns_bytes.max(columns_bytes);
+                    let decoded_bytes = windows * 2 * size_of::<Delta>()
+                        + deltas.bytes().len() * size_of::<(u16, u64)>();
+                    of_tenant.decoded_bytes = of_tenant.decoded_bytes.max(decoded_bytes);
                     largest_group = largest_group.max(definition.len());
                     indexed_bytes += days.len().saturating_sub(1) * definition.len();
                     let group = SeriesRef::Group(id);
@@ -133,7 +139,7 @@ impl HeadBatch {
             Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
         }
         for (_, of_tenant) in &batch.tenants {
-            indexed_bytes += of_tenant.columns_bytes + of_tenant.ingested.days() * DAY_BYTES;
+            indexed_bytes += of_tenant.decoded_bytes + of_tenant.ingested.days() * DAY_BYTES;
         }
         Limit::SERIES_BYTES.check(largest_group)?;
         Limit::INDEXED_BYTES.check(indexed_bytes)?;
@@ -204,7 +210,7 @@ fn days_of(
     ingested: &mut SamplesByDay,
 ) -> Result<(Vec<Day>, usize), DecodeError> {
     let (mut days, mut windows, samples) = (Vec::with_capacity(1), 0, samples_of(layout));
-    deltas.ends(|end| {
+    deltas.each(None, &mut Delta::default(), |end, _| {
         let day = Day::of(end.0);
         ingested.add(day, samples);
         windows += 1;
@@ -244,7 +250,7 @@ impl TenantBatch {
             self.exemplars.entry(*id).or_default().merge(exemplars);
         }
         self.conflicts += later.conflicts;
-        self.columns_bytes += later.columns_bytes;
+        self.decoded_bytes += later.decoded_bytes;
         self.pending_index.add(&later.pending_index);
     }
 
@@ -262,7 +268,7 @@ impl TenantBatch {
         let deltas = self.layouts.iter().map(LayoutBatch::bytes);
         NODE_BYTES
             + deltas.chain(exemplars).sum::<usize>()
-            + self.columns_bytes
+            + self.decoded_bytes
             + self.samples.bytes()
             + self.pending_index.bytes()
     }
@@ -298,9 +304,15 @@ impl<'a> BatchCursor<'a> {
 }
 
 impl LayoutBatch {
-    fn new(id: LayoutId, layout: Layout) -> Self {
-        let layout = Arc::new(layout);
-        LayoutBatch { id, layout, groups: Vec::new(), ends: Vec::new(), deltas: Vec::new() }
+    fn new(id: LayoutId, layout: Arc<Layout>, received_ms: i64) -> Self {
+        LayoutBatch {
+            id,
+            layout,
+            received_ms,
+            groups: Vec::new(),
+            ends: Vec::new(),
+            deltas: Vec::new(),
+        }
     }
 
     fn push(&mut self, group: GroupId, deltas: &[u8]) {
@@ -311,7 +323,7 @@ impl LayoutBatch {
     }
 
     fn merged(&self, later: &LayoutBatch) -> Self {
-        let mut merged = LayoutBatch::new(self.id, (*self.layout).clone());
+        let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received_ms);
         merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());
         let (mut mine, mut theirs) = (self.groups().peekable(), later.groups().peekable());
         while let Some(id) = mine.peek().into_iter().chain(theirs.peek()).map(|(id, _)| *id).min() {
@@ -327,10 +339,8 @@ impl LayoutBatch {
 
     /// The deltas of one group.
     pub(crate) fn block(&self, id: GroupId) -> Option<Block> {
-        let mut block = Block::new(self.layout.buckets());
-        let deltas = self.deltas(self.groups.binary_search(&id).ok()?);
-        let read = deltas.each(&self.layout, |end, delta| block.visible.add_delta(end, delta));
-        read.expect("the deltas were checked when the batch was read");
+        let mut block = Block::default();
+        block.add_deltas(self.deltas(self.groups.binary_search(&id).ok()?), &self.layout);
         Some(block)
     }
 

@@ -197,7 +197,7 @@ impl<'a> Values<'a> {
             let end_ms = first_ms + number * step_ms;
             let mut cell = cell(rng, self.names.layouts[layout].buckets());
             cell.count += more;
-            cell.buckets[0] += more;
+            cell.buckets.first_entry().into_iter().for_each(|mut first| *first.get_mut() += more);
             plain.cells.insert((tenant, group, layout, end_ms), cell);
         }
     }
@@ -238,13 +238,18 @@ fn some_groups(rng: &mut StdRng) -> Vec<usize> {
 
 /// Of any size, as long as no sum of a history's leaves its integer.
 fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
-    let mut cell = Cell { buckets: vec![0; buckets], ..Cell::default() };
-    let most_bits = if rng.gen_ratio(1, 6) { 48 } else { 6 };
-    for _ in 0..rng.gen_range(1..4) {
+    let (mut cell, most_bits) = (Cell::default(), if rng.gen_ratio(1, 6) { 40 } else { 4 });
+    let mut weight = 1024;
+    for _ in 0..rng.gen_range(1..6) {
+        if rng.gen_ratio(1, 8) {
+            weight = rng.gen_range(1024..11_000);
+        }
         let most = 1u64 << rng.gen_range(0..most_bits);
-        let units = rng.gen_range(1..=most) * 1024;
-        cell.buckets[rng.gen_range(0..buckets)] += units / 4;
-        cell.count += units / 4;
+        let spans = rng.gen_range(1..=most);
+        if rng.gen_ratio(15, 16) {
+            *cell.buckets.entry(rng.gen_range(0..buckets as u16)).or_default() += spans * weight;
+        }
+        (cell.count, cell.spans) = (cell.count + spans * weight, cell.spans + spans);
     }
     // No edge says so, and yet a shard takes it and its digest covers it.
     if rng.gen_ratio(1, 15) {
@@ -252,7 +257,7 @@ fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
     }
     let sum_bits = if rng.gen_ratio(1, 6) { 100 } else { 30 };
     let most = 1u128 << rng.gen_range(0..sum_bits);
-    cell.sum_us = rng.gen_range(0..=most);
+    cell.sum = rng.gen_range(0..=most) * u128::from(weight);
     cell
 }
 

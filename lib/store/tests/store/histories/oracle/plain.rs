@@ -16,8 +16,10 @@ pub(crate) type Slowest = (u64, i64, u8);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) count: u64,
-    pub(crate) sum_us: u128,
-    pub(crate) buckets: Vec<u64>,
+    pub(crate) spans: u64,
+    pub(crate) sum: u128,
+    /// Only those that are not empty.
+    pub(crate) buckets: BTreeMap<u16, u64>,
 }
 
 /// What a batch says, and what a shard holds.
@@ -39,12 +41,13 @@ pub(crate) struct Cuts {
     pub(crate) exemplars: i64,
 }
 
-/// The sum of many cells, without trailing zeroes among its buckets: how long they are is no answer.
+/// The sum of many cells.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Opening {
     pub(crate) count: u128,
-    pub(crate) sum_us: u128,
-    pub(crate) buckets: Vec<u128>,
+    pub(crate) spans: u128,
+    pub(crate) sum: u128,
+    pub(crate) buckets: BTreeMap<u16, u128>,
 }
 
 /// What is told of a group in one layout: the sum up to the start of a range, and the windows after it.
@@ -96,6 +99,7 @@ impl Plain {
         group: usize,
         (from, to): (i64, i64),
         cuts: &Cuts,
+        classic_buckets: &[Vec<u16>],
     ) -> BTreeMap<usize, Told> {
         let from = from.max(cuts.hours);
         let mut told = BTreeMap::<usize, Told>::new();
@@ -108,7 +112,8 @@ impl Plain {
             if end > to.max(from) {
                 continue;
             }
-            let told = told.entry(*layout).or_default();
+            let (told, cell) =
+                (told.entry(*layout).or_default(), &cell.classic(&classic_buckets[*layout]));
             match (end <= from, is_silent) {
                 (true, _) => told.opening.add(cell),
                 (false, true) => told.hidden.entry(end).or_default().add(cell),
@@ -196,11 +201,18 @@ impl Plain {
 impl Cell {
     fn add(&mut self, other: &Cell) {
         self.count += other.count;
-        self.sum_us += other.sum_us;
-        self.buckets.resize(other.buckets.len(), 0);
-        for (at, units) in other.buckets.iter().enumerate() {
-            self.buckets[at] += units;
-        }
+        self.spans += other.spans;
+        self.sum += other.sum;
+        other.buckets.iter().for_each(|(at, units)| *self.buckets.entry(*at).or_default() += units);
+    }
+
+    /// The cell with the classic bucket of each fine one.
+    fn classic(&self, classic: &[u16]) -> Cell {
+        let mut cell = Cell { buckets: BTreeMap::new(), ..*self };
+        self.buckets.iter().for_each(|(at, units)| {
+            *cell.buckets.entry(classic[usize::from(*at)]).or_default() += units
+        });
+        cell
     }
 }
 
@@ -231,17 +243,10 @@ impl Cuts {
 impl Opening {
     fn add(&mut self, cell: &Cell) {
         self.count += u128::from(cell.count);
-        self.sum_us += cell.sum_us;
-        self.buckets.resize(self.buckets.len().max(cell.buckets.len()), 0);
-        for (at, units) in cell.buckets.iter().enumerate() {
-            self.buckets[at] += u128::from(*units);
-        }
-        self.trim();
-    }
-
-    pub(crate) fn trim(&mut self) {
-        while self.buckets.last() == Some(&0) {
-            self.buckets.pop();
-        }
+        self.spans += u128::from(cell.spans);
+        self.sum += cell.sum;
+        cell.buckets
+            .iter()
+            .for_each(|(at, units)| *self.buckets.entry(*at).or_default() += u128::from(*units));
     }
 }

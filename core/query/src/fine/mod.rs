@@ -1,0 +1,59 @@
+//! Histograms of fine buckets, from which true quantiles are computed.
+//!
+//! The histogram of a step has the spans that `rate` covers at that step: those of the windows after the first sample in the range, up
+//! to the last one. Nothing is extrapolated, since a factor for all buckets does not change a quantile.
+
+mod histogram;
+mod step_sums;
+
+use std::sync::Arc;
+
+use tributary_model::Labels;
+
+pub use self::histogram::{FineHistogram, Statistic};
+pub(crate) use self::step_sums::{PAGE, StepSums};
+
+/// One histogram for each output series of a request and each of its steps.
+#[derive(Debug, Default)]
+pub struct FineHistograms {
+    pub series: Vec<HistogramSeries>,
+    /// The tenant's present bounds, which divide the buckets of the grid.
+    pub bounds_ns: Vec<u64>,
+    /// Whether the counts at these bounds are exact. They are estimates where data was counted with other bounds.
+    pub has_exact_bounds: bool,
+    pub warnings: Vec<String>,
+    pub infos: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct HistogramSeries {
+    /// The labels, without `le`.
+    pub labels: Labels,
+    /// For each step, whether the series has a value. Its histogram may be empty nevertheless.
+    pub present: Vec<bool>,
+    /// The upper bounds of all buckets but the last, in the unit of the metric.
+    pub(crate) bounds: Arc<[f64]>,
+    pub(crate) sums: StepSums,
+}
+
+impl HistogramSeries {
+    /// Returns a function of the histogram of each step.
+    pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
+        let mut results = Vec::with_capacity(self.present.len());
+        self.sums.each_step(self.present.len(), |first, units| {
+            results.push(function(FineHistogram { bounds: &self.bounds, first, units }));
+        });
+        results
+    }
+
+    /// Returns a function of the sum of all steps' histograms.
+    pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
+        let (mut first, mut units) = (0, Vec::<u64>::new());
+        self.sums.each_step(self.present.len(), |first_of_step, of_step| {
+            first = first_of_step;
+            units.resize(of_step.len(), 0);
+            units.iter_mut().zip(of_step).for_each(|(sum, units)| *sum = sum.wrapping_add(*units));
+        });
+        function(FineHistogram { bounds: &self.bounds, first, units: &units })
+    }
+}

@@ -1,0 +1,72 @@
+//! How one query turns groups into series. The node that runs the query decides it, so that all nodes compute their parts alike.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tributary_model::{Layout, Naming, Tenant};
+use tributary_store::View;
+
+use crate::source::{AggregateRequest, Selection, TimeMs};
+
+#[derive(Clone, Debug)]
+pub(super) struct Reading {
+    pub(super) naming: Naming,
+    /// How long a group's series continue after its last delta.
+    pub(super) idle_ms: TimeMs,
+    /// The time up to which all shards are complete.
+    pub(super) complete_to: Option<TimeMs>,
+    /// The tenant's present bounds, which are the `le` values of all its groups at all times.
+    pub(super) bounds_ns: Arc<[u64]>,
+}
+
+/// A request for series, labels or exemplars.
+#[derive(Clone, Debug)]
+pub(super) struct ReadRequest {
+    pub(super) selection: Selection,
+    pub(super) reading: Reading,
+}
+
+/// What a node is asked for in an aggregation: the groups of all its shards.
+#[derive(Clone, Debug)]
+pub(super) struct NodeRequest {
+    pub(super) aggregate: AggregateRequest,
+    pub(super) reading: Reading,
+    /// Whether the fine buckets are added up, in place of the classic ones.
+    pub(super) is_fine: bool,
+}
+
+impl Reading {
+    /// A layout with the present bounds. Its fine buckets are those of the query's fine histograms.
+    pub(super) fn layout(&self) -> Layout {
+        Layout::new(Layout::MIN_WINDOW_MS, self.bounds_ns.to_vec())
+            .expect("the bounds were checked")
+    }
+}
+
+/// The bounds of a layout, and when a shard last received a batch with it.
+pub(super) type UsedBounds = (TimeMs, Vec<u64>);
+
+/// Bounds stay present for this long after others have taken their place. Otherwise the `le` values would change all the time while
+/// edges have different configurations.
+const OVERLAP_MS: TimeMs = 60_000;
+
+/// The bounds with which a shard has most recently received a tenant's spans.
+pub(super) fn recent_bounds(view: &View, tenant: &Tenant) -> Vec<UsedBounds> {
+    recent(
+        view.layouts_with_last_use(tenant)
+            .map(|(used_ms, layout)| (used_ms, layout.bounds_ns().to_vec()))
+            .collect(),
+    )
+}
+
+/// All bounds with which edges have most recently sent spans.
+pub(super) fn present_bounds(of_shards: Vec<UsedBounds>) -> Vec<u64> {
+    let all = BTreeSet::from_iter(recent(of_shards).into_iter().flat_map(|(_, bounds)| bounds));
+    all.into_iter().take(Layout::MAX_BOUNDS).collect()
+}
+
+fn recent(mut all: Vec<UsedBounds>) -> Vec<UsedBounds> {
+    let latest_ms = all.iter().map(|(used_ms, _)| *used_ms).max().unwrap_or(0);
+    all.retain(|(used_ms, _)| *used_ms >= latest_ms.saturating_sub(OVERLAP_MS));
+    all
+}

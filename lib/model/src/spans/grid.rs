@@ -1,0 +1,82 @@
+//! The grid of fine buckets, which is the same for all tenants.
+//!
+//! It is that of Prometheus's native histograms of schema 3, in seconds: the upper bound of bucket `i` is 2^(i/8) s, so each bound is 9 %
+//! above the one before. The grid reaches from 2^-20 s (0.95 µs) to 2^17 s (36 hours).
+
+/// The number of buckets until the bound has doubled.
+const BUCKETS_PER_DOUBLING: usize = 8;
+/// The first and the last bound, as powers of two in seconds.
+const FIRST_POWER: i32 = -20;
+const LAST_POWER: i32 = 17;
+const LEN: usize = (LAST_POWER - FIRST_POWER) as usize * BUCKETS_PER_DOUBLING + 1;
+
+/// The inclusive upper bounds in nanoseconds, rounded down. They are computed with integers, so that all machines get the same ones.
+pub const GRID_NS: [u64; LEN] = {
+    const FRACTION_BITS: i32 = 60;
+    let one = 1u128 << FRACTION_BITS;
+    let growth = (((2 * one * one).isqrt() * one).isqrt() * one).isqrt();
+    let (mut bounds, mut factor, mut index) = ([0; LEN], one, 0);
+    while index < LEN {
+        let power = FIRST_POWER + (index / BUCKETS_PER_DOUBLING) as i32;
+        factor = if index % BUCKETS_PER_DOUBLING == 0 { one } else { factor * growth / one };
+        bounds[index] = ((factor * 1_000_000_000) >> (FRACTION_BITS - power)) as u64;
+        index += 1;
+    }
+    bounds
+};
+
+/// The number of a duration's bits, after its highest one, that select an entry of [`BOUNDS_BELOW`]. The durations of an entry differ
+/// by at most 6.25 %, so at most one bound lies among them.
+const SELECTING_BITS: u32 = 4;
+
+/// For each entry, the number of bounds below its shortest duration.
+static BOUNDS_BELOW: [u16; 64 << SELECTING_BITS] = {
+    let (mut table, mut entry, mut below) = ([0; 64 << SELECTING_BITS], 0, 0);
+    while entry < table.len() {
+        let leading = (1 << SELECTING_BITS) + (entry as u128) % (1 << SELECTING_BITS);
+        let shortest = ((leading << (entry >> SELECTING_BITS)) >> SELECTING_BITS) as u64;
+        while below < LEN && GRID_NS[below] < shortest {
+            below += 1;
+        }
+        table[entry] = below as u16;
+        entry += 1;
+    }
+    table
+};
+
+/// The number of the grid's bounds that are below a duration.
+#[inline]
+pub(crate) fn bounds_below(duration_ns: u64) -> usize {
+    let zeros = (duration_ns | 1).leading_zeros();
+    let selecting = duration_ns << zeros << 1 >> (u64::BITS - SELECTING_BITS);
+    let entry = ((63 - zeros as usize) << SELECTING_BITS) + selecting as usize;
+    let below = usize::from(BOUNDS_BELOW[entry]);
+    below + usize::from(GRID_NS.get(below).is_some_and(|bound| *bound < duration_ns))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bounds_are_those_of_native_histograms_of_schema_3() {
+        for (index, bound_ns) in (8 * FIRST_POWER..).zip(GRID_NS) {
+            let exact_ns = 1e9 * 2f64.powf(f64::from(index) / 8.0);
+            assert!((exact_ns - 0.5 - bound_ns as f64).abs() < 0.6, "{index}: {bound_ns}");
+        }
+        assert_eq!(
+            [GRID_NS[0], GRID_NS[160], GRID_NS[LEN - 1]],
+            [953, 1_000_000_000, 1_000_000_000 << 17]
+        );
+    }
+
+    #[test]
+    fn the_table_agrees_with_a_search() {
+        let powers = (0..64).map(|power| 1 << power);
+        for near in GRID_NS.into_iter().chain(powers).chain([u64::MAX - 1]) {
+            for ns in [near - 1, near, near + 1] {
+                assert_eq!(bounds_below(ns), GRID_NS.partition_point(|bound| *bound < ns), "{ns}");
+            }
+        }
+    }
+}

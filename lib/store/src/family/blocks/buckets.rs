@@ -1,0 +1,273 @@
+//! The fine buckets of a block's windows, in chunks that can be decoded alone.
+//!
+//! ```text
+//! chunk:  lowest bucket · bits of an offset · spread │ window │ window │ …      (empty if no window has buckets)
+//! window: form · offset of its first bucket from the lowest one · content
+//! ```
+//!
+//! Each window takes the shorter of two forms:
+//!
+//! - **By span:** the distances between the buckets of its sorted spans, in a Rice code. The lower bits of all distances come first,
+//!   and then their upper parts in unary, so that decoding needs one step for each set bit. The number of lower bits follows from
+//!   the number of spans and the chunk's spread, which is the mean distance between a window's first and last bucket.
+//! - **By bucket:** the numbers of spans in eight buckets at a time, with as many bits each as the largest of the eight needs.
+
+use tributary_model::Delta;
+use tributary_model::codec::{DecodeError, Reader, Writer};
+
+use super::bit_stream::{BitReader, BitWriter, PEEK_BITS, gamma_bits};
+
+/// The number of windows in a chunk.
+pub(super) const CHUNK_WINDOWS: usize = 128;
+
+/// The forms of a window, which are written in unary.
+const BY_SPAN: u32 = 0;
+const BY_BUCKET: u32 = 1;
+/// By bucket, with weights in place of numbers of spans. This is for spans with different weights.
+const WEIGHTS_BY_BUCKET: u32 = 2;
+const NO_BUCKETS: u32 = 3;
+
+/// A window with more spans is always encoded by bucket.
+const MAX_SINGLE_SPANS: u64 = 256;
+/// The number of buckets that share a width.
+const PACK: usize = 8;
+
+const INVALID: DecodeError = DecodeError::Bad("block: buckets");
+
+/// What the windows of a chunk share.
+#[derive(Clone, Copy, Default)]
+struct Header {
+    lowest: u16,
+    offset_bits: u32,
+    spread: u16,
+}
+
+pub(super) struct ChunkReader<'a> {
+    header: Header,
+    bits: BitReader<'a>,
+    /// The number of buckets in the layout.
+    buckets: usize,
+}
+
+pub(super) fn encode_chunk(deltas: &[&Delta]) -> Vec<u8> {
+    let ends =
+        deltas.iter().filter_map(|delta| Some((delta.buckets.first()?.0, delta.buckets.last()?.0)));
+    let firsts = ends.clone().map(|(first, _)| first);
+    let Some((lowest, highest)) = firsts.clone().min().zip(firsts.max()) else { return Vec::new() };
+    let spreads = ends.map(|(first, last)| usize::from(last - first)).filter(|spread| *spread > 0);
+    let spread = (spreads.clone().sum::<usize>() / spreads.count().max(1)) as u16;
+    let header = Header { lowest, offset_bits: bits_of((highest - lowest).into()), spread };
+    let mut w = Writer::new();
+    w.varint(lowest);
+    w.varint(u32::from(spread) << 4 | header.offset_bits);
+    let (mut bits, mut numbers) = (BitWriter::default(), Vec::new());
+    deltas.iter().for_each(|delta| header.write(delta, &mut numbers, &mut bits));
+    w.raw(&bits.into_bytes());
+    w.into_bytes()
+}
+
+impl Header {
+    /// `numbers` is memory that is reused.
+    fn write(self, delta: &Delta, numbers: &mut Vec<u64>, bits: &mut BitWriter) {
+        let Some(&(first, _)) = delta.buckets.first() else { return bits.unary(NO_BUCKETS) };
+        let weight = delta.common_weight();
+        numbers.clear();
+        for &(bucket, units) in &delta.buckets {
+            numbers.resize(usize::from(bucket - first), 0);
+            numbers.push(units / weight.unwrap_or(1));
+        }
+        let is_complete = weight.is_some()
+            && delta.spans <= MAX_SINGLE_SPANS
+            && numbers.iter().map(|spans| u128::from(*spans)).sum::<u128>() == delta.spans.into();
+        let low_bits = if is_complete { self.low_bits(delta.spans as u32) } else { 0 };
+        let distances = delta.buckets.windows(2).map(|pair| u32::from(pair[1].0 - pair[0].0));
+        let bits_by_span = || {
+            (delta.spans as u32 - 1) * (low_bits + 1)
+                + distances.map(|distance| distance >> low_bits).sum::<u32>()
+        };
+        let form = match weight {
+            Some(_) if is_complete && bits_by_span() <= bits_by_bucket(numbers) + 1 => BY_SPAN,
+            Some(_) => BY_BUCKET,
+            None => WEIGHTS_BY_BUCKET,
+        };
+        bits.unary(form);
+        bits.write((first - self.lowest).into(), self.offset_bits);
+        if form == BY_SPAN {
+            write_by_span(numbers, low_bits, bits)
+        } else {
+            write_by_bucket(numbers, bits)
+        }
+    }
+
+    /// The Rice code is shortest with as many lower bits as the logarithm of the mean distance.
+    #[inline(always)]
+    fn low_bits(self, spans: u32) -> u32 {
+        let distances = spans.max(2) - 1;
+        (((4 * u32::from(self.spread) + distances) / (4 * distances)) | 1).ilog2()
+    }
+}
+
+/// `numbers` has the number of spans in each bucket from the first one on.
+fn write_by_span(numbers: &[u64], low_bits: u32, bits: &mut BitWriter) {
+    let each_distance = |take: &mut dyn FnMut(u32)| {
+        let mut previous = 0;
+        for (bucket, spans) in (0..).zip(numbers) {
+            (u64::from(bucket == 0)..*spans)
+                .for_each(|_| take(bucket - std::mem::replace(&mut previous, bucket)));
+        }
+    };
+    each_distance(&mut |distance| bits.write(u64::from(distance % (1 << low_bits)), low_bits));
+    each_distance(&mut |distance| bits.unary(distance >> low_bits));
+}
+
+fn write_by_bucket(numbers: &[u64], bits: &mut BitWriter) {
+    bits.gamma(numbers.len().div_ceil(PACK) as u32 - 1);
+    for (pack, width, change) in packs(numbers) {
+        bits.gamma(change);
+        (0..PACK).for_each(|at| bits.write(pack.get(at).copied().unwrap_or(0), width));
+    }
+}
+
+fn bits_by_bucket(numbers: &[u64]) -> u32 {
+    let of_packs =
+        packs(numbers).map(|(_, width, change)| gamma_bits(change) + PACK as u32 * width);
+    gamma_bits(numbers.len().div_ceil(PACK) as u32 - 1) + of_packs.sum::<u32>()
+}
+
+/// Each pack with its width, and the difference from the width before in zigzag encoding.
+fn packs(numbers: &[u64]) -> impl Iterator<Item = (&[u64], u32, u32)> {
+    let mut previous = 0;
+    numbers.chunks(PACK).map(move |pack| {
+        let width = bits_of(pack.iter().fold(0, |all, number| all | number));
+        let change = width as i32 - std::mem::replace(&mut previous, width as i32);
+        (pack, width, (change << 1 ^ change >> 31) as u32)
+    })
+}
+
+fn bits_of(value: u64) -> u32 {
+    u64::BITS - value.leading_zeros()
+}
+
+impl<'a> ChunkReader<'a> {
+    /// `None` if no window of the chunk has buckets.
+    pub(super) fn new(chunk: &'a [u8], buckets: usize) -> Result<Option<Self>, DecodeError> {
+        if chunk.is_empty() {
+            return Ok(None);
+        }
+        let mut r = Reader::new(chunk);
+        let (lowest, packed) = (u16::try_from(r.varint()?).map_err(|_| INVALID)?, r.varint()?);
+        let spread = u16::try_from(packed >> 4).map_err(|_| INVALID)?;
+        let header = Header { lowest, offset_bits: packed as u32 % 16, spread };
+        Ok(Some(ChunkReader { header, bits: BitReader::new(r.raw(r.left())?), buckets }))
+    }
+
+    /// Decodes the buckets of the next window, whose spans have this mean weight.
+    #[inline(always)]
+    pub(super) fn read(
+        &mut self,
+        spans: u64,
+        weight: u64,
+        into: &mut Vec<(u16, u64)>,
+    ) -> Result<(), DecodeError> {
+        let form = self.bits.unary(NO_BUCKETS);
+        if form == NO_BUCKETS {
+            into.clear();
+            return Ok(());
+        }
+        let first =
+            usize::from(self.header.lowest) + self.bits.read(self.header.offset_bits) as usize;
+        let last = match form {
+            BY_SPAN if (1..=MAX_SINGLE_SPANS).contains(&spans) => {
+                self.read_by_span(first, spans as usize, weight, into)?
+            }
+            BY_SPAN => return Err(INVALID),
+            _ => self.read_by_bucket(first, if form == BY_BUCKET { weight } else { 1 }, into)?,
+        };
+        if last < self.buckets { Ok(()) } else { Err(INVALID) }
+    }
+
+    /// Returns the last bucket. Whether a span begins a new bucket cannot be predicted, so the loop does not branch on it.
+    #[inline(always)]
+    fn read_by_span(
+        &mut self,
+        first: usize,
+        spans: usize,
+        weight: u64,
+        into: &mut Vec<(u16, u64)>,
+    ) -> Result<usize, DecodeError> {
+        const VALID: u64 = (1 << PEEK_BITS) - 1;
+        let (bits, low_bits) = (&mut self.bits, self.header.low_bits(spans as u32));
+        let (mut low_at, low_mask) = (bits.position, (1 << low_bits) - 1);
+        let mut word_at = low_at + (spans - 1) * low_bits as usize;
+        let (mut word, mut next_at) = (bits.peek(word_at) & VALID, word_at);
+        into.resize(spans, (0, 0));
+        let (mut bucket, mut units, mut at) = (first, weight, 0);
+        into[0] = (bucket as u16, units);
+        for _ in 1..spans {
+            while word == 0 {
+                word_at += PEEK_BITS as usize;
+                if word_at > bits.len() {
+                    return Err(INVALID);
+                }
+                word = bits.peek(word_at) & VALID;
+            }
+            let one_at = word_at + word.trailing_zeros() as usize;
+            word &= word - 1;
+            let distance = (one_at - next_at) << low_bits | (bits.peek(low_at) & low_mask) as usize;
+            (next_at, low_at) = (one_at + 1, low_at + low_bits as usize);
+            bucket += distance;
+            at += usize::from(distance > 0);
+            units = std::hint::select_unpredictable(distance > 0, 0, units).wrapping_add(weight);
+            into[at] = (bucket as u16, units);
+        }
+        into.truncate(at + 1);
+        bits.position = next_at;
+        Ok(bucket)
+    }
+
+    /// Returns the last bucket.
+    fn read_by_bucket(
+        &mut self,
+        first: usize,
+        unit: u64,
+        into: &mut Vec<(u16, u64)>,
+    ) -> Result<usize, DecodeError> {
+        let (bits, end) = (&mut self.bits, first + PACK);
+        let end = end + PACK * bits.gamma() as usize;
+        if end >= self.buckets + PACK {
+            return Err(INVALID);
+        }
+        into.resize(end - first, (0, 0));
+        let (mut width, mut at) = (0u32, 0);
+        for pack in (first..end).step_by(PACK) {
+            let change = bits.gamma();
+            width = width.wrapping_add(change >> 1 ^ (change & 1).wrapping_neg());
+            let mut add = |bucket: usize, number: u64| {
+                into[at] = (bucket as u16, number.wrapping_mul(unit));
+                at += usize::from(number > 0);
+            };
+            match width {
+                0 => {}
+                1..=7 => {
+                    let word = bits.read(PACK as u32 * width);
+                    (0..PACK).for_each(|at| {
+                        add(pack + at, word >> (at as u32 * width) & ((1 << width) - 1))
+                    });
+                }
+                8..=PEEK_BITS => {
+                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read(width)))
+                }
+                57..=u64::BITS => {
+                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read_wide(width)))
+                }
+                _ => return Err(INVALID),
+            }
+        }
+        into.truncate(at);
+        into.last().map(|(bucket, _)| usize::from(*bucket)).ok_or(INVALID)
+    }
+
+    pub(super) fn finish(self) -> Result<(), DecodeError> {
+        self.bits.finish()
+    }
+}
