@@ -107,7 +107,11 @@ mod tests {
                 GroupIndex(slot),
                 GroupNumber(slot),
                 0,
-                tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 0 },
+                tributary_otlp::Observation {
+                    weight: tributary_model::Weight::ONE,
+                    bucket: Some(0),
+                    value: 0,
+                },
             );
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
             Exemplar { duration_ns, end_ms, ids }

@@ -26,6 +26,7 @@ pub struct EdgeMetrics {
     /// Spans of new groups, while the groups used all memory that they may have.
     pub spans_overflowed_memory: Counter,
     pub spans_left_out: Counter,
+    pub invalid_numbers: Counter,
     pub spans_slow: Counter,
     pub groups: Gauge,
     pub groups_bytes: Gauge,
@@ -78,6 +79,8 @@ pub(crate) struct RequestCounts {
     pub(crate) overflowed: u64,
     /// Spans that their tenant's span processing drops.
     pub(crate) left_out: u64,
+    /// Thresholds, sampling rates and values of sums that were ignored.
+    pub(crate) invalid_numbers: u64,
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
     pub(crate) answer: TraceAnswer,
@@ -142,6 +145,7 @@ impl EdgeMetrics {
         self.spans_shortened.add(counts.shortened);
         self.spans_clamped.add(counts.clamped);
         self.spans_left_out.add(counts.left_out);
+        self.invalid_numbers.add(counts.invalid_numbers);
         self.spans_slow.add(counts.slow);
         if is_group_memory_full {
             self.spans_overflowed_memory.add(counts.overflowed);
@@ -223,6 +227,10 @@ impl EdgeMetrics {
             self.spans_slow.metric(
                 "tributary_edge_spans_slow_total",
                 "Spans in an unusual protobuf encoding, which take several times as long to read.",
+            ),
+            self.invalid_numbers.metric(
+                "tributary_edge_invalid_numbers_total",
+                "Sampling thresholds, sampling rates and values of sums that were ignored, because they are malformed or out of range.",
             ),
             self.spans_shortened.metric(
                 "tributary_edge_spans_shortened_total",

@@ -242,11 +242,6 @@ fn run<F: Future<Output = Result<()>>>(
     config.log.format = args.log_format.unwrap_or(config.log.format);
     config.listen.address = args.listen.unwrap_or(config.listen.address);
     config.listen.names.extend(args.hosts);
-    if demo.is_some()
-        && !config.edge.dimensions.iter().any(|name| name == tributary_node::demo::VERSION)
-    {
-        config.edge.dimensions.push(tributary_node::demo::VERSION.into());
-    }
     if args.print_config {
         print!("{}", config.to_yaml());
         return Ok(ExitCode::SUCCESS);

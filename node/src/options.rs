@@ -9,7 +9,7 @@ use tributary_journal::disk::real;
 use tributary_journal::log::streams;
 use tributary_memory as memory;
 use tributary_model::codec::Writer;
-use tributary_model::{Labels, Layout, SpanProcessing};
+use tributary_model::{Labels, Layout};
 use tributary_otlp::{Config as CountingConfig, ConfigVersion};
 use tributary_query::MemoryCheck;
 use tributary_raft::CoreOptions;
@@ -66,11 +66,11 @@ fn counting(edge: &Edge, labels: &Labels) -> CountingConfig {
         version: ConfigVersion(0),
         layout: layout(edge),
         dimensions: edge.dimensions.clone(),
-        rules: SpanProcessing::default(),
         external: Labels::from_pairs(configured.chain(labels.iter())),
         max_span_age: edge.max_span_age.get(),
         max_span_ahead: edge.max_span_ahead.get(),
         exemplars: edge.exemplars,
+        ..CountingConfig::default()
     };
     rules.version = version(&rules);
     rules

@@ -24,6 +24,9 @@ pub struct Explanation {
     pub offset: Option<i64>,
     /// All requests in the period.
     pub requests: f64,
+    /// Whether counts are estimated from sampled spans.
+    #[serde(rename = "isEstimated")]
+    pub is_estimated: bool,
     pub causes: Vec<Cause>,
 }
 
@@ -50,6 +53,8 @@ pub struct Cause {
     pub requests: f64,
     pub earlier_count: f64,
     pub earlier_requests: f64,
+    /// Whether the counts are estimated from sampled spans.
+    pub is_estimated: bool,
     /// All of it as a sentence.
     pub text: String,
 }
@@ -61,6 +66,8 @@ struct Question {
     slower_than_ms: Option<f64>,
     now: Period,
     earlier: Period,
+    /// The share of the counted requests that were seen.
+    seen_share: f64,
 }
 
 /// The requests of one period, by their labels without those of the outcome.
@@ -85,6 +92,8 @@ pub async fn explain(
     let mut explanation = Explanation { offset: comparison.offset_ms, ..Explanation::default() };
     let Some(now) = comparison.now.values().next() else { return Ok(explanation) };
     explanation.requests = now.requests.iter().sum();
+    explanation.is_estimated = now.unseen > 0.0;
+    let detector = Detector { timeline, now, earlier };
     let question = |kind, slower_than_ms: Option<f64>, start_ms: i64, end_ms: i64| {
         let slow = now.slow.iter().find(|slow| Some(slow.bound_ms()) == slower_than_ms);
         let mut later = if offset_ms.is_some() { period } else { Period { start_ms, end_ms } };
@@ -96,10 +105,19 @@ pub async fn explain(
             later.end_ms = later.end_ms.min(reader.complete_to_ms).min(later.start_ms + known_ms);
         }
         let earlier = later.earlier_by(comparison.offset_ms.unwrap_or(later.length_ms()));
-        (Question { kind, slower_than_ms, now: later, earlier }, slow)
+        (
+            Question {
+                kind,
+                slower_than_ms,
+                now: later,
+                earlier,
+                seen_share: detector.seen_share(kind),
+            },
+            slow,
+        )
     };
     let mut questions = Vec::new();
-    for change in (Detector { timeline, now, earlier }).changes() {
+    for change in detector.changes() {
         let (kind, end_ms) = match change.kind {
             ChangeKind::Failures | ChangeKind::Slow => (change.kind, timeline.period.end_ms),
             ChangeKind::Traffic | ChangeKind::Stopped => {
@@ -178,7 +196,7 @@ async fn table(
                     &series.labels,
                     histogram.calls(),
                     Some(reader.slower(histogram, slow.bound_ns)),
-                )
+                );
             });
         }
     } else {
@@ -230,19 +248,27 @@ impl Question {
                 rows.push(Row { labels, outcome, now, earlier, expected: 0.0 });
             }
         }
+        let seen = |Share { count, of }| Share {
+            count: count * self.seen_share,
+            of: of * self.seen_share,
+        };
+        let mut seen = Vec::from_iter(rows.iter().map(|row| Row {
+            now: seen(row.now),
+            earlier: seen(row.earlier),
+            ..*row
+        }));
         let found = if is_traffic {
             let has_dropped =
                 rows.iter().map(|row| row.now.count - row.earlier.count).sum::<f64>() < 0.0;
-            let higher_first = |row: &Row<'_>| {
-                if has_dropped { (row.earlier, row.now) } else { (row.now, row.earlier) }
-            };
-            let ordered = rows.iter().map(|row| {
-                let (now, earlier) = higher_first(row);
-                Row { now, earlier, expected: earlier.count, ..*row }
-            });
-            scan::higher_count(&Vec::from_iter(ordered), &naming.span_name)
+            for row in &mut seen {
+                if has_dropped {
+                    std::mem::swap(&mut row.now, &mut row.earlier);
+                }
+                row.expected = row.earlier.count;
+            }
+            scan::higher_count(&seen, &naming.span_name)
         } else {
-            scan::higher_share(&mut rows, &naming.span_name)?
+            scan::higher_share(&mut seen, &naming.span_name)?
         };
         Some(self.cause(&rows, found))
     }
@@ -278,6 +304,7 @@ impl Question {
             requests: now.of,
             earlier_count: earlier.count,
             earlier_requests: earlier.of,
+            is_estimated: self.seen_share < 1.0,
             text: String::new(),
         };
         cause.text = cause.to_string();
@@ -316,6 +343,9 @@ impl fmt::Display for Cause {
         }
         let [count, requests, earlier_count, earlier_requests] =
             [self.count, self.requests, self.earlier_count, self.earlier_requests].map(with_commas);
+        if self.is_estimated {
+            f.write_str("about ")?;
+        }
         match self.kind {
             ChangeKind::Failures | ChangeKind::Slow if self.earlier_requests == 0.0 => {
                 write!(
@@ -370,7 +400,8 @@ mod tests {
 
     fn answer(kind: ChangeKind, now: &Table) -> Option<String> {
         let period = Period { start_ms: 0, end_ms: 1 };
-        let question = Question { kind, slower_than_ms: None, now: period, earlier: period };
+        let question =
+            Question { kind, slower_than_ms: None, now: period, earlier: period, seen_share: 1.0 };
         question
             .answer(now, &table("1", |_, _| (3000, 6)), &Naming::default())
             .map(|cause| cause.text)
@@ -401,6 +432,7 @@ mod tests {
         let period = Period { start_ms: 0, end_ms: 1 };
         let question = Question {
             kind: ChangeKind::Failures,
+            seen_share: 1.0,
             slower_than_ms: None,
             now: period,
             earlier: period,

@@ -120,9 +120,10 @@ impl Detector<'_> {
             // The requests that fail may be those that are missing.
             let after =
                 Share::in_steps(counts, requests, steps.end..self.timeline.complete.max(steps.end));
-            let has_ended = now.value() * after.of - after.count >= MISSED_COUNT;
+            let seen = self.seen_share(kind);
+            let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
             let (score, usual) =
-                (now.exceeds(usual(limit, steps.start), DRIFT), usual(counted, steps.start));
+                (seen * now.exceeds(usual(limit, steps.start), DRIFT), usual(counted, steps.start));
             (score >= LEAST_SCORE)
                 .then(|| self.change(kind, &steps, has_ended, [now.value(), usual.value()], score))
         }))
@@ -158,7 +159,8 @@ impl Detector<'_> {
                 count: counts[steps.clone()].iter().sum(),
                 of: self.timeline.seconds(&steps),
             });
-            let score = now.exceeds(usual, DRIFT).max(usual.exceeds(now, DRIFT));
+            let score = self.seen_share(ChangeKind::Traffic)
+                * now.exceeds(usual, DRIFT).max(usual.exceeds(now, DRIFT));
             let has_ended = steps.end + 2 <= complete;
             (is_steady && score >= LEAST_SCORE).then(|| {
                 self.change(
@@ -185,6 +187,7 @@ impl Detector<'_> {
             }
         };
         let usual = missed / self.timeline.seconds(&silent);
+        let missed = missed * self.seen_share(ChangeKind::Stopped);
         (missed >= MISSED_COUNT && silent.len() >= 2)
             .then(|| self.change(ChangeKind::Stopped, &silent, false, [0.0, usual], missed))
     }
@@ -195,6 +198,15 @@ impl Detector<'_> {
         let active = self.now.active();
         let parts = if self.earlier.is_some() { &[1][..] } else { &[10, 3] };
         parts.iter().map(move |part| active.start..active.start + active.len().div_ceil(*part))
+    }
+
+    /// The share of the requests that were seen, in the period in which it is lower. Chance depends on the spans that were seen, and
+    /// scores grow in proportion to counts, so they are multiplied by this.
+    pub(crate) fn seen_share(&self, kind: ChangeKind) -> f64 {
+        let unseen = |of: &History| {
+            if kind == ChangeKind::Failures { of.unseen_failures } else { of.unseen }
+        };
+        1.0 - unseen(self.now).max(self.earlier.map_or(0.0, unseen))
     }
 
     fn change(
@@ -236,7 +248,7 @@ mod tests {
             requests: column(0),
             failures: column(1),
             slow: vec![slow(100.0, 2), slow(500.0, 3)],
-            p95_ms: None,
+            ..History::default()
         }
     }
 
@@ -305,5 +317,23 @@ mod tests {
             |failures| hour(|minute| if minute == 55 { [3, failures, 0, 0] } else { [0; 4] });
         assert_eq!(changes(&quiet(1), Some(&quiet(0)), 60), []);
         assert_eq!(changes(&hour(|minute| if minute < 45 { [0; 4] } else { USUAL }), None, 60), []);
+    }
+
+    #[test]
+    fn few_sampled_spans_are_no_change() {
+        let now =
+            hour(
+                |minute| {
+                    if (40..45).contains(&minute) { [1000, 100, 0, 0] } else { [1000, 0, 0, 0] }
+                },
+            );
+        let earlier = hour(|_| [1000, 0, 0, 0]);
+        assert_eq!(changes(&now, Some(&earlier), 60), [(Failures, 40, Some(45))]);
+        // At 1 %, these are five spans. A tail sampler that keeps all failures has seen 500.
+        let sampled = |unseen_failures| History { unseen: 0.99, unseen_failures, ..now.clone() };
+        assert_eq!(
+            [0.99, 0.0].map(|unseen| changes(&sampled(unseen), Some(&earlier), 60).len()),
+            [0, 1]
+        );
     }
 }

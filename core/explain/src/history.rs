@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures::future::try_join;
+use tributary_model::{Family, METRIC_NAME, Metric};
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 
@@ -24,6 +25,9 @@ pub(crate) struct History {
     pub(crate) slow: Vec<Slow>,
     /// Of the whole period.
     pub(crate) p95_ms: Option<f64>,
+    /// The shares of the requests, and of the failures, that a sampler has dropped.
+    pub(crate) unseen: f64,
+    pub(crate) unseen_failures: f64,
 }
 
 /// The requests that took longer than a bucket's bound.
@@ -152,7 +156,11 @@ async fn histories(
             bound_ns: *bound_ns,
             counts: steps.iter().map(|(_, slower)| slower[at]).collect(),
         };
+        let requests: f64 = steps.iter().map(|(calls, _)| calls).sum();
+        let unseen = 1.0 - series.seen.iter().sum::<f64>() / requests;
         let history = History {
+            unseen,
+            unseen_failures: unseen,
             requests: steps.iter().map(|(calls, _)| *calls).collect(),
             failures: vec![0.0; steps.len()],
             slow: bounds_ns.iter().enumerate().map(slow).collect(),
@@ -163,6 +171,21 @@ async fn histories(
     all.retain(|_, history| !history.active().is_empty());
     for (labels, counts) in failures {
         all.entry(reader.service_of(&labels)).and_modify(|history| history.failures = counts);
+    }
+    // A tail sampler may keep all failures, or as few as of other requests.
+    if all.values().any(|history| history.unseen > 0.0) {
+        let seen = naming.metric(&Family::Spans, Metric::Seen);
+        let matchers = [(METRIC_NAME, &*seen), (&naming.status, FAILED)];
+        for (labels, seen) in
+            reader.count(&matchers, by(&[&naming.service]), period, period.length_ms()).await?
+        {
+            let Some(history) = all.get_mut(&reader.service_of(&labels)).filter(|_| seen[0] > 0.0)
+            else {
+                continue;
+            };
+            history.unseen_failures =
+                (1.0 - seen[0] / history.failures.iter().sum::<f64>()).max(0.0);
+        }
     }
     Ok(all)
 }

@@ -5,7 +5,7 @@
 //!                                             └─▶ counts by group, of two periods ─ scan ─▶ Cause
 //! ```
 //!
-//! Every span is a request here, and all numbers are exact counts. `docs/decisions/0041-causes-are-found-by-a-scan-over-labels.md` gives the reasons
+//! Every span is a request here, and all numbers are exact counts unless the spans were sampled. `docs/decisions/0041-causes-are-found-by-a-scan-over-labels.md` gives the reasons
 //! for the tests and their thresholds.
 
 mod causes;

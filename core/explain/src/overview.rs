@@ -30,6 +30,8 @@ pub struct Overview {
 pub struct Service {
     pub service: String,
     pub requests: f64,
+    /// The number of spans from which the requests were counted. It is less than that of the requests if they were sampled.
+    pub seen_spans: f64,
     pub failures: f64,
     pub p95_ms: Option<f64>,
     /// The requests in each step.
@@ -70,7 +72,8 @@ impl Service {
         let [requests, failures] = [&history.requests, &history.failures]
             .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
         let (p95_ms, counts) = (history.p95_ms, history.requests.clone());
-        Service { service, requests, failures, p95_ms, counts, last_seen, changes }
+        let seen_spans = (requests * (1.0 - history.unseen)).round();
+        Service { service, requests, seen_spans, failures, p95_ms, counts, last_seen, changes }
     }
 }
 

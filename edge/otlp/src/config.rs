@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tributary_model::{Labels, Layout, SpanProcessing};
+use tributary_model::{AttributeSum, DEFAULT_DIMENSIONS, Labels, Layout, Sampling, SpanProcessing};
 
 /// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,6 +17,10 @@ pub struct Config {
     /// resource's.
     pub dimensions: Vec<String>,
     pub rules: SpanProcessing,
+    pub sampling: Sampling,
+    /// Whether spans are also counted by instance.
+    pub instances: bool,
+    pub sums: Vec<AttributeSum>,
     /// Labels that the edge adds to all of its groups, such as its region.
     pub external: Labels,
     /// The maximum age of a span when it arrives, by its end time. Older spans are dropped and
@@ -34,8 +38,11 @@ impl Default for Config {
         Config {
             version: ConfigVersion(1),
             layout: Layout::default(),
-            dimensions: Vec::new(),
+            dimensions: DEFAULT_DIMENSIONS.map(Into::into).into(),
             rules: SpanProcessing::default(),
+            sampling: Sampling::default(),
+            instances: true,
+            sums: AttributeSum::tokens().into(),
             external: Labels::default(),
             max_span_age: Duration::from_secs(30 * 24 * 3600),
             max_span_ahead: Duration::from_secs(600),

@@ -6,6 +6,7 @@
 //!
 //! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which keep the service, the kind
 //! and the status. So the rate, errors and durations of each service stay exact, and only names and dimensions are lost.
+//! Instances come and go in any number, so their groups get at most a quarter of the room.
 //! Groups that are no longer used are retired, which makes room again.
 //!
 //! **Retiring while requests are in progress.** A request that was read before a group was retired may still
@@ -21,7 +22,7 @@ use std::sync::{
 
 use hashbrown::HashTable;
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{Group, GroupId, Labels, Tenant};
+use tributary_model::{Family, Group, GroupId, Labels, Tenant};
 
 /// A group's index in this process's tables. It may be reused once the group is retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,8 +75,10 @@ const OVERFLOW: &str = "otel.metric.overflow";
 const MAX_OVERFLOW_GROUPS: usize = 5_000;
 /// The reserves of all tenants together are this fraction of the memory for groups, which they can exceed by as much.
 const RESERVE_FRACTION: usize = 16;
-/// The memory of a group beside its encoding, with the default buckets and two open windows.
+/// The memory of a group beside its encoding, with two open windows.
 const USUAL_GROUP_BYTES: usize = 512;
+/// The groups of instances get at most this fraction of the table. A tenant may have the same fraction of its limit in addition to it.
+const INSTANCE_FRACTION: usize = 4;
 
 /// How many groups single tenants may have in the table.
 #[derive(Clone, Debug, Default)]
@@ -116,6 +119,8 @@ struct Table {
 struct TenantUsage {
     groups: usize,
     overflow_groups: usize,
+    /// Those of `groups` that belong to instances.
+    instance_groups: usize,
     encoded_bytes: usize,
 }
 
@@ -346,7 +351,7 @@ impl Table {
     fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], capacity: Capacity) -> Interned {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
-            None if self.has_room(tenant, capacity) => {
+            None if self.has_room(tenant, is_of_instance(encoded), capacity) => {
                 let slot = self.add(tenant, id, encoded, false);
                 self.interned(slot, false)
             }
@@ -357,7 +362,7 @@ impl Table {
         }
     }
 
-    fn has_room(&self, tenant: u32, capacity: Capacity) -> bool {
+    fn has_room(&self, tenant: u32, is_of_instance: bool, capacity: Capacity) -> bool {
         let own = self.usage[tenant as usize];
         let TenantLimits { by_tenant, is_shared } = &self.tenant_limits;
         let used_bytes = self.bytes() + capacity.other_bytes;
@@ -374,9 +379,14 @@ impl Table {
         } else {
             free > 0 && free_bytes > 0
         };
-        fits && by_tenant
-            .get(&self.tenants[tenant as usize])
-            .is_none_or(|limit| own.groups < *limit)
+        let limit = by_tenant.get(&self.tenants[tenant as usize]).copied().unwrap_or(usize::MAX);
+        if !is_of_instance {
+            return fits && own.groups - own.instance_groups < limit;
+        }
+        let room = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / INSTANCE_FRACTION;
+        let free = room.saturating_sub(self.usage.iter().map(|usage| usage.instance_groups).sum());
+        fits && own.instance_groups < limit / INSTANCE_FRACTION
+            && free > if *is_shared { own.instance_groups } else { 0 }
     }
 
     /// Finds or adds the overflow group that stands for an encoded group.
@@ -434,6 +444,7 @@ impl Table {
         let GroupEntry { id, tenant, is_overflow, ref encoded, .. } = entries[slot as usize];
         let usage = &mut self.usage[tenant as usize];
         *usage.count(is_overflow) += 1;
+        usage.instance_groups += usize::from(!is_overflow && is_of_instance(encoded));
         usage.encoded_bytes += encoded.len();
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
@@ -464,6 +475,7 @@ impl Table {
                     entries[slot as usize];
                 let usage = &mut self.usage[tenant as usize];
                 *usage.count(is_overflow) -= 1;
+                usage.instance_groups -= usize::from(!is_overflow && is_of_instance(encoded));
                 usage.encoded_bytes -= encoded.len();
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
@@ -499,6 +511,10 @@ impl TenantUsage {
     fn count(&mut self, is_overflow: bool) -> &mut usize {
         if is_overflow { &mut self.overflow_groups } else { &mut self.groups }
     }
+}
+
+fn is_of_instance(encoded: &[u8]) -> bool {
+    Family::of_encoded(encoded) == Some(Family::Instances)
 }
 
 /// The id is already a hash.

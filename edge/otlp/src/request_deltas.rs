@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{Layout, LayoutId, SPAN_WEIGHT, WindowEnd};
+use tributary_model::{Layout, LayoutId, SPAN_WEIGHT, Weight, WindowEnd};
 
 use crate::group_table::{Generation, GroupIndex, GroupNumber};
 
@@ -35,7 +35,7 @@ pub struct Cell {
     /// The index of the window in [`RequestDeltas::windows`].
     pub window: u32,
     /// The weight of each span.
-    pub weight: u32,
+    pub weight: Weight,
     pub spans: u32,
     /// The first of the buckets of the cell's spans, which are a linked list.
     first: u32,
@@ -46,7 +46,7 @@ pub struct Cell {
 /// What one span adds to a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
-    pub weight: u32,
+    pub weight: Weight,
     /// `None` if the group has no histogram.
     pub bucket: Option<u16>,
     /// In millionths: for a duration, microseconds.
@@ -70,7 +70,7 @@ impl Observation {
     #[inline(always)]
     pub fn of_duration(layout: &Layout, duration_ns: u64) -> Self {
         let value = duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500);
-        Observation { weight: SPAN_WEIGHT as u32, bucket: Some(layout.bucket(duration_ns)), value }
+        Observation { weight: Weight::ONE, bucket: Some(layout.bucket(duration_ns)), value }
     }
 }
 
@@ -163,12 +163,12 @@ impl RequestDeltas {
             if self.windows.len() > 1 {
                 w.varint_u64(cell.window.into());
             }
-            let has_weight = u64::from(cell.weight) != SPAN_WEIGHT;
+            let has_weight = cell.weight != Weight::ONE;
             let flags =
                 u64::from(cell.first != END) * HAS_BUCKETS + u64::from(has_weight) * HAS_WEIGHT;
             w.varint_u64(u64::from(cell.spans) << FLAG_BITS | flags);
             if has_weight {
-                w.varint_u64(cell.weight.into());
+                w.varint_u64(cell.weight.0.into());
             }
             let mut previous = 0;
             for bucket in self.buckets(cell).map(i64::from) {
@@ -220,7 +220,15 @@ impl RequestDeltas {
                 deltas.decode_buckets(r, spans, buckets)?
             };
             let (window, sum) = (window as u32, r.varint()?);
-            deltas.cells.push(Cell { slot, number, window, weight, spans, first, sum });
+            deltas.cells.push(Cell {
+                slot,
+                number,
+                window,
+                weight: Weight(weight),
+                spans,
+                first,
+                sum,
+            });
         }
         Ok(deltas)
     }
@@ -259,7 +267,7 @@ mod tests {
                 known.map_or_else(|| deltas.add_window(WindowEnd(end)), |known| known as u32);
             let same = |cell: &Cell| (cell.slot, cell.window) == (GroupIndex(slot), window);
             let cell = deltas.cells.iter().rposition(same);
-            let weight = if us % 8 == 7 { 10_239 } else { SPAN_WEIGHT as u32 };
+            let weight = if us % 8 == 7 { Weight(10_239) } else { Weight::ONE };
             let span = Observation { weight, bucket: (slot > 0).then_some(bucket), value: us };
             let added = cell.is_some_and(|cell| deltas.observe(cell as u32, span));
             if !added {
@@ -277,7 +285,7 @@ mod tests {
             (
                 slot.0,
                 deltas.windows[window as usize].0,
-                weight,
+                weight.0,
                 spans,
                 sum,
                 deltas.buckets(cell).collect(),

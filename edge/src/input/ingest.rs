@@ -253,8 +253,16 @@ impl EdgeHandle {
             self.metrics.requests_accepted.add(1);
             return Ok(IngestStage::Answered(answer));
         }
-        let Walked { shortened, clamped, overflowed, left_out, slow, .. } = walked;
-        let counts = RequestCounts { shortened, clamped, overflowed, left_out, slow, answer };
+        let Walked { shortened, clamped, overflowed, left_out, invalid_numbers, slow, .. } = walked;
+        let counts = RequestCounts {
+            shortened,
+            clamped,
+            overflowed,
+            left_out,
+            invalid_numbers,
+            slow,
+            answer,
+        };
         let header = RequestHeader {
             producer: self.producer,
             tenant,

@@ -198,10 +198,17 @@ fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {
     let window_ms = usual.layout.window_ms();
     let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_ms, bounds));
+    let built_in = usual
+        .sums
+        .iter()
+        .filter(|sum| own.tokens != Some(false) && own.sums.iter().all(|own| own.name != sum.name));
     Config {
         layout: layout.unwrap_or_else(|| usual.layout.clone()),
         dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),
         rules: own.spans.clone(),
+        sampling: own.sampling.clone(),
+        instances: own.instances.unwrap_or(usual.instances),
+        sums: built_in.chain(&own.sums).cloned().collect(),
         ..usual.clone()
     }
 }

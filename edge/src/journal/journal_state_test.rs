@@ -225,10 +225,10 @@ const SCRIPT: &str = "\
 2 request 1: cart@10 pay@10 mail@20
 3 request 1: cart@10 pay@20
 - crash, replay from 1
-4 flush 1 to 10: 1#1
+4 flush 1 to 10: 3#1
 - crash, replay from 1
 5 request 1: cart@10 search@20
-6 flush 1 to 20: 1#2 2#1 3#1
+6 flush 1 to 20: 0#1 2#1 3#2
 - flush 1 to 30: nothing to take
 - crash, replay from 1
 7 stored 4, needed from 2
@@ -236,18 +236,18 @@ const SCRIPT: &str = "\
 8 stored 6, needed from 8
 - crash, replay from 8
 9 request 1: cart@30 pay@30 mail@30 search@40
-10 flush 1 to 30: 1#3 3#2
+10 flush 1 to 30: 2#2 3#3
 - crash, replay from 8
 11 boot 2
 12 request 2: cart@40
-13 flush 1 whole: 2#2
+13 flush 1 whole: 0#2
 - crash, replay from 8
 14 stored 13, needed from 9
 - crash, replay from 9
 15 stored 10, needed from 12
 16 closed 1
 - crash, replay from 12
-17 flush 2 to 40: 1#1
+17 flush 2 to 40: 3#1
 - crash, replay from 12
 ";
 
@@ -265,7 +265,7 @@ fn a_checkpoint_keeps_the_batch_numbers_after_a_trim() {
     let from = edge.state.first_needed(checkpoint_at);
     edge.journal.retain(|at, _| *at >= from);
     edge.crash();
-    assert_eq!(edge.state.last_seq(producer(1), ShardId(1)), Seq(1));
+    assert_eq!(edge.state.last_seq(producer(1), ShardId(3)), Seq(1));
 }
 
 #[test]
@@ -335,7 +335,11 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
             GroupIndex(u32::MAX),
             number,
             window,
-            tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 3000 },
+            tributary_otlp::Observation {
+                weight: tributary_model::Weight::ONE,
+                bucket: Some(0),
+                value: 3000,
+            },
         );
         definitions.push(GroupDefinition { number, tenant: tenant.clone(), group });
     }

@@ -402,7 +402,7 @@ mod tests {
             kind: SpanKind::Server,
             status: StatusCode::Error,
             dimensions: Labels::from_pairs([("zone", "b")]),
-            external: Labels::default(),
+            ..Group::default()
         };
         let groups =
             vec![GroupDefinition { number: GroupNumber(300), tenant: Tenant::default(), group }];
@@ -422,7 +422,11 @@ mod tests {
             GroupIndex(0),
             GroupNumber(300),
             window,
-            tributary_otlp::Observation { weight: 1024, bucket: Some(2), value: 12 },
+            tributary_otlp::Observation {
+                weight: tributary_model::Weight::ONE,
+                bucket: Some(2),
+                value: 12,
+            },
         );
         let request = Record::decode(&header.record(&deltas)).expect("its own");
         let mut content = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
@@ -482,9 +486,9 @@ mod tests {
 
     const PINNED: [&str; 10] = [
         "0301 producer ",
-        "0306 producer 0101904e02050401ac020764656661756c740473686f7003706179020201047a6f6e65016200",
-        "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb17882701\
-         02ac02010000000000000001a09c0101ac02040c",
+        "0306 producer 0103904e02050401ac020764656661756c74000473686f7003706179020201047a6f6e65016200",
+        "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb1788270102ac020100000000000000\
+    01a09c0101ac0205040c",
         "0307 producer 0764656661756c7401010161016201020000000000000040",
         "0309 producer 01e0d403010200bc05020001ac0203",
         "0309 producer 02010200bc05020001ac0203",

@@ -148,7 +148,11 @@ mod tests {
                     found.slot,
                     found.number,
                     window,
-                    tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 1 },
+                    tributary_otlp::Observation {
+                        weight: tributary_model::Weight::ONE,
+                        bucket: Some(0),
+                        value: 1,
+                    },
                 );
             });
         }

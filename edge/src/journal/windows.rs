@@ -124,7 +124,11 @@ mod tests {
                 GroupIndex(0),
                 GroupNumber(0),
                 window,
-                tributary_otlp::Observation { weight: 1024, bucket: Some(0), value: 1 },
+                tributary_otlp::Observation {
+                    weight: tributary_model::Weight::ONE,
+                    bucket: Some(0),
+                    value: 1,
+                },
             );
         }
         request

@@ -1,7 +1,9 @@
 //! The configuration of a tenant. A field that is `None` has the cluster's default.
 
 use serde::{Deserialize, Serialize};
-use tributary_model::{Limit, LimitExceeded, METRIC_NAME, SpanProcessing, Tenant};
+use tributary_model::{
+    AttributeSum, Limit, LimitExceeded, METRIC_NAME, Sampling, SpanProcessing, Tenant,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSpec {
@@ -115,4 +117,10 @@ pub struct MetricRules {
     /// The `le` values of the latency histogram.
     pub bounds_ns: Option<Vec<u64>>,
     pub spans: SpanProcessing,
+    pub sampling: Sampling,
+    /// Whether spans are also counted by instance, and whether tokens are counted. Both are unless this says otherwise.
+    pub instances: Option<bool>,
+    pub tokens: Option<bool>,
+    /// The tenant's own sums. They replace built-in ones of the same name.
+    pub sums: Vec<AttributeSum>,
 }

@@ -134,6 +134,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an integer of up to 128 bits. Those of 64 bits take the faster path.
+    #[inline]
     pub fn varint_u128(&mut self) -> Result<u128, DecodeError> {
         let is_short = match self.0.first_chunk() {
             Some(word) => last_bytes(u64::from_le_bytes(*word)) != 0,
@@ -176,6 +177,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline(never)]
     fn long_varint(&mut self) -> Result<u64, DecodeError> {
         if let Some(word) = self.0.first_chunk()
             && let Some((value, len)) = short_varint(u64::from_le_bytes(*word))?
@@ -201,26 +203,7 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Truncated)
     }
 
-    /// Skips integers that were checked before.
-    pub fn skip_varints(&mut self, mut count: u64) -> Result<(), DecodeError> {
-        while let Some(word) = self.0.first_chunk() {
-            let mut last = last_bytes(u64::from_le_bytes(*word));
-            if u64::from(last.count_ones()) < count {
-                count -= u64::from(last.count_ones());
-                self.0 = &self.0[8..];
-                continue;
-            }
-            (1..count).for_each(|_| last &= last - 1);
-            let skipped = if count == 0 { 0 } else { last.trailing_zeros() as usize / 8 + 1 };
-            self.0 = &self.0[skipped..];
-            return Ok(());
-        }
-        while count > 0 {
-            count -= u64::from(self.u8()? < 0x80);
-        }
-        Ok(())
-    }
-
+    #[inline]
     pub fn signed(&mut self) -> Result<i64, DecodeError> {
         let raw = self.varint()?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
@@ -233,12 +216,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads `len` bytes.
+    #[inline]
     pub fn raw(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         let (first, rest) = self.0.split_at_checked(len).ok_or(DecodeError::Truncated)?;
         self.0 = rest;
         Ok(first)
     }
 
+    #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let len = usize::try_from(self.varint()?).map_err(|_| DecodeError::Truncated)?;
         self.raw(len)
@@ -248,6 +233,7 @@ impl<'a> Reader<'a> {
         str::from_utf8(self.bytes()?).map_err(|_| DecodeError::Bad("text: not UTF-8"))
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -288,20 +274,6 @@ mod tests {
             prop_assert_eq!(r.signed(), Ok(b));
             prop_assert_eq!(r.str(), Ok(text.as_str()));
             prop_assert_eq!(r.finish(), Ok(()));
-        }
-
-        #[test]
-        fn integers_are_skipped_one_by_one(values: Vec<u64>, shift in 0..64u32, skipped: u8) {
-            let mut w = Writer::new();
-            values.iter().for_each(|value| w.varint_u64(value >> shift));
-            let bytes = w.into_bytes();
-            let skipped = usize::from(skipped).min(values.len());
-            let mut r = Reader::new(&bytes);
-            prop_assert_eq!(r.skip_varints(skipped as u64), Ok(()));
-            for value in &values[skipped..] {
-                prop_assert_eq!(r.varint(), Ok(value >> shift));
-            }
-            prop_assert!(r.is_empty());
         }
     }
 

@@ -1,6 +1,6 @@
 //! The data that edges and cores share: tenants, labels, groups, deltas and samples, and their encoding. No IO, no clock.
 //!
-//! - A [`Group`] is one label set of span metrics. A [`Delta`] is what its spans add in one window, and a [`Layout`]
+//! - A [`Group`] is one label set of a metric [`Family`]. A [`Delta`] is what its spans add in one window, and a [`Layout`]
 //!   gives the length of the windows and the buckets of the histogram.
 //! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up, in any
 //!   order. [`sections`] reads an encoded set without copying it.
@@ -29,16 +29,19 @@ pub use labels::{Labels, METRIC_NAME};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;
 pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
+pub use spans::attribute_sum::AttributeSum;
 pub use spans::delta::{Delta, SPAN_WEIGHT};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };
+pub use spans::family::{Family, Metric};
 pub use spans::field::Field;
 pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
 pub use spans::naming::Naming;
-pub use spans::span_processing::{Rename, SpanFilter, SpanProcessing};
+pub use spans::sampling::{InvalidWeight, Sampling, Weight};
+pub use spans::span_processing::{DEFAULT_DIMENSIONS, Rename, SpanFilter, SpanProcessing};
 pub use spans::window::{WindowEnd, day_of};
 pub use tenant::{InvalidTenant, Tenant};
 pub use text::duration::{Duration, InvalidDuration};

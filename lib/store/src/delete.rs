@@ -25,7 +25,8 @@ pub struct TimeRange {
 pub struct DeleteRequest {
     pub id: DeleteId,
     pub tenant: Tenant,
-    /// Matchers for groups. They are compared with the labels that `naming` gives a group, which has no metric name.
+    /// Matchers for groups. They are compared with the labels that `naming` gives a group. It is deleted as a whole if any of its
+    /// metric names matches.
     /// `None`: no group is deleted.
     pub groups: Option<Vec<Matcher>>,
     pub naming: Naming,

@@ -17,6 +17,7 @@ mod family;
 mod index;
 mod log_position;
 mod matcher;
+mod metric_selector;
 mod metrics;
 mod number;
 mod scrub;
@@ -31,6 +32,7 @@ pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use log_position::{EntryId, Leader, LogPosition};
 pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
+pub use metric_selector::MetricSelector;
 pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{

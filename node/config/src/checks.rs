@@ -16,13 +16,13 @@ pub struct InvalidValue {
 /// Collects the invalid values of all sections.
 #[derive(Default)]
 pub(crate) struct Checks {
-    sections: Vec<&'static str>,
+    sections: Vec<String>,
     invalid: Vec<InvalidValue>,
 }
 
 impl Checks {
-    pub(crate) fn section(&mut self, name: &'static str, check: impl FnOnce(&mut Checks)) {
-        self.sections.push(name);
+    pub(crate) fn section(&mut self, name: &str, check: impl FnOnce(&mut Checks)) {
+        self.sections.push(name.into());
         check(self);
         self.sections.pop();
     }
@@ -34,7 +34,8 @@ impl Checks {
         value: impl Display,
         accepted: impl Into<String>,
     ) {
-        let path = self.sections.iter().copied().chain([field]).collect::<Vec<_>>().join(".");
+        let path =
+            self.sections.iter().map(String::as_str).chain([field]).collect::<Vec<_>>().join(".");
         self.invalid.push(InvalidValue {
             path,
             value: value.to_string(),

@@ -51,6 +51,9 @@ impl ParseError {
             Error::Unexpected { expected: "sequence start", .. } => {
                 format!("{at}give a list, as in [a, b]")
             }
+            Error::InvalidScalar { ty: "floating point", .. } => {
+                format!("{at}give a number, such as 0.1")
+            }
             Error::InvalidScalar { .. } => format!("{at}give a whole number"),
             Error::Unexpected { expected: "string scalar", .. } => format!("{at}give one value"),
             Error::NullIntoString { .. } => format!("{at}give a value, or leave the field out"),

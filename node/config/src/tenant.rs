@@ -5,10 +5,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TenantSpec};
-use tributary_model::{Duration, Rename, SpanFilter, SpanProcessing, Tenant};
+use tributary_model::{
+    AttributeSum, Duration, Family, Rename, Sampling, SpanFilter, SpanProcessing, Tenant, Weight,
+};
 
 use crate::checks::{Checks, InvalidValue};
-use crate::sections::edge::check_dimensions;
+use crate::sections::edge::check_attributes;
 use crate::yaml::quoted;
 use crate::{Error, Histogram, Retention, TenantRetention, parse_checked};
 
@@ -16,6 +18,11 @@ use crate::{Error, Histogram, Retention, TenantRetention, parse_checked};
 const MAX_RULES: usize = 100;
 /// The most different attributes that the filters of a tenant look at.
 const MAX_FILTER_ATTRIBUTES: usize = 6;
+/// The most sums of a tenant, and the most different attributes that they read.
+const MAX_SUMS: usize = 16;
+const MAX_SUM_ATTRIBUTES: usize = 32;
+/// The most services with a sampling rate of their own.
+const MAX_SAMPLED_SERVICES: usize = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -45,6 +52,14 @@ struct Metrics {
     rename: Vec<Rename>,
     #[serde(skip_serializing_if = "is_default")]
     leave_out: Vec<SpanFilter>,
+    #[serde(skip_serializing_if = "is_default")]
+    sampling: Sampling,
+    #[serde(skip_serializing_if = "is_default")]
+    instances: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    tokens: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    sums: Vec<AttributeSum>,
 }
 
 /// Takes the place of `edge.histogram`.
@@ -65,7 +80,8 @@ impl TenantFile {
     }
 
     pub fn new(name: &Tenant, spec: TenantSpec) -> Self {
-        let MetricRules { dimensions, bounds_ns, spans } = spec.metrics;
+        let MetricRules { dimensions, bounds_ns, spans, sampling, instances, tokens, sums } =
+            spec.metrics;
         let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
         let histogram = bounds_ns
             .map(|bounds| Buckets { bounds: bounds.into_iter().map(Duration::ns).collect() });
@@ -74,7 +90,17 @@ impl TenantFile {
             revision: Some(spec.revision),
             retention: spec.retention.into(),
             limits: spec.limits,
-            metrics: Metrics { dimensions, histogram, name_by_conventions, rename, leave_out },
+            metrics: Metrics {
+                dimensions,
+                histogram,
+                name_by_conventions,
+                rename,
+                leave_out,
+                sampling,
+                instances,
+                tokens,
+                sums,
+            },
         }
     }
 
@@ -84,8 +110,17 @@ impl TenantFile {
 
     /// `current_revision` stands in for a revision that the file leaves out.
     pub fn into_spec(self, current_revision: u64) -> TenantSpec {
-        let Metrics { dimensions, histogram, name_by_conventions, rename, leave_out } =
-            self.metrics;
+        let Metrics {
+            dimensions,
+            histogram,
+            name_by_conventions,
+            rename,
+            leave_out,
+            sampling,
+            instances,
+            tokens,
+            sums,
+        } = self.metrics;
         let bounds_ns = histogram.map(|Buckets { bounds }| Histogram { bounds }.bounds_ns());
         TenantSpec {
             revision: self.revision.unwrap_or(current_revision),
@@ -94,6 +129,10 @@ impl TenantFile {
             metrics: MetricRules {
                 dimensions,
                 bounds_ns,
+                sampling,
+                instances,
+                tokens,
+                sums,
                 spans: SpanProcessing { name_by_conventions, rename, leave_out },
             },
         }
@@ -121,7 +160,7 @@ impl TenantFile {
 
 impl Metrics {
     fn check(&self, checks: &mut Checks) {
-        check_dimensions(self.dimensions.as_deref().unwrap_or_default(), checks);
+        check_attributes("dimensions", self.dimensions.as_deref().unwrap_or_default(), checks);
         if let Some(Buckets { bounds }) = self.histogram.clone() {
             checks.section("histogram", |checks| Histogram { bounds }.check(checks));
         }
@@ -132,33 +171,87 @@ impl Metrics {
                 checks.invalid(&format!("rename[{at}].to"), quoted(to), "the new name");
             }
         }
-        checks.count("leave_out", self.leave_out.len(), 0..=MAX_RULES);
-        for (at, filter) in self.leave_out.iter().enumerate() {
-            if is_default(filter) {
-                checks.invalid(
-                    &format!("leave_out[{at}]"),
-                    "a filter for all spans",
-                    "service, span_name or attributes",
-                );
-            }
-            for (field, pattern) in [("service", &filter.service), ("span_name", &filter.span_name)]
-            {
-                check_pattern(
-                    &format!("leave_out[{at}].{field}"),
-                    pattern.as_deref().unwrap_or_default(),
-                    checks,
-                );
-            }
-            for (name, pattern) in &filter.attributes {
-                check_pattern(&format!("leave_out[{at}].attributes.{name}"), pattern, checks);
-            }
-        }
+        check_filters(&self.leave_out, checks);
+        checks.section("sampling", |checks| check_sampling(&self.sampling, checks));
+        check_sums(&self.sums, checks);
         let attributes: BTreeSet<_> =
             self.leave_out.iter().flat_map(|filter| filter.attributes.keys()).collect();
         if attributes.len() > MAX_FILTER_ATTRIBUTES {
             let found = format!("a list with {} different attributes", attributes.len());
             checks.invalid("leave_out", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
         }
+    }
+}
+
+fn check_sampling(sampling: &Sampling, checks: &mut Checks) {
+    if sampling.attribute.as_ref().is_some_and(String::is_empty) {
+        checks.invalid("attribute", quoted(""), "the name of an attribute");
+    }
+    checks.count("services", sampling.services.len(), 0..=MAX_SAMPLED_SERVICES);
+    let services =
+        sampling.services.iter().map(|(service, rate)| (format!("services.{service}"), *rate));
+    for (field, rate) in
+        services.chain(sampling.min_probability.map(|rate| ("min_probability".into(), rate)))
+    {
+        if rate > 1.0 || Weight::of_rate(rate).is_err() {
+            checks.invalid(&field, rate, "a probability from 0.000001 to 1, such as 0.1 for 10 %");
+        }
+    }
+}
+
+fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
+    checks.count("sums", sums.len(), 0..=MAX_SUMS);
+    for (at, sum) in sums.iter().enumerate() {
+        checks.section(&format!("sums[{at}]"), |checks| {
+            if Family::sum(&sum.name).is_none()
+                || sums[..at].iter().any(|other| other.name == sum.name)
+            {
+                let wanted = format!(
+                    "a name that no other metric has, of 1 to {} of a-z, 0-9 and _",
+                    Family::MAX_NAME_BYTES
+                );
+                checks.invalid("name", quoted(&sum.name), wanted);
+            }
+            if sum.name.ends_with("_total") {
+                checks.invalid(
+                    "name",
+                    quoted(&sum.name),
+                    "a name without _total, which is added to the metric's name",
+                );
+            }
+            if sum.attribute.is_empty() {
+                checks.invalid("attribute", quoted(""), "the name of a numeric span attribute");
+            }
+            check_attributes("labels", &sum.labels, checks);
+            sum.filter.iter().for_each(|filter| check_filter("filter", filter, checks));
+            check_filters(&sum.leave_out, checks);
+        });
+    }
+    let attributes = BTreeSet::from_iter(
+        sums.iter().flat_map(|sum| sum.grouping_attributes().chain([&*sum.attribute])),
+    );
+    if attributes.len() > MAX_SUM_ATTRIBUTES {
+        let found = format!("a list with {} different attributes", attributes.len());
+        checks.invalid("sums", found, format!("at most {MAX_SUM_ATTRIBUTES}"));
+    }
+}
+
+fn check_filters(leave_out: &[SpanFilter], checks: &mut Checks) {
+    checks.count("leave_out", leave_out.len(), 0..=MAX_RULES);
+    for (at, filter) in leave_out.iter().enumerate() {
+        check_filter(&format!("leave_out[{at}]"), filter, checks);
+    }
+}
+
+fn check_filter(path: &str, filter: &SpanFilter, checks: &mut Checks) {
+    if is_default(filter) {
+        checks.invalid(path, "a filter for all spans", "service, span_name or attributes");
+    }
+    for (field, pattern) in [("service", &filter.service), ("span_name", &filter.span_name)] {
+        check_pattern(&format!("{path}.{field}"), pattern.as_deref().unwrap_or_default(), checks);
+    }
+    for (name, pattern) in &filter.attributes {
+        check_pattern(&format!("{path}.attributes.{name}"), pattern, checks);
     }
 }
 
@@ -192,7 +285,7 @@ mod tests {
 
     #[test]
     fn all_mistakes_are_named_by_line_and_field() {
-        let text = "name: Shop\nretention: {raw: 1h}\nlimits: {groups: 0}\nmetrics:\n  histogram: {}\n  rename:\n    - {from: '(', to: x}\n  \
+        let text = "name: Shop\nretention: {raw: 1h}\nlimits: {groups: 0}\nmetrics:\n  histogram: {bounds: []}\n  rename:\n    - {from: '(', to: x}\n  \
                     leave_out:\n    - {}\n";
         let error = parse(text).unwrap_err();
         for expected in [
@@ -210,5 +303,20 @@ mod tests {
                 .unwrap_err()
                 .contains("line 2: limit: there is no such field")
         );
+    }
+
+    #[test]
+    fn mistakes_in_sampling_and_sums_are_named() {
+        let text = "name: shop\nmetrics:\n  sampling: {services: {cart: 10}}\n  sums:\n    - {name: calls, attribute: a}\n    \
+                    - {name: bytes, attribute: '', filter: {service: '('}}\n";
+        let error = parse(text).unwrap_err();
+        for expected in [
+            "line 3: metrics.sampling.services.cart: 10 is not accepted; give a probability",
+            "line 5: metrics.sums[0].name",
+            "line 6: metrics.sums[1].attribute",
+            "line 6: metrics.sums[1].filter.service",
+        ] {
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
     }
 }

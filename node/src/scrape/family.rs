@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use tributary_edge::GroupTotals;
-use tributary_model::{Labels, Layout, LayoutId, Naming, SPAN_WEIGHT, escape_value};
+use tributary_model::{Labels, Layout, LayoutId, Metric, Naming, SPAN_WEIGHT, escape_value};
 use tributary_query::json::Float;
 
 use super::buckets::CumulativeBuckets;
@@ -71,8 +71,8 @@ impl Lines {
                     let _ =
                         writeln!(text, "{name}_bucket{{{labels},le=\"{le}\"}} {}", spans(weight));
                 }
-                let sum = row.by_layout.iter().map(|(_, delta)| delta.sum).sum();
-                let sum = Float(self.naming.sum(sum));
+                let sum: u128 = row.by_layout.iter().map(|(_, delta)| delta.sum).sum();
+                let sum = Float(sum as f64 / self.naming.units(Metric::Sum));
                 let _ = writeln!(text, "{name}_sum{{{labels}}} {sum}");
                 let _ = writeln!(text, "{name}_count{{{labels}}} {}", spans(weight()));
             }
@@ -135,11 +135,13 @@ mod tests {
             status: StatusCode::Error,
             dimensions: Labels::from_pairs([("http.route", "/a")]),
             external: Labels::from_pairs([("region", "north")]),
+            ..Group::default()
         };
         let mut delta = Delta::default();
         for ns in [1_000_000, 3_500_000, 7_000_000_000] {
             delta.observe(&layout, ns);
         }
+        delta.buckets = vec![(0, 1024), (1, 1024), (2, 1024)];
         let by_layout = vec![(layout.id(), delta)];
         let rows = vec![GroupTotals { id: group.id(&Tenant::default()), group, by_layout }];
         TotalsPage { layouts: [(layout.id(), layout)].into(), rows, next: None }

@@ -1,10 +1,10 @@
-//! Reads the totals of all groups of all edges, some groups at a time.
+//! Reads the totals of all edges in the family of spans, some groups at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 use tributary_edge::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
-use tributary_model::{GroupId, Tenant};
+use tributary_model::{Family, GroupId, Tenant};
 
 use super::edges::Edges;
 
@@ -34,6 +34,7 @@ impl GroupWalk {
         let Some(edge) = self.edges.get(self.edge) else { return Ok(None) };
         let page = edge.totals.page(&self.tenant, self.cursor).await;
         let mut page = page.ok_or(Stopping)?;
+        page.rows.retain(|row| row.group.family == Family::Spans);
         self.add_siblings(&mut page).await?;
         self.cursor = page.next;
         if page.next.is_none() {

@@ -222,7 +222,7 @@ impl HotPath {
                 tributary_oracle::Delta::from_weighted(
                     delta.count,
                     delta.sum,
-                    &delta.classic_buckets(layout, layout.bounds_ns()),
+                    delta.durations(layout),
                 ),
             )
         };

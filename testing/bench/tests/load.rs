@@ -204,10 +204,10 @@ async fn a_request_that_was_refused_comes_again_with_the_same_bytes() {
 async fn a_rate_is_kept() {
     let receiver = Receiver::default();
     let to = grpc(receiver.clone()).await;
-    let report = load(to, "--rate 5000 --seconds 1").await;
+    let report = load(to, "--rate 5000 --requests 100 --seconds 600").await;
     check(&receiver, &report);
     assert_eq!(report.acked_requests, 100);
-    assert!(report.seconds < 5.0);
+    assert!(report.seconds >= 0.98, "the last request is due after 0.99 s");
 }
 
 #[tokio::test]

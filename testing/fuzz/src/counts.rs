@@ -3,7 +3,7 @@
 //! Services and dimensions are left out, because the oracle does not turn attribute values into text.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use tributary_model::DeltaSet;
+use tributary_model::{DeltaSet, Family};
 use tributary_oracle::{Delta, Tally, WindowEnd, kind_name, status_name};
 use tributary_otlp::Config;
 
@@ -49,14 +49,13 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally<Group> {
         layouts.flat_map(|of| of.groups.values().map(|group| (&of.layout, group)))
     {
         let group = &content.group;
-        for (end, delta) in &content.windows {
+        for (end, delta) in content.windows.iter().filter(|_| group.family == Family::Spans) {
             let group = (group.span_name.clone(), group.kind.name(), group.status.name());
-            let delta = Delta::from_weighted(
-                delta.count,
-                delta.sum,
-                &delta.classic_buckets(layout, layout.bounds_ns()),
+            tally.add(
+                group,
+                WindowEnd(end.0),
+                &Delta::from_weighted(delta.count, delta.sum, delta.durations(layout)),
             );
-            tally.add(group, WindowEnd(end.0), &delta);
         }
     }
     tally

@@ -66,8 +66,16 @@ fn agree(answer: &Answer, request: &ExportTraceServiceRequest) {
     let content = DeltaSet::decode(&answer.content).expect("the encoding is canonical");
     assert_eq!(content.encode(), answer.content, "the encoding is canonical");
     let Answer { accepted, late, future, .. } = *answer;
-    let found = Counts { accepted, late, future, tally: counts::tally_of(&content) };
-    assert_eq!(found, counts::expected(request, &TestWalker::config()));
+    // The oracle counts whole spans, so requests with weights are only compared between the ways to read them.
+    let mut spans = request
+        .resource_spans
+        .iter()
+        .flat_map(|resource| &resource.scope_spans)
+        .flat_map(|scope| &scope.spans);
+    if !spans.any(|span| span.trace_state.contains("th:")) {
+        let found = Counts { accepted, late, future, tally: counts::tally_of(&content) };
+        assert_eq!(found, counts::expected(request, &TestWalker::config()));
+    }
     match TestWalker::new().walk(&request.encode_to_vec(), Encoding::Protobuf) {
         Ok(again) => assert_eq!(*answer, again, "the tree's own encoding"),
         Err(refused) => assert!(is_limit(&refused), "the tree's own encoding: {refused}"),

@@ -21,11 +21,18 @@ pub struct Delta {
     pub sum_us: u128,
     /// The number of spans in each bucket, not cumulative.
     pub buckets: Vec<u64>,
+    /// The sum of the indexes of the spans' buckets on the fine grid. It differs if a span is in another fine bucket.
+    pub grid_sum: u64,
+}
+
+/// The index of the first bound that is at least this duration, among 2^-20 s, 2^(-20 + 1/8) s, …, 2^17 s.
+fn grid_index(duration_ns: u64) -> u64 {
+    ((8.0 * (duration_ns as f64 / 1e9).log2()).ceil() + 160.0).clamp(0.0, 297.0) as u64
 }
 
 impl Delta {
     pub fn empty(buckets: usize) -> Self {
-        Delta { count: 0, sum_us: 0, buckets: vec![0; buckets] }
+        Delta { count: 0, sum_us: 0, buckets: vec![0; buckets], grid_sum: 0 }
     }
 
     /// The delta of one span, with the default buckets.
@@ -35,23 +42,34 @@ impl Delta {
         delta
     }
 
-    /// Converts counts from the units of the product. Panics if one of them is not a whole number of spans.
-    pub fn from_weighted(count: u64, sum: u128, buckets: &[u64]) -> Self {
-        let spans = |units: &u64| {
+    /// Converts counts from the units of the product. Each of `buckets` is a duration inside a fine bucket, with that bucket's units.
+    /// Panics if a count is not a whole number of spans.
+    pub fn from_weighted(
+        count: u64,
+        sum: u128,
+        buckets: impl IntoIterator<Item = (u64, u64)>,
+    ) -> Self {
+        let spans = |units: u64| {
             assert_eq!(units % SPAN_WEIGHT, 0, "{units} units are not a whole number of spans");
             units / SPAN_WEIGHT
         };
         assert_eq!(sum % u128::from(SPAN_WEIGHT), 0, "{sum} units are not whole microseconds");
-        Delta {
-            count: spans(&count),
+        let mut delta = Delta {
+            count: spans(count),
             sum_us: sum / u128::from(SPAN_WEIGHT),
-            buckets: buckets.iter().map(spans).collect(),
+            ..Delta::default()
+        };
+        for (duration_ns, units) in buckets {
+            delta.buckets[BOUNDS_NS.partition_point(|bound| *bound < duration_ns)] += spans(units);
+            delta.grid_sum += grid_index(duration_ns) * spans(units);
         }
+        delta
     }
 
     /// Counts a span in the first bucket whose bound is at least its duration.
     pub fn observe(&mut self, duration_ns: u64, bounds_ns: &[u64]) {
         self.count += 1;
+        self.grid_sum += grid_index(duration_ns);
         self.sum_us += u128::from(duration_ns / 1000 + duration_ns % 1000 / 500);
         self.buckets[bounds_ns.partition_point(|bound| *bound < duration_ns)] += 1;
     }
@@ -59,6 +77,7 @@ impl Delta {
     pub fn add(&mut self, other: &Delta) {
         assert_eq!(self.buckets.len(), other.buckets.len(), "the numbers of buckets differ");
         self.count += other.count;
+        self.grid_sum += other.grid_sum;
         self.sum_us += other.sum_us;
         for (bucket, other) in self.buckets.iter_mut().zip(&other.buckets) {
             *bucket += other;
@@ -67,6 +86,7 @@ impl Delta {
 
     pub(crate) fn is_at_least(&self, other: &Delta) -> bool {
         self.count >= other.count
+            && self.grid_sum >= other.grid_sum
             && self.sum_us >= other.sum_us
             && self.buckets.iter().zip(&other.buckets).all(|(bucket, other)| bucket >= other)
     }

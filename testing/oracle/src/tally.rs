@@ -143,6 +143,11 @@ mod tests {
             assert!(tally(&[wrong]).falls_short_of(&sent).is_some(), "{wrong:?}");
             assert!(tally(&[wrong]).differs_from(&sent).is_some(), "{wrong:?}");
         }
+        assert!(
+            tally(&[(5, 1_000), (5, 5_000)])
+                .differs_from(&tally(&[(5, 3_000), (5, 3_000)]))
+                .is_some()
+        );
         let more = tally(&[(5, 2_000_000), (15, 1)]);
         assert_eq!(more.falls_short_of(&sent), None);
         assert!(sent.differs_from(&more).is_some());

@@ -23,13 +23,14 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
         Box::pin(slo::budgets(api.source(), tenant, &storage.naming, &objectives, to_ms)).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
-        let Budget { service, objective, requests, bad, bad_range: [least, most] } = budget;
+        let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;
         let mut json = json!({
             "service": service,
             "slo": objective.name(),
             "target": objective.target,
             "notify": objective.notify,
             "requests": requests,
+            "seenSpans": seen,
             "bad": bad,
             "budget": budget.allowed(),
             "remaining": budget.allowed() - bad,

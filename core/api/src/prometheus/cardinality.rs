@@ -1,5 +1,5 @@
-//! Counts series by metric name and by label, from the cardinality statistics of all shards. Each group has the
-//! series of a counter and a histogram: calls, sum, count and one for each bucket.
+//! Counts series by metric name and by label, from the cardinality statistics of all shards. A group with a
+//! histogram has series for its calls, its sum, its count and each bucket. The sum of an attribute has one.
 //!
 //! For each label, a shard returns the most frequent values, and the number of all its values. The counts are exact
 //! if the shards return all values of a label. Otherwise they are lower bounds, and the label is in
@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::Serialize;
-use tributary_model::{Field, Labels, METRIC_NAME, Naming};
+use tributary_model::{Family, Field, METRIC_NAME, Metric, Naming};
 use tributary_proto::query::{Cardinality, FieldValues};
 
 pub(crate) struct SeriesCounts<'a> {
@@ -49,18 +49,30 @@ impl<'a> SeriesCounts<'a> {
         if groups.count == 0 {
             return;
         }
-        let (naming, none) = (self.naming, Labels::default());
-        let single =
-            [naming.calls_labels(&none), naming.sum_labels(&none), naming.count_labels(&none)];
-        let buckets = self.bounds.iter().map(|bound| naming.bucket_labels(&none, *bound));
-        let virtual_labels: Vec<_> = single.into_iter().chain(buckets).collect();
-        for (label, value) in virtual_labels.iter().flat_map(Labels::iter) {
-            self.add(label, value, groups.count);
+        let (naming, series_before) = (self.naming, self.series);
+        let families =
+            groups.fields.iter().filter(|field| Field::of_name(&field.name) == Some(Field::Family));
+        let families = families
+            .flat_map(|field| &field.largest)
+            .filter_map(|(key, count)| Some((Family::of_key(key)?, *count)));
+        let others = Vec::from_iter(families.filter(|(family, _)| *family != Family::Spans));
+        let of_spans = groups.count.saturating_sub(others.iter().map(|(_, count)| count).sum());
+        for (family, count) in
+            others.into_iter().chain([(Family::Spans, of_spans)]).filter(|(_, count)| *count > 0)
+        {
+            for metric in family.metrics() {
+                let bounds =
+                    if *metric == Metric::Buckets { self.bounds.clone() } else { Vec::new() };
+                bounds.iter().for_each(|bound| self.add("le", &naming.le(*bound), count));
+                let series = count * bounds.len().max(1) as u64;
+                self.add(METRIC_NAME, &naming.metric(&family, *metric), series);
+                self.series += series;
+            }
         }
-        let series_per_group = virtual_labels.len() as u64;
-        self.series += groups.count * series_per_group;
+        // The statistics do not say which family the groups with a label have.
+        let series_per_group = (self.series - series_before).div_ceil(groups.count);
         for field in &groups.fields {
-            if let Some(name) = Field::of_name(&field.name) {
+            if let Some(name) = Field::of_name(&field.name).filter(|name| *name != Field::Family) {
                 self.add_field(&naming.label(name), field, series_per_group);
             }
         }

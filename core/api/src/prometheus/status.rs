@@ -72,7 +72,7 @@ pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
         "otlpGrpcPort": otlp_grpc_port,
         "traceUrl": trace_url,
         "names": {
-            "calls": calls, "latency": latency, "unitMs": *unit_ns as f64 / 1e6,
+            "prefix": api.storage().naming.prefix(), "calls": calls, "latency": latency, "unitMs": *unit_ns as f64 / 1e6,
             "service": service, "spanName": span_name, "kind": kind, "status": status,
         },
         "functions": tributary_query::function_names(),

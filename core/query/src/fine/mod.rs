@@ -31,6 +31,8 @@ pub struct HistogramSeries {
     pub labels: Labels,
     /// For each step, whether the series has a value. Its histogram may be empty nevertheless.
     pub present: Vec<bool>,
+    /// For each step, the request's function of the number of spans that were seen. Behind a sampler they are fewer than the calls.
+    pub seen: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,
     pub(crate) sums: StepSums,

@@ -21,20 +21,42 @@ pub(crate) struct StepSums {
 }
 
 impl StepSums {
-    /// Adds the buckets of a page to some of all `steps`. Returns the number of values that were allocated for it.
-    #[inline]
-    pub(crate) fn add_page(
+    /// Adds buckets to some of all `steps`. Returns the number of values that were allocated for them.
+    #[inline(never)]
+    pub(crate) fn add_buckets(
         &mut self,
-        page: usize,
-        units: &[u64; PAGE],
-        to: &Range<usize>,
+        buckets: &[(u16, u64)],
+        to: Range<usize>,
         steps: usize,
     ) -> usize {
-        let is_new = self.pages.get(page).is_none_or(Vec::is_empty);
-        let rows = if is_new { self.page(page, steps) } else { &mut self.pages[page] };
-        combine(&mut rows[to.start], units, u64::wrapping_add);
-        combine(&mut rows[to.end], units, u64::wrapping_sub);
-        if is_new { rows.len() * PAGE } else { 0 }
+        for (done, &(bucket, units)) in buckets.iter().enumerate() {
+            let (page, at) = (usize::from(bucket) / PAGE, usize::from(bucket) % PAGE);
+            let Some(rows) =
+                self.pages.get_mut(page).filter(|rows| to.start < to.end && to.end < rows.len())
+            else {
+                return self.add_with_new_page(page, &buckets[done..], to, steps);
+            };
+            rows[to.start][at] = rows[to.start][at].wrapping_add(units);
+            rows[to.end][at] = rows[to.end][at].wrapping_sub(units);
+        }
+        0
+    }
+
+    #[cold]
+    fn add_with_new_page(
+        &mut self,
+        page: usize,
+        buckets: &[(u16, u64)],
+        to: Range<usize>,
+        steps: usize,
+    ) -> usize {
+        assert!(to.start < to.end && to.end <= steps, "{to:?} are not some of {steps} steps");
+        self.page(page, steps).len() * PAGE + self.add_buckets(buckets, to, steps)
+    }
+
+    /// The number of pages that are allocated.
+    pub(crate) fn pages(&self) -> usize {
+        self.pages.iter().filter(|rows| !rows.is_empty()).count()
     }
 
     /// Adds the sums of some of all `steps`, of which the first is `at`.

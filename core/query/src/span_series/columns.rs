@@ -3,58 +3,21 @@
 
 use std::sync::Arc;
 
-use tributary_model::{Labels, Naming, SPAN_WEIGHT};
+use tributary_model::{Labels, Metric, Naming};
 use tributary_store::{CounterSum, GroupHistory};
 
-use super::reading::Reading;
-use super::requested_series::RequestedSeries;
+use super::requested_series::GroupSeries;
 use crate::source::{Series, TimeMs};
 
 pub(super) struct CounterColumns<'a> {
-    history: &'a GroupHistory,
-    metrics: Vec<(Labels, Metric)>,
-    naming: &'a Naming,
+    pub(super) history: &'a GroupHistory,
+    pub(super) metrics: &'a [GroupSeries],
+    /// The labels that all series of the group share.
+    pub(super) base: &'a Labels,
+    pub(super) naming: &'a Naming,
 }
 
-#[derive(Clone, Debug)]
-enum Metric {
-    Calls,
-    Sum,
-    /// The index of a classic bucket. The counter includes those below it.
-    Bucket(usize),
-}
-
-impl<'a> CounterColumns<'a> {
-    pub(super) fn of(
-        history: &'a GroupHistory,
-        requested: &RequestedSeries<'_>,
-        base: &Labels,
-        Reading { naming, bounds_ns, .. }: &'a Reading,
-    ) -> Self {
-        let mut metrics = Vec::new();
-        if requested.calls {
-            metrics.push((naming.calls_labels(base), Metric::Calls));
-        }
-        if requested.count {
-            metrics.push((naming.count_labels(base), Metric::Calls));
-        }
-        if requested.sum {
-            metrics.push((naming.sum_labels(base), Metric::Sum));
-        }
-        if requested.buckets {
-            for (bucket, bound) in bounds_ns.iter().copied().map(Some).chain([None]).enumerate() {
-                if requested.has_bucket(&naming.le(bound)) {
-                    metrics.push((naming.bucket_labels(base, bound), Metric::Bucket(bucket)));
-                }
-            }
-        }
-        CounterColumns { history, metrics, naming }
-    }
-
-    pub(super) fn metrics(&self) -> usize {
-        self.metrics.len()
-    }
-
+impl CounterColumns<'_> {
     /// Returns one series for each metric, all with the same timestamps. `labels_only` leaves out
     /// the values.
     pub(super) fn series(
@@ -69,9 +32,13 @@ impl<'a> CounterColumns<'a> {
         // Without a watermark no data is known to be complete; the engine then steps back as far as
         // it can.
         let complete_to = Some(complete_to.unwrap_or(TimeMs::MIN));
-        let series =
-            |((labels, _), values)| Series { labels, times: times.clone(), values, complete_to };
-        self.metrics.into_iter().zip(columns).map(series).collect()
+        let series = |(of, values): (&GroupSeries, _)| Series {
+            labels: of.labels(self.base),
+            times: times.clone(),
+            values,
+            complete_to,
+        };
+        self.metrics.iter().zip(columns).map(series).collect()
     }
 
     fn values(&self, times: &[TimeMs]) -> Vec<Vec<f64>> {
@@ -89,26 +56,21 @@ impl<'a> CounterColumns<'a> {
                     *added = until;
                 }
             }
-            for ((_, metric), column) in self.metrics.iter().zip(&mut columns) {
+            for (metric, column) in self.metrics.iter().zip(&mut columns) {
                 column.push(self.value(metric, &running));
             }
         }
         columns
     }
 
-    fn value(&self, metric: &Metric, running: &[CounterSum]) -> f64 {
-        match metric {
-            Metric::Calls => spans(running.iter().map(|totals| totals.count).sum()),
-            Metric::Sum => {
-                self.naming.sum(running.iter().map(|totals| totals.sum).fold(0, u128::wrapping_add))
-            }
-            Metric::Bucket(bucket) => spans(
-                running.iter().flat_map(|totals| totals.buckets.iter().take(bucket + 1)).sum(),
-            ),
-        }
+    fn value(&self, series: &GroupSeries, running: &[CounterSum]) -> f64 {
+        let units = |totals: &CounterSum| match series.metric {
+            Metric::Calls | Metric::Count => totals.count,
+            Metric::Seen => totals.spans,
+            Metric::Sum | Metric::Total => totals.sum,
+            Metric::Buckets => totals.buckets.iter().take(series.bucket + 1).sum(),
+        };
+        running.iter().map(units).fold(0, u128::wrapping_add) as f64
+            / self.naming.units(series.metric)
     }
-}
-
-fn spans(units: u128) -> f64 {
-    units as f64 / SPAN_WEIGHT as f64
 }

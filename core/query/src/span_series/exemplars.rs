@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
-use tributary_model::{Exemplar, Exemplars, GroupId, Labels};
+use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric};
 use tributary_store::View;
 
 use super::reading::{ReadRequest, Reading};
-use super::requested_series::RequestedSeries;
+use super::requested_series::{GroupSeries, RequestedSeries};
 use super::{SpanSeries, store_error};
 use crate::source::{ExemplarSet, Selection, SeriesExemplars, SourceError, TimeMs};
 
@@ -58,7 +58,8 @@ pub(super) async fn exemplars_in(
     let start = selection.start.max(cutoff_ms.unwrap_or_default());
     let selection = &Selection { start, ..selection.clone() };
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
-    if !requested.any_span_metric() || selection.start >= selection.end {
+    let metrics = requested.series(&Family::Spans, reading);
+    if metrics.is_empty() || selection.start >= selection.end {
         return Ok(answer);
     }
     let found = views.iter().map(|view| find_groups(view, selection, &requested, reading));
@@ -81,7 +82,7 @@ pub(super) async fn exemplars_in(
         let histories = view.exemplars(&selection.tenant, &ids, selection.start, to_ms).await;
         for ((_, base), exemplars) in groups.iter().zip(histories.map_err(store_error)?) {
             let exemplars = slowest_by_interval(&exemplars, selection, interval_ms);
-            add_series(base, &exemplars, &requested, reading, &mut answer.series);
+            add_series(base, &exemplars, &metrics, reading, &mut answer.series);
         }
     }
     Ok(answer)
@@ -94,8 +95,9 @@ async fn find_groups<'v>(
     reading: &Reading,
 ) -> Result<ShardGroups<'v>, SourceError> {
     let (naming, to_ms) = (&reading.naming, end.saturating_add(MINUTE_MS));
-    let groups = view.find_groups(tenant, requested.group_matchers(), naming, *start, to_ms).await;
-    let groups = groups.map_err(store_error)?.into_iter();
+    let groups = view.find_groups(tenant, &requested.store_matchers(), naming, *start, to_ms).await;
+    let groups =
+        groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == Family::Spans);
     let named = groups.map(|(id, group)| (id, naming.labels(&group)));
     Ok((view, named.filter(|(_, base)| requested.matches_group(base)).collect()))
 }
@@ -103,39 +105,24 @@ async fn find_groups<'v>(
 fn add_series(
     base: &Labels,
     exemplars: &[Exemplar],
-    requested: &RequestedSeries<'_>,
+    metrics: &[GroupSeries],
     reading: &Reading,
     series: &mut Vec<SeriesExemplars>,
 ) {
-    if exemplars.is_empty() {
-        return;
-    }
-    let naming = &reading.naming;
-    let mut add = |labels, exemplars: Vec<Exemplar>| {
-        series.push(SeriesExemplars { labels, exemplars, unit_ns: naming.unit_ns });
-    };
-    let whole = [
-        (requested.calls, naming.calls_labels(base)),
-        (requested.sum, naming.sum_labels(base)),
-        (requested.count, naming.count_labels(base)),
-    ];
-    for (_, labels) in whole.into_iter().filter(|(is_wanted, _)| *is_wanted) {
-        add(labels, exemplars.to_vec());
-    }
-    let mut by_bound = BTreeMap::<u64, Vec<Exemplar>>::new();
-    for exemplar in exemplars {
-        let bound = reading
-            .bounds_ns
+    for of in metrics {
+        let bucket = |exemplar: &Exemplar| {
+            reading.bounds_ns.partition_point(|bound| *bound < exemplar.duration_ns)
+        };
+        let own = exemplars
             .iter()
-            .copied()
-            .find(|bound| *bound >= exemplar.duration_ns)
-            .unwrap_or(u64::MAX);
-        by_bound.entry(bound).or_default().push(*exemplar);
-    }
-    for (bound, exemplars) in by_bound {
-        let bound = Some(bound).filter(|bound| *bound < u64::MAX);
-        if requested.has_bucket(&naming.le(bound)) {
-            add(naming.bucket_labels(base, bound), exemplars);
+            .filter(|exemplar| of.metric != Metric::Buckets || bucket(exemplar) == of.bucket);
+        let exemplars = Vec::from_iter(own.copied());
+        if !exemplars.is_empty() {
+            series.push(SeriesExemplars {
+                labels: of.labels(base),
+                exemplars,
+                unit_ns: reading.naming.unit_ns,
+            });
         }
     }
 }

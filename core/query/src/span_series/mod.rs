@@ -32,6 +32,7 @@ mod resolution;
 mod statistics;
 mod task;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -40,7 +41,7 @@ use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_model::{Group, GroupId, Labels, METRIC_NAME, Metadata, Naming, SeriesId, Tenant};
+use tributary_model::{Family, GroupId, Labels, METRIC_NAME, Metadata, Naming, SeriesId, Tenant};
 use tributary_proto::{Clock, DAY_MS, EdgeId, OtherNodes};
 use tributary_store::{
     GroupHistory, Matcher, Projection, ReadBudget, RetentionCutoffs, ShardFailure, StoreHandle,
@@ -53,7 +54,7 @@ use self::grid::Grid;
 use self::lag::Lag;
 use self::nodes::with_retries;
 use self::reading::{ReadRequest, Reading};
-use self::requested_series::RequestedSeries;
+use self::requested_series::{GroupSeries, RequestedSeries};
 use crate::fine::FineHistograms;
 use crate::memory::{MEMORY_IS_SHORT, MemoryCheck, POINT_BYTES};
 use crate::source::{
@@ -275,10 +276,10 @@ pub fn whole_groups(
     if !requested.any_span_metric() {
         return Ok(None);
     }
-    if !requested.is_all_series() {
+    if !requested.is_all_or_nothing() {
         return Err(PartialGroupMatch);
     }
-    Ok(Some(requested.group_matchers().iter().copied().cloned().collect()))
+    Ok(Some(requested.store_matchers().into_iter().cloned().collect()))
 }
 
 /// Reads one shard's part of an answer.
@@ -302,23 +303,14 @@ impl ShardReader<'_> {
         let mut answer = Vec::new();
         if self.requested.any_span_metric() {
             let range = self.delta_range();
-            let groups = self.groups(range).await?;
-            let Selection { tenant, start, end, .. } = self.selection;
-            let by_day = self.visit.filter(|_| end.saturating_sub(*start) > MAX_EXACT_LABELS_MS);
-            let is_visible =
-                |(id, _): &(GroupId, _)| by_day.is_some() && !self.view.has_deleted(tenant, *id);
-            let (by_labels, by_history): (Vec<_>, Vec<_>) =
-                groups.into_iter().partition(is_visible);
-            for groups in by_labels.chunks(MAX_GROUPS_AT_ONCE) {
-                self.add_groups_without_history(groups, &mut answer);
-                tokio::task::yield_now().await;
-            }
-            for groups in by_history.chunks(self.groups_at_once(
-                range,
-                MAX_GROUPS_AT_ONCE,
-                MAX_WINDOWS_AT_ONCE,
-            )) {
-                self.read_groups(groups, range, &mut answer).await?;
+            for (family, groups) in self.groups(range).await? {
+                self.read_family(
+                    &self.requested.series(&family, self.reading),
+                    groups,
+                    range,
+                    &mut answer,
+                )
+                .await?;
             }
         }
         let Selection { tenant, start, end, .. } = self.selection;
@@ -332,6 +324,31 @@ impl ShardReader<'_> {
             self.read_samples(series, &mut answer).await?;
         }
         Ok(answer)
+    }
+
+    /// Adds these series of each group.
+    async fn read_family(
+        &self,
+        metrics: &[GroupSeries],
+        groups: Vec<(GroupId, Labels)>,
+        range: (TimeMs, TimeMs),
+        answer: &mut Vec<Series>,
+    ) -> Result<(), SourceError> {
+        let Selection { tenant, start, end, .. } = self.selection;
+        let by_day = self.visit.filter(|_| end.saturating_sub(*start) > MAX_EXACT_LABELS_MS);
+        let is_visible =
+            |(id, _): &(GroupId, _)| by_day.is_some() && !self.view.has_deleted(tenant, *id);
+        let (by_labels, by_history): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_visible);
+        for groups in by_labels.chunks(MAX_GROUPS_AT_ONCE) {
+            self.add_groups_without_history(metrics, groups, answer);
+            tokio::task::yield_now().await;
+        }
+        for groups in
+            by_history.chunks(self.groups_at_once(range, MAX_GROUPS_AT_ONCE, MAX_WINDOWS_AT_ONCE))
+        {
+            self.read_groups(metrics, groups, range, answer).await?;
+        }
+        Ok(())
     }
 
     /// The time range of the deltas that affect samples in the selection. Earlier deltas have no samples
@@ -368,27 +385,37 @@ impl ShardReader<'_> {
         (max_windows / windows).clamp(1, max_groups)
     }
 
+    /// The groups that match by family, each with the labels that all its series share.
     async fn groups(
         &self,
         (from, to): (TimeMs, TimeMs),
-    ) -> Result<Vec<(GroupId, Labels)>, SourceError> {
-        let (tenant, matchers) = (&self.selection.tenant, self.requested.group_matchers());
-        let found = self.view.find_groups(tenant, matchers, &self.reading.naming, from, to).await;
-        let found = found.map_err(store_error)?.into_iter();
-        Ok(found.filter_map(|(id, group)| Some((id, self.base_labels(&group)?))).collect())
-    }
-
-    fn base_labels(&self, group: &Group) -> Option<Labels> {
-        let base = self.reading.naming.labels(group);
-        self.requested.matches_group(&base).then_some(base)
+    ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
+        let (tenant, matchers, naming) =
+            (&self.selection.tenant, self.requested.store_matchers(), &self.reading.naming);
+        let mut by_family = BTreeMap::<_, Vec<_>>::new();
+        for (id, group) in
+            self.view.find_groups(tenant, &matchers, naming, from, to).await.map_err(store_error)?
+        {
+            let base = naming.labels(&group);
+            if self.requested.matches_group(&base) {
+                by_family.entry(group.family).or_default().push((id, base));
+            }
+        }
+        Ok(by_family)
     }
 
     /// Adds the series of groups without reading their histories. Each group has data in the selected days,
     /// unless some of it was deleted.
-    fn add_groups_without_history(&self, groups: &[(GroupId, Labels)], answer: &mut Vec<Series>) {
+    fn add_groups_without_history(
+        &self,
+        metrics: &[GroupSeries],
+        groups: &[(GroupId, Labels)],
+        answer: &mut Vec<Series>,
+    ) {
         let history = GroupHistory::default();
         for (_, base) in groups {
-            let columns = CounterColumns::of(&history, self.requested, base, self.reading);
+            let columns =
+                CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
             self.add_series(columns.series(&Arc::from([]), self.reading.complete_to, true), answer);
         }
     }
@@ -407,6 +434,7 @@ impl ShardReader<'_> {
 
     async fn read_groups(
         &self,
+        metrics: &[GroupSeries],
         groups: &[(GroupId, Labels)],
         (from, to): (TimeMs, TimeMs),
         answer: &mut Vec<Series>,
@@ -436,9 +464,10 @@ impl ShardReader<'_> {
             if times.is_empty() {
                 continue;
             }
-            let columns = CounterColumns::of(&history, self.requested, base, self.reading);
+            let columns =
+                CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
             let points = if self.visit.is_some() { 1 } else { times.len() };
-            self.count(columns.metrics() * (points + base.bytes() / POINT_BYTES))?;
+            self.count(metrics.len() * (points + base.bytes() / POINT_BYTES))?;
             let series = columns.series(&times, self.reading.complete_to, self.visit.is_some());
             self.add_series(series, answer);
         }
@@ -470,14 +499,21 @@ impl ShardReader<'_> {
 
     /// Counts points before they are allocated. The limit applies to all shards together.
     fn count(&self, points: usize) -> Result<(), SourceError> {
-        let limit = self.options.max_points;
-        let all = self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points);
+        self.options
+            .check_points(self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points))
+    }
+}
+
+impl Options {
+    /// Whether one query may have so many points.
+    fn check_points(&self, all: usize) -> Result<(), SourceError> {
+        let limit = self.max_points;
         if all > limit {
             return Err(SourceError::TooMuch(format!(
                 "it needs {all} points or more, and one query may have {limit}, which depend on query.memory"
             )));
         }
-        self.options.memory.check(all)
+        self.memory.check(all)
     }
 }
 

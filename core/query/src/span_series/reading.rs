@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tributary_model::{Layout, Naming, Tenant};
+use tributary_model::{Layout, Metric, Naming, Tenant};
 use tributary_store::View;
 
 use crate::source::{AggregateRequest, Selection, TimeMs};
@@ -36,6 +36,11 @@ pub(super) struct NodeRequest {
 }
 
 impl Reading {
+    /// The number of series that a group has of a metric.
+    pub(super) fn rows_of(&self, metric: Metric) -> usize {
+        if metric == Metric::Buckets { self.bounds_ns.len() + 1 } else { 1 }
+    }
+
     /// A layout with the present bounds. Its fine buckets are those of the query's fine histograms.
     pub(super) fn layout(&self) -> Layout {
         Layout::new(Layout::MIN_WINDOW_MS, self.bounds_ns.to_vec())

@@ -1,103 +1,136 @@
 //! The series that a selection requests of each group. Groups have no labels `__name__` and `le`; these are
 //! derived.
 
-use tributary_model::{Labels, METRIC_NAME, Metadata, Naming};
-use tributary_store::{MatchOp, Matcher, Projection};
+use tributary_model::{Family, Labels, METRIC_NAME, Metadata, Metric, Naming};
+use tributary_store::{MatchOp, Matcher, MetricSelector, Projection};
 
 use super::reading::Reading;
-
-/// The counters of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Metric {
-    /// The number of spans. Two metrics have it.
-    Calls,
-    Sum,
-    Buckets,
-}
 
 #[derive(Clone)]
 pub(super) struct RequestedSeries<'a> {
     name: Vec<&'a Matcher>,
     le: Vec<&'a Matcher>,
     rest: Vec<&'a Matcher>,
-    pub(super) calls: bool,
-    pub(super) count: bool,
-    pub(super) sum: bool,
-    pub(super) buckets: bool,
+    selector: MetricSelector<'a>,
 }
 
-impl<'a> RequestedSeries<'a> {
-    pub(super) fn of(matchers: &'a [Matcher], naming: &Naming) -> Self {
-        let named = |label: &str| matchers.iter().filter(|m| m.name() == label).collect();
-        let name: Vec<&Matcher> = named(METRIC_NAME);
-        let le: Vec<&Matcher> = named("le");
-        let rest = |m: &&Matcher| m.name() != METRIC_NAME && m.name() != "le";
-        let asks = |metric: String| name.iter().all(|m| m.matches(&metric));
-        let without_le = le.iter().all(|m| m.matches(""));
-        let latency = &naming.latency;
-        RequestedSeries {
-            calls: without_le && asks(naming.calls.clone()),
-            count: without_le && asks(format!("{latency}_count")),
-            sum: without_le && asks(format!("{latency}_sum")),
-            buckets: asks(format!("{latency}_bucket")),
-            rest: matchers.iter().filter(rest).collect(),
-            name,
-            le,
+/// One of the series that each group of a family has.
+#[derive(Clone, Debug)]
+pub(super) struct GroupSeries {
+    pub(super) metric: Metric,
+    pub(super) name: String,
+    /// The index of a classic bucket, and its bound. They are zero and empty for other metrics.
+    pub(super) bucket: usize,
+    pub(super) le: String,
+}
+
+impl GroupSeries {
+    /// All series of one metric.
+    pub(super) fn of(
+        family: &Family,
+        metric: Metric,
+        Reading { naming, bounds_ns, .. }: &Reading,
+    ) -> Vec<Self> {
+        let series =
+            |(bucket, le)| GroupSeries { metric, name: naming.metric(family, metric), bucket, le };
+        if metric != Metric::Buckets {
+            return vec![series((0, String::new()))];
         }
+        bounds_ns
+            .iter()
+            .copied()
+            .map(Some)
+            .chain([None])
+            .map(|bound| naming.le(bound))
+            .enumerate()
+            .map(series)
+            .collect()
+    }
+
+    /// The labels of this series of a group.
+    pub(super) fn labels(&self, base: &Labels) -> Labels {
+        let mut labels = base.clone();
+        labels.set(METRIC_NAME, &self.name);
+        labels.set("le", &self.le);
+        labels
+    }
+}
+
+const BUILT_IN: [Family; 2] = [Family::Spans, Family::Instances];
+
+impl<'a> RequestedSeries<'a> {
+    pub(super) fn of(matchers: &'a [Matcher], naming: &'a Naming) -> Self {
+        let named = |label: &str| matchers.iter().filter(|m| m.name() == label).collect();
+        let rest =
+            matchers.iter().filter(|m| m.name() != METRIC_NAME && m.name() != "le").collect();
+        RequestedSeries {
+            name: named(METRIC_NAME),
+            le: named("le"),
+            rest,
+            selector: MetricSelector::new(matchers, naming),
+        }
+    }
+
+    /// The requested metrics of a family.
+    pub(super) fn metrics(&self, family: &Family) -> impl Iterator<Item = Metric> {
+        let selected = self.selector.metrics(family).iter().copied();
+        selected.filter(|metric| *metric == Metric::Buckets || self.accepts_no_bound())
     }
 
     pub(super) fn any_span_metric(&self) -> bool {
-        self.calls || self.count || self.sum || self.buckets
+        self.may_have_sums() || BUILT_IN.iter().any(|family| self.metrics(family).next().is_some())
     }
 
     /// The requested metric, if there is only one. Stored series may match nevertheless.
-    pub(super) fn only_metric(&self) -> Option<Metric> {
-        match [self.calls, self.count, self.sum, self.buckets] {
-            [true, false, false, false] | [false, true, false, false] => Some(Metric::Calls),
-            [false, false, true, false] => Some(Metric::Sum),
-            [false, false, false, true] => Some(Metric::Buckets),
-            _ => None,
+    pub(super) fn only_metric(&self) -> Option<(Family, Metric)> {
+        let named = self.selector.named().map(|(family, _)| family);
+        if named.is_none() && self.may_have_sums() {
+            return None;
         }
-    }
-
-    /// The name of a requested metric.
-    pub(super) fn name(&self, naming: &Naming) -> String {
-        let ending = match [self.calls, self.count, self.sum] {
-            [true, _, _] => return naming.calls.clone(),
-            [_, true, _] => "count",
-            [_, _, true] => "sum",
-            _ => "bucket",
-        };
-        format!("{}_{ending}", naming.latency)
-    }
-
-    /// The same series with all buckets.
-    pub(super) fn with_all_buckets(&self) -> Self {
-        RequestedSeries { le: Vec::new(), ..self.clone() }
-    }
-
-    /// The `_count` series of the same groups.
-    pub(super) fn only_count(&self) -> Self {
-        RequestedSeries { calls: false, count: true, sum: false, buckets: false, ..self.clone() }
+        let families = named.map_or(BUILT_IN.into(), |family| vec![family]);
+        let mut all = families
+            .iter()
+            .flat_map(|family| self.metrics(family).map(|metric| (family.clone(), metric)));
+        all.next().filter(|_| all.next().is_none())
     }
 
     /// The columns that are needed to compute the requested series.
     pub(super) fn projection(&self, reading: &Reading) -> Projection {
+        let has = |metric| {
+            BUILT_IN.iter().any(|family| self.metrics(family).any(|requested| requested == metric))
+        };
+        let bounds_ns = has(Metric::Buckets).then(|| reading.bounds_ns.clone());
         Projection {
-            sums: self.sum,
-            bounds_ns: self.buckets.then(|| reading.bounds_ns.clone()),
+            sums: has(Metric::Sum) || self.may_have_sums(),
+            bounds_ns,
             ..Projection::default()
         }
     }
 
     /// Whether all buckets of one histogram are requested, and nothing else.
     pub(super) fn is_whole_histogram(&self) -> bool {
-        self.only_metric() == Some(Metric::Buckets) && self.le.is_empty()
+        matches!(self.only_metric(), Some((_, Metric::Buckets))) && self.le.is_empty()
     }
 
-    /// Whether all series of a group are requested.
-    pub(super) fn is_all_series(&self) -> bool {
-        self.calls && self.count && self.sum && self.buckets && self.le.is_empty()
+    /// Whether each group has either all of its series requested, or none.
+    pub(super) fn is_all_or_nothing(&self) -> bool {
+        let is_whole = |family: &Family| {
+            self.le.is_empty() && self.metrics(family).eq(family.metrics().iter().copied())
+        };
+        BUILT_IN.iter().all(|family| is_whole(family) || self.selector.metrics(family).is_empty())
+    }
+
+    /// The matchers by which the store finds groups.
+    pub(super) fn store_matchers(&self) -> Vec<&'a Matcher> {
+        [&self.name[..], &self.rest].concat()
+    }
+
+    fn may_have_sums(&self) -> bool {
+        self.selector.may_select_sums() && self.accepts_no_bound()
+    }
+
+    fn accepts_no_bound(&self) -> bool {
+        self.le.iter().all(|matcher| matcher.matches(""))
     }
 
     /// The matchers for the labels that groups have.
@@ -121,6 +154,13 @@ impl<'a> RequestedSeries<'a> {
         Matcher::all_match(self.rest.iter().copied(), labels)
     }
 
+    /// The requested series of a family's groups.
+    pub(super) fn series(&self, family: &Family, reading: &Reading) -> Vec<GroupSeries> {
+        let all = self.metrics(family).flat_map(|metric| GroupSeries::of(family, metric, reading));
+        all.filter(|series| series.metric != Metric::Buckets || self.has_bucket(&series.le))
+            .collect()
+    }
+
     /// Whether the bucket with this bound is requested. Prometheus 3 writes whole bounds as floats, so `100.0` also
     /// matches the bound `100`.
     pub(super) fn has_bucket(&self, le: &str) -> bool {
@@ -130,7 +170,7 @@ impl<'a> RequestedSeries<'a> {
             MatchOp::Equal | MatchOp::Regex => m.matches(le) || m.matches(&with_point),
             MatchOp::NotEqual | MatchOp::NotRegex => m.matches(le) && m.matches(&with_point),
         };
-        self.buckets && self.le.iter().all(matches)
+        self.le.iter().all(matches)
     }
 }
 
@@ -148,7 +188,8 @@ mod tests {
                 (MatchOp::NotRegex, [false, true]),
             ] {
                 let matchers = [Matcher::new("le", op, asked).expect("a valid matcher")];
-                let requested = RequestedSeries::of(&matchers, &Naming::default());
+                let naming = Naming::default();
+                let requested = RequestedSeries::of(&matchers, &naming);
                 assert_eq!(["100", "1000"].map(|le| requested.has_bucket(le)), found, "{asked}");
             }
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    Delta, DeltaSet, Exemplar, Exemplars, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
+    Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
     encode_exemplars,
 };
 use tributary_proto::query::{self as proto, answer};
@@ -285,11 +285,12 @@ async fn buckets_of_two_layouts_are_combined_and_never_decrease() {
             .map(|(_, v)| v)
             .collect::<Vec<_>>()
     };
-    assert_eq!(at("2"), [0.0, 1.0, 1.0]);
+    // The second layout has no bound of 2 ms. Its fine buckets say that one span was below it.
+    assert_eq!(at("2"), [0.0, 1.0, 2.0]);
     assert_eq!(at("3"), [0.0, 1.0, 2.0]);
-    assert_eq!(at("6"), [0.0, 2.0, 3.0]);
+    assert_eq!(at("6"), [0.0, 2.0, 4.0]);
     assert_eq!(at("10"), [0.0, 3.0, 5.0]);
-    assert_eq!(at("15000"), [0.0, 3.0, 5.0]);
+    assert_eq!(at("15000"), [0.0, 3.0, 6.0]);
     assert_eq!(at("+Inf"), [0.0, 3.0, 6.0]);
 }
 

@@ -24,6 +24,8 @@ pub struct Budget {
     /// The least and the greatest number that `bad` may really be. They differ if the threshold of a latency objective lies inside a
     /// fine bucket.
     pub bad_range: [f64; 2],
+    /// The number of spans from which the requests were counted. It is less than that of the requests if they were sampled.
+    pub seen: f64,
 }
 
 impl Budget {
@@ -81,6 +83,7 @@ pub async fn budgets(
     }
     let mut budgets = Vec::new();
     for (service, Requests { all, failed, latency }) in services {
+        let seen = latency.map_or(all, |series| series.seen.iter().sum());
         for objective in objectives.of(service) {
             let (requests, bad, bad_range) = match (objective.within_ms, latency) {
                 (None, _) => (all, failed, [failed; 2]),
@@ -95,6 +98,7 @@ pub async fn budgets(
                 requests,
                 bad,
                 bad_range,
+                seen,
             }));
         }
     }

@@ -1,10 +1,9 @@
 //! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and the alerts of Google's SRE workbook.
 
 use serde_json::{Value, json};
-use tributary_model::Naming;
+use tributary_model::{Family, Metric, Naming};
 
 use super::{FAILED, KINDS, Objective, Objectives, nanoseconds};
-use crate::duration::parse_duration;
 
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
@@ -21,7 +20,8 @@ const ALERTS: [(&str, [WindowPair; 2]); 2] = [
     ("critical", [("1h", "5m", 14.4), ("6h", "30m", 6.0)]),
     ("warning", [("1d", "2h", 3.0), ("3d", "6h", 1.0)]),
 ];
-/// The bad requests that the long window needs for an alert, so that a few of them at a quiet time raise none.
+/// The bad requests that the long window needs for an alert, so that a few of them at a quiet time raise none. Behind a
+/// sampler, these are the spans that were seen: one of them may stand for a hundred requests.
 const LEAST_BAD_REQUESTS: u32 = 10;
 
 /// Services that have the same objective, as a matcher.
@@ -87,6 +87,15 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
         );
         rules.push(json!({ "record": requests, "expr": expr }));
     }
+    if !classes.is_empty()
+        && ALERTS.iter().flat_map(|(_, pairs)| pairs).any(|(long, ..)| *long == window)
+    {
+        let seen = naming.metric(&Family::Spans, Metric::Seen);
+        let expr = format!(
+            r#"sum by ({service}, {status}) (increase({seen}{{{kind}=~"{KINDS}"}}[{window}]))"#
+        );
+        rules.push(json!({ "record": format!("slo:seen_spans:increase{window}"), "expr": expr }));
+    }
     for Class { objective, matcher } in classes {
         let sum = |more: &str| format!("sum by ({service}) ({requests}{{{matcher}{more}}})");
         let expr = match objective.within_ms {
@@ -113,12 +122,16 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
     let ratio =
         |window: &str| format!(r#"slo:bad_requests:ratio_rate{window}{{slo="{slo}", {matcher}}}"#);
     let condition = |(long, short, burn_rate): (&str, &str, f64)| {
-        let seconds = parse_duration(long).expect("the windows are valid") / 1000;
-        let requests = format!("sum by ({service}) (slo:requests:rate{long}) * {seconds}");
+        let seen =
+            |matcher: &str| format!("sum by ({service}) (slo:seen_spans:increase{long}{matcher})");
         let (long, short) = (ratio(long), ratio(short));
+        let bad = match objective.within_ms {
+            None => seen(&format!(r#"{{{}="{FAILED}"}}"#, naming.status)),
+            Some(_) => format!("{long} * on ({service}) {}", seen("")),
+        };
         format!(
             "({long} > {burn_rate} * {allowed} and {short} > {burn_rate} * {allowed} \
-             and on ({service}) round({long} * on ({service}) {requests}) >= {LEAST_BAD_REQUESTS})"
+             and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS})"
         )
     };
     let bad = objective

@@ -7,16 +7,8 @@ pub(super) struct AttributeKeys {
     keys: Vec<Key>,
     /// For each length, one more than the index of the first key, or zero.
     by_length: [u8; LENGTHS],
-    /// A filter for each length: the last bytes that all keys of this length have in common. It rules out
-    /// most attributes.
-    ends: [Ends; LENGTHS],
-}
-
-/// The last four bytes that a key must have, in the bits that are set in `mask`.
-#[derive(Clone, Copy, Debug)]
-struct Ends {
-    bytes: u32,
-    mask: u32,
+    /// A Bloom filter over the length and the last bytes of each key. It rules out nearly all other attributes.
+    filter: Box<[bool; 1 << FILTER_BITS]>,
 }
 
 #[derive(Debug)]
@@ -33,7 +25,10 @@ const WORDS: usize = 4;
 /// Keys below this length are found by the fast lookup. Their length takes one byte.
 const LENGTHS: usize = 128;
 /// The maximum number of attributes that are read, including the service name.
-pub const MAX_ATTRIBUTE_KEYS: usize = 64;
+pub const MAX_ATTRIBUTE_KEYS: usize = 128;
+const FILTER_BITS: u32 = 12;
+/// The size of a key's end that the filter looks at, in bytes.
+const END_BYTES: usize = 4;
 
 impl AttributeKeys {
     /// If a key occurs twice, only its first position is found.
@@ -46,13 +41,11 @@ impl AttributeKeys {
                 key.next = std::mem::replace(first, at as u8 + 1);
             }
         }
-        let mut ends = [Ends::NONE; LENGTHS];
-        for key in &keys {
-            if let Some(of_length) = ends.get_mut(key.bytes.len()) {
-                *of_length = of_length.and(Ends::of(&key.bytes));
-            }
+        let mut filter = Box::new([false; 1 << FILTER_BITS]);
+        for key in keys.iter().filter_map(|key| Some((key.bytes.last_chunk()?, key.bytes.len()))) {
+            filter[filter_index(*key.0, key.1)] = true;
         }
-        AttributeKeys { keys, by_length, ends }
+        AttributeKeys { keys, by_length, filter }
     }
 
     /// A quick check whether the key of `length` bytes may be one of these. `last_at` is the position in the window of
@@ -64,10 +57,8 @@ impl AttributeKeys {
         last_at: usize,
         length: usize,
     ) -> bool {
-        let ends = &self.ends[length % LENGTHS];
-        let last =
-            window[last_at % LENGTHS..].first_chunk().map_or(0, |last| u32::from_le_bytes(*last));
-        last & ends.mask == ends.bytes
+        let last = window[last_at % LENGTHS..].first_chunk().copied().unwrap_or_default();
+        self.filter[filter_index(last, length)] || length < END_BYTES
     }
 
     /// Finds a key that is shorter than `LENGTHS` and has as many readable bytes after it.
@@ -94,31 +85,10 @@ impl AttributeKeys {
     }
 }
 
-/// The size of a key's end that the filter compares, in bytes.
-const ENDS_BYTES: usize = 4;
-
-impl Ends {
-    const NONE: Ends = Ends { bytes: 1, mask: 0 };
-
-    fn of(key: &[u8]) -> Ends {
-        let mut ends = [[0; ENDS_BYTES]; 2];
-        for (at, byte) in key.iter().rev().take(ENDS_BYTES).enumerate() {
-            ends[0][ENDS_BYTES - 1 - at] = *byte;
-            ends[1][ENDS_BYTES - 1 - at] = u8::MAX;
-        }
-        let [bytes, mask] = ends.map(u32::from_le_bytes);
-        Ends { bytes, mask }
-    }
-
-    /// A filter that both keys pass.
-    fn and(self, other: Ends) -> Ends {
-        let is_none = |ends: Ends| ends.bytes & !ends.mask != 0;
-        if is_none(self) {
-            return other;
-        }
-        let mask = self.mask & other.mask & !(self.bytes ^ other.bytes);
-        Ends { bytes: self.bytes & mask, mask }
-    }
+#[inline(always)]
+fn filter_index(last: [u8; END_BYTES], length: usize) -> usize {
+    (u32::from_le_bytes(last).wrapping_add(length as u32).wrapping_mul(0x9e37_79b1)
+        >> (u32::BITS - FILTER_BITS)) as usize
 }
 
 impl Key {
@@ -155,9 +125,9 @@ mod tests {
             let found = keys.find(key.as_bytes());
             if key.len() < LENGTHS {
                 let mut window = [b'e'; WINDOW_BYTES];
-                let end = ENDS_BYTES + key.len();
-                window[ENDS_BYTES..end].copy_from_slice(key.as_bytes());
-                let short = PaddedBytes { from: &window[ENDS_BYTES..], len: key.len() };
+                let end = END_BYTES + key.len();
+                window[END_BYTES..end].copy_from_slice(key.as_bytes());
+                let short = PaddedBytes { from: &window[END_BYTES..], len: key.len() };
                 assert_eq!(keys.find_short(short), found, "{key}");
                 assert!(found.is_none() || keys.may_have(&window, key.len(), key.len()), "{key}");
             }

@@ -1,90 +1,239 @@
-//! Makes the group of a span from its decoded fields, by the dimensions and the span processing of the configuration.
+//! Makes the groups of a span from its decoded fields: its own, that of its instance, and one for each sum that it adds to.
+
+use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
-use tributary_model::{Group, Labels, SpanKind, StatusCode};
+use tributary_model::{AttributeSum, Family, Group, Labels, SpanKind, StatusCode, Weight};
 
 use super::Broken;
 use super::attribute_keys::AttributeKeys;
-use super::resources::Resource;
+use super::attributes::{Attribute, KeyList};
+use super::processing::{self, CompiledFilter, CompiledProcessing};
+use super::resources::{Resource, SERVICE_NAME};
 use super::text_limit::TextLimit;
 use crate::config::Config;
 use crate::text::text;
-use crate::walker::processing::CompiledProcessing;
+
+/// The first of these resource attributes names the instance.
+const INSTANCE_ATTRIBUTES: [&str; 3] = ["k8s.pod.name", "service.instance.id", HOST];
+const HOST: &str = "host.name";
+const INSTANCE: &str = "instance";
 
 #[derive(Debug)]
 pub(super) struct Grouping {
-    /// The attributes that are read: first the dimensions, and then those that only span processing needs.
-    pub(super) attributes: Vec<String>,
-    dimensions: usize,
+    /// The keys that are read: those on which groups depend, then those that are only numbers, then those that only resources have.
+    pub(super) names: Vec<String>,
+    /// The number of keys on which groups depend.
+    pub(super) grouping_keys: usize,
     pub(super) span_keys: AttributeKeys,
     pub(super) resource_keys: AttributeKeys,
+    /// The attributes on which groups depend. The dimensions are the first ones.
+    attributes: Vec<Attribute>,
+    dimensions: usize,
     rules: CompiledProcessing,
+    service: usize,
+    /// The keys of [`INSTANCE_ATTRIBUTES`], or none if instances are not counted.
+    instance: Vec<usize>,
+    sums: Vec<Sum>,
+    /// The attribute that has the sampling rate.
+    pub(super) rate: Option<Attribute>,
+    /// The greatest weight that a span can state for itself.
+    pub(super) max_weight: Weight,
+    service_weights: BTreeMap<String, Weight>,
     external: Labels,
 }
 
-pub(super) struct DecodedGroup {
+#[derive(Debug)]
+struct Sum {
+    family: Family,
+    value: Attribute,
+    labels: Vec<String>,
+    filter: Option<CompiledFilter>,
+    leave_out: Vec<CompiledFilter>,
+}
+
+/// The groups in which a span counts.
+pub(super) struct SpanGroups {
     pub(super) group: Group,
     /// Whether a text of the group was shortened.
     pub(super) shortened: bool,
+    /// The weight of the span, unless it states its own.
+    pub(super) weight: Weight,
+    /// The groups of other families, each with the key whose value it adds. `None` stands for the duration.
+    pub(super) derived: Vec<(Group, Option<usize>)>,
 }
 
 impl Grouping {
     pub(super) fn new(config: &Config) -> Self {
-        let mut attributes = config.dimensions.clone();
-        for name in super::processing::attributes(&config.rules) {
-            if !attributes.iter().any(|known| known == name) {
-                attributes.push(name.to_owned());
+        let (mut keys, mut attributes) = (KeyList::default(), Vec::<Attribute>::new());
+        let of_sums = config.sums.iter().flat_map(AttributeSum::grouping_attributes);
+        for name in config
+            .dimensions
+            .iter()
+            .map(String::as_str)
+            .chain(processing::attributes(&config.rules))
+            .chain(of_sums)
+        {
+            if attributes.iter().all(|known| known.name != name) {
+                attributes.push(keys.attribute(name));
             }
         }
+        let grouping_keys = keys.names.len();
+        let sum = |sum: &AttributeSum| {
+            Some(Sum {
+                family: Family::sum(&sum.name)?,
+                value: keys.attribute(&sum.attribute),
+                labels: sum.labels.clone(),
+                filter: sum.filter.as_ref().map(CompiledFilter::new),
+                leave_out: sum.leave_out.iter().map(CompiledFilter::new).collect(),
+            })
+        };
+        let sums = config.sums.iter().filter_map(sum).collect();
+        let rate = config.sampling.attribute.as_ref().map(|name| keys.attribute(name));
+        let span_keys = AttributeKeys::new(keys.names.iter().map(String::as_str));
+        let weight = |(service, rate): (&String, &f64)| {
+            Some((service.clone(), Weight::of_rate(*rate).ok()?))
+        };
         Grouping {
-            dimensions: config.dimensions.len(),
-            span_keys: AttributeKeys::new(attributes.iter().map(String::as_str)),
-            resource_keys: Resource::keys(&attributes),
+            service: keys.index(SERVICE_NAME),
+            instance: INSTANCE_ATTRIBUTES
+                .iter()
+                .filter(|_| config.instances)
+                .map(|name| keys.index(name))
+                .collect(),
+            resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
+            names: keys.names,
+            grouping_keys,
+            span_keys,
+            dimensions: attributes
+                .iter()
+                .filter(|attribute| config.dimensions.contains(&attribute.name))
+                .count(),
             attributes,
             rules: CompiledProcessing::new(&config.rules),
+            sums,
+            rate,
+            max_weight: config.sampling.max_weight(),
+            service_weights: config.sampling.services.iter().filter_map(weight).collect(),
             external: config.external.clone(),
         }
     }
 
-    /// `values` are the span's values of `attributes`. Returns `None` if span processing drops the span.
-    pub(super) fn group(
+    /// Whether the value of a key is added or is a rate.
+    pub(super) fn is_number(&self, key: usize) -> bool {
+        self.sums
+            .iter()
+            .map(|sum| &sum.value)
+            .chain(&self.rate)
+            .any(|attribute| attribute.keys.contains(&key))
+    }
+
+    /// `values` are the span's values of `span_keys`. Returns `None` if span processing drops the span.
+    pub(super) fn groups(
         &self,
         resource: &Resource,
         name: &[u8],
         kind: i32,
         status: i32,
         values: &[Option<AnyValue>],
-    ) -> Result<Option<DecodedGroup>, Broken> {
-        let mut limit = TextLimit { any_shortened: resource.service_shortened };
+    ) -> Result<Option<SpanGroups>, Broken> {
+        let (service, any_shortened) = resource.get(self.service).unwrap_or_default();
+        let mut limit = TextLimit { any_shortened };
         let name = str::from_utf8(name).map_err(|_| Broken::Text)?;
-        let mut dimensions = Labels::default();
+        let mut all = Labels::default();
         for (at, attribute) in self.attributes.iter().enumerate() {
             let mut of_value = TextLimit::default();
-            if let Some(value) = values.get(at).and_then(Option::as_ref) {
-                dimensions.set(attribute.as_str(), of_value.shorten(text(value)));
-            } else if let Some(text) = resource.dimensions.get(at).and_then(Option::as_ref) {
-                of_value.any_shortened = resource.shortened >> at & 1 == 1;
-                dimensions.set(attribute.as_str(), text.as_str());
+            if let Some((_, value)) = attribute.find(values) {
+                all.set(&attribute.name, of_value.shorten(text(value)));
+            } else if let Some((text, is_shortened)) = of_resource(attribute, resource) {
+                of_value.any_shortened = is_shortened;
+                all.set(&attribute.name, text);
             }
             limit.any_shortened |= of_value.any_shortened && at < self.dimensions;
         }
         let mut group = Group {
-            service: resource.service.clone(),
+            family: Family::Spans,
+            service: service.into(),
             span_name: limit.shorten(name.to_owned()),
             // Kinds that this version of the protocol does not know count as unspecified.
             kind: SpanKind::from_number(kind).unwrap_or_default(),
             status: StatusCode::from_number(status).unwrap_or_default(),
-            dimensions,
+            dimensions: all,
             external: self.external.clone(),
         };
         self.rules.rename(&mut group);
         if self.rules.leaves_out(&group) {
             return Ok(None);
         }
+        let instance = self.instance_group(resource, &group).map(|group| (group, None));
+        let derived = instance
+            .into_iter()
+            .chain(self.sums.iter().filter_map(|sum| sum.group(&group, values)))
+            .collect();
         group.span_name = limit.shorten(group.span_name);
-        for attribute in &self.attributes[self.dimensions..] {
-            group.dimensions.remove(attribute);
-        }
-        Ok(Some(DecodedGroup { group, shortened: limit.any_shortened }))
+        group.dimensions.retain(|name| {
+            self.attributes[..self.dimensions].iter().any(|dimension| dimension.name == name)
+        });
+        let rate = self
+            .rate
+            .as_ref()
+            .and_then(|rate| Weight::of_rate(of_resource(rate, resource)?.0.parse().ok()?).ok());
+        let weight =
+            rate.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
+        Ok(Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived }))
     }
+
+    /// An instance also has the dimensions of its resource, such as the version. They do not multiply its groups.
+    fn instance_group(&self, resource: &Resource, of_span: &Group) -> Option<Group> {
+        let value =
+            |key: &usize| resource.get(*key).map(|(text, _)| text).filter(|text| !text.is_empty());
+        let name = self.instance.iter().find_map(value)?;
+        let dimensions = self.attributes[..self.dimensions].iter();
+        let dimensions = dimensions
+            .filter_map(|attribute| Some((&*attribute.name, of_resource(attribute, resource)?.0)));
+        let host = self.instance.last().and_then(value).map(|host| (HOST, host));
+        Some(Group {
+            family: Family::Instances,
+            service: of_span.service.clone(),
+            span_name: String::new(),
+            dimensions: Labels::from_pairs(dimensions.chain(host).chain([(INSTANCE, name)])),
+            external: self.external.clone(),
+            ..*of_span
+        })
+    }
+}
+
+impl Sum {
+    /// `of_span` has all attributes on which groups depend as its dimensions.
+    fn group(
+        &self,
+        of_span: &Group,
+        values: &[Option<AnyValue>],
+    ) -> Option<(Group, Option<usize>)> {
+        let (key, _) = self.value.find(values)?;
+        let is_counted = self.filter.iter().all(|filter| filter.matches(of_span))
+            && !self.leave_out.iter().any(|filter| filter.matches(of_span));
+        let labels = of_span
+            .dimensions
+            .iter()
+            .filter(|(name, _)| self.labels.iter().any(|label| label == name));
+        is_counted.then(|| {
+            let (family, service, external) =
+                (self.family.clone(), of_span.service.clone(), of_span.external.clone());
+            (
+                Group {
+                    family,
+                    service,
+                    dimensions: Labels::from_pairs(labels),
+                    external,
+                    ..Group::default()
+                },
+                Some(key),
+            )
+        })
+    }
+}
+
+fn of_resource<'r>(attribute: &Attribute, resource: &'r Resource) -> Option<(&'r str, bool)> {
+    attribute.keys.iter().find_map(|key| resource.get(*key))
 }

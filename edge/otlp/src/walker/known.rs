@@ -4,7 +4,10 @@
 //! a comparison, and no text is decoded. Different bytes may mean the same group; it is then cached twice,
 //! which does no harm.
 
+use std::ops::Range;
+
 use hashbrown::HashTable;
+use tributary_model::Weight;
 
 use super::signature::{self, Block};
 use crate::group_table::{GroupIndex, GroupNumber, Interned};
@@ -23,6 +26,27 @@ pub(super) struct KnownGroup {
     /// The last request that had this group, and the group's latest cell in it.
     pub(super) request: u32,
     pub(super) cell: u32,
+    /// The weight of its spans, unless they state their own.
+    pub(super) weight: Weight,
+    /// Whether its spans have numeric attributes that are read. They are not part of the signature.
+    pub(super) has_numbers: bool,
+    /// Its part of [`KnownGroups::derived`].
+    derived_at: u32,
+    derived_len: u8,
+}
+
+/// A group of another family in which the spans of a group count too.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Derived {
+    pub(super) known: u32,
+    /// The index of the attribute that is added. `None` for the duration.
+    pub(super) attribute: Option<usize>,
+}
+
+impl KnownGroup {
+    pub(super) fn derived(&self) -> Range<usize> {
+        self.derived_at as usize..self.derived_at as usize + usize::from(self.derived_len)
+    }
 }
 
 #[derive(Debug)]
@@ -32,6 +56,7 @@ pub(super) struct KnownGroups {
     groups: Vec<KnownGroup>,
     /// The signatures of all groups, concatenated.
     blocks: Vec<Block>,
+    pub(super) derived: Vec<Derived>,
 }
 
 /// A group's entry in the hash table. It has all that is needed to load the group and its signature at the
@@ -49,7 +74,13 @@ const UNKNOWN: Interned =
 
 impl KnownGroups {
     pub(super) fn new(seed: u64) -> Self {
-        KnownGroups { seed, by_signature: HashTable::new(), groups: Vec::new(), blocks: Vec::new() }
+        KnownGroups {
+            seed,
+            by_signature: HashTable::new(),
+            groups: Vec::new(),
+            blocks: Vec::new(),
+            derived: Vec::new(),
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -59,6 +90,7 @@ impl KnownGroups {
     pub(super) fn bytes(&self) -> usize {
         self.blocks.capacity() * size_of::<Block>()
             + self.groups.capacity() * size_of::<KnownGroup>()
+            + self.derived.capacity() * size_of::<Derived>()
             + self.by_signature.allocation_size()
     }
 
@@ -99,6 +131,7 @@ impl KnownGroups {
         signature: &[Block],
         encoded_len: usize,
         shortened: bool,
+        derived: &[Derived],
     ) -> u32 {
         let (at, known) = (self.blocks.len() as u32, self.groups.len() as u32);
         self.blocks.extend_from_slice(signature);
@@ -112,7 +145,12 @@ impl KnownGroups {
             is_left_out: false,
             request: 0,
             cell: 0,
+            weight: Weight::ONE,
+            has_numbers: false,
+            derived_at: self.derived.len() as u32,
+            derived_len: derived.len() as u8,
         });
+        self.derived.extend_from_slice(derived);
         self.by_signature
             .insert_unique(hash, SignatureEntry { hash, known, at }, |entry| entry.hash);
         known
@@ -132,6 +170,7 @@ impl KnownGroups {
         }
         let left = self.groups[..len].iter().map(|known| known.blocks as usize).sum();
         self.blocks.truncate(left);
+        self.derived.truncate(self.groups[len].derived_at as usize);
         self.by_signature.retain(|entry| (entry.known as usize) < len);
         self.groups.truncate(len);
     }
@@ -158,7 +197,7 @@ mod tests {
         for part in parts {
             match part {
                 Some(part) => assert!(signature.push(&[part, &[7; 64][..]].concat(), part.len())),
-                None => signature.push_absent(),
+                None => signature.push_number(u16::MAX),
             }
         }
         signature.end();
@@ -173,7 +212,7 @@ mod tests {
     fn add(known: &mut KnownGroups, number: u64, parts: &[Option<&[u8]>]) -> u32 {
         let signature = signature(number, parts);
         let hash = known.hash(&signature);
-        known.add(hash, &signature, 0, false)
+        known.add(hash, &signature, 0, false, &[])
     }
 
     #[test]

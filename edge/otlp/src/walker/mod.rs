@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 mod admission;
 mod attribute_keys;
+mod attributes;
+mod found_values;
 mod grouping;
 mod json;
 mod known;
@@ -42,7 +44,7 @@ use known::KnownGroups;
 use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
 pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
-use resources::{Resources, SERVICE_NAME};
+use resources::Resources;
 use tributary_model::{Encoding, LayoutId, Tenant};
 use walk::{Walk, WalkerCache};
 

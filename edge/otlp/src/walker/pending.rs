@@ -5,6 +5,8 @@
 
 use std::ops::Range;
 
+use tributary_model::{InvalidWeight, Weight};
+
 use super::signature::Signature;
 
 /// The number of spans that are looked up together.
@@ -22,9 +24,28 @@ pub(super) struct PendingSpan {
     pub(super) range: Range<usize>,
     pub(super) resource: u32,
     pub(super) hash: u64,
+    pub(super) measured: Measured,
+    pub(super) ends_with_ids: bool,
+}
+
+/// What is counted of a span, beside its numeric attributes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Measured {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
-    pub(super) ends_with_ids: bool,
+    /// The weight that its trace state gives it.
+    pub(super) weight: Option<Result<Weight, InvalidWeight>>,
+}
+
+impl Measured {
+    #[inline(always)]
+    pub(super) fn new(start_ns: u64, end_ns: u64, trace_state: &[u8]) -> Self {
+        Measured {
+            start_ns,
+            end_ns,
+            weight: if trace_state.is_empty() { None } else { Weight::of_trace_state(trace_state) },
+        }
+    }
 }
 
 impl PendingSpans {

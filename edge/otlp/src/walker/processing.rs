@@ -19,8 +19,11 @@ const CONVENTIONS: [&str; 8] = [
 pub(crate) struct CompiledProcessing {
     name_by_conventions: bool,
     rename: Vec<(Regex, String)>,
-    leave_out: Vec<Vec<(Subject, Regex)>>,
+    leave_out: Vec<CompiledFilter>,
 }
+
+#[derive(Debug)]
+pub(crate) struct CompiledFilter(Vec<(Subject, Regex)>);
 
 /// What a condition of a filter looks at.
 #[derive(Debug)]
@@ -33,20 +36,6 @@ enum Subject {
 impl CompiledProcessing {
     /// The expressions must have been checked with [`SpanProcessing::compile`].
     pub(crate) fn new(rules: &SpanProcessing) -> Self {
-        let compile =
-            |pattern: &str| SpanProcessing::compile(pattern).expect("the patterns were checked");
-        let conditions = |filter: &SpanFilter| {
-            let fields =
-                [(Subject::Service, &filter.service), (Subject::SpanName, &filter.span_name)];
-            let fields = fields
-                .into_iter()
-                .filter_map(|(subject, pattern)| Some((subject, pattern.as_ref()?)));
-            let attributes = filter
-                .attributes
-                .iter()
-                .map(|(name, pattern)| (Subject::Attribute(name.clone()), pattern));
-            fields.chain(attributes).map(|(subject, pattern)| (subject, compile(pattern))).collect()
-        };
         CompiledProcessing {
             name_by_conventions: rules.name_by_conventions,
             rename: rules
@@ -54,7 +43,7 @@ impl CompiledProcessing {
                 .iter()
                 .map(|rule| (compile(&rule.from), rule.to.clone()))
                 .collect(),
-            leave_out: rules.leave_out.iter().map(conditions).collect(),
+            leave_out: rules.leave_out.iter().map(CompiledFilter::new).collect(),
         }
     }
 
@@ -73,6 +62,29 @@ impl CompiledProcessing {
     }
 
     pub(crate) fn leaves_out(&self, group: &Group) -> bool {
+        self.leave_out.iter().any(|filter| filter.matches(group))
+    }
+}
+
+impl CompiledFilter {
+    pub(crate) fn new(filter: &SpanFilter) -> Self {
+        let fields = [(Subject::Service, &filter.service), (Subject::SpanName, &filter.span_name)];
+        let fields =
+            fields.into_iter().filter_map(|(subject, pattern)| Some((subject, pattern.as_ref()?)));
+        let attributes = filter
+            .attributes
+            .iter()
+            .map(|(name, pattern)| (Subject::Attribute(name.clone()), pattern));
+        CompiledFilter(
+            fields
+                .chain(attributes)
+                .map(|(subject, pattern)| (subject, compile(pattern)))
+                .collect(),
+        )
+    }
+
+    /// The group's dimensions must include the attributes that the filter reads.
+    pub(crate) fn matches(&self, group: &Group) -> bool {
         let is_met = |(subject, pattern): &(Subject, Regex)| {
             pattern.is_match(match subject {
                 Subject::Service => &group.service,
@@ -80,8 +92,12 @@ impl CompiledProcessing {
                 Subject::Attribute(name) => group.dimensions.get(name).unwrap_or_default(),
             })
         };
-        self.leave_out.iter().any(|conditions| conditions.iter().all(is_met))
+        self.0.iter().all(is_met)
     }
+}
+
+fn compile(pattern: &str) -> Regex {
+    SpanProcessing::compile(pattern).expect("the patterns were checked")
 }
 
 /// Only the two ends of a call are renamed: spans inside a server, such as those of its middleware, often have the route too.

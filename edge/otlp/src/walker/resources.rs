@@ -1,52 +1,43 @@
-//! A cache of resources by their encoded bytes: the service and the dimensions that groups take
+//! A cache of resources by their encoded bytes: the attributes that groups take
 //! from them.
 
 use hashbrown::HashTable;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::attribute_keys::AttributeKeys;
 use super::text_limit::TextLimit;
 use crate::text::text;
 
-/// The fields that the groups of a resource's spans take from it.
+/// The attributes that the groups of a resource's spans take from it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resource {
-    pub(super) service: String,
-    /// The resource's value for each configured dimension.
-    pub(super) dimensions: Vec<Option<String>>,
-    /// Whether the service name was shortened.
-    pub(super) service_shortened: bool,
-    /// The dimensions that were shortened, as a bit set.
-    pub(super) shortened: u64,
+    /// Those that it has, in the order of their keys.
+    attributes: Vec<ResourceAttribute>,
+}
+
+#[derive(Clone, Debug)]
+struct ResourceAttribute {
+    key: usize,
+    text: String,
+    is_shortened: bool,
 }
 
 impl Resource {
-    /// `values` are the values of [`Resource::keys`].
-    pub(super) fn of(values: &[Option<AnyValue>], dimensions: &[String]) -> Self {
-        let mut limit = TextLimit::default();
-        let service = values[service_at(dimensions)].as_ref();
-        let service = service.map(|value| limit.shorten(text(value))).unwrap_or_default();
-        let mut resource =
-            Resource { service, service_shortened: limit.any_shortened, ..Resource::default() };
-        for (at, value) in values.iter().take(dimensions.len()).enumerate() {
+    /// `values` has an entry for each key that is read of resources.
+    pub(super) fn of(values: &[Option<AnyValue>]) -> Self {
+        let attribute = |(key, value): (usize, &Option<AnyValue>)| {
             let mut limit = TextLimit::default();
-            resource.dimensions.push(value.as_ref().map(|value| limit.shorten(text(value))));
-            resource.shortened |= u64::from(limit.any_shortened) << at;
-        }
-        resource
+            let text = limit.shorten(text(value.as_ref()?));
+            Some(ResourceAttribute { key, text, is_shortened: limit.any_shortened })
+        };
+        Resource { attributes: values.iter().enumerate().filter_map(attribute).collect() }
     }
 
-    /// The attributes to read: the dimensions, then the service name.
-    pub(super) fn keys(dimensions: &[String]) -> AttributeKeys {
-        AttributeKeys::new(dimensions.iter().map(String::as_str).chain([SERVICE_NAME]))
+    /// The text of an attribute, and whether it was shortened.
+    pub(super) fn get(&self, key: usize) -> Option<(&str, bool)> {
+        let attribute = self.attributes.iter().find(|attribute| attribute.key == key)?;
+        Some((&attribute.text, attribute.is_shortened))
     }
-}
-
-/// The index of the service name among the attributes. It may also be one of the dimensions.
-fn service_at(dimensions: &[String]) -> usize {
-    let among = dimensions.iter().position(|dimension| dimension == SERVICE_NAME);
-    among.unwrap_or(dimensions.len())
 }
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! compared in blocks.
 //!
 //! ```text
-//! number (8 bytes) · length of each part (2 bytes each), padded to 8 bytes · parts, each padded to 8 bytes ·
+//! number (8 bytes) · lengths of the parts and indexes of keys (2 bytes each), padded to 8 bytes · parts, each padded to 8 bytes ·
 //! padding to a block
 //! ```
 //!
@@ -18,8 +18,6 @@ pub(super) struct Signature {
     parts: usize,
 }
 
-/// The length that marks an absent part. All other parts are shorter.
-const ABSENT: u16 = u16::MAX;
 const BLOCK_BYTES: usize = 32;
 /// The number of bytes that are written for a part before its length is checked.
 const AHEAD_BYTES: usize = BLOCK_BYTES + 8;
@@ -89,7 +87,7 @@ impl Signature {
 
     #[inline(never)]
     fn push_long(&mut self, bytes: &[u8], len: usize) -> bool {
-        let Some(part) = bytes.get(..len).filter(|_| len < usize::from(ABSENT)) else {
+        let Some(part) = bytes.get(..len).filter(|_| len <= usize::from(u16::MAX)) else {
             return false;
         };
         if self.bytes.len() < self.len + len + AHEAD_BYTES {
@@ -103,10 +101,10 @@ impl Signature {
         true
     }
 
-    /// Adds an absent part.
+    /// Adds a part that is only a small number.
     #[inline(always)]
-    pub(super) fn push_absent(&mut self) {
-        self.push_length(ABSENT);
+    pub(super) fn push_number(&mut self, number: u16) {
+        self.push_length(number);
     }
 
     #[inline(always)]
@@ -197,7 +195,7 @@ mod tests {
                     let bytes = [part.as_slice(), &[behind; 64]].concat();
                     assert!(signature.push(&bytes, part.len()));
                 }
-                None => signature.push_absent(),
+                None => signature.push_number(u16::MAX),
             }
         }
         signature.end();
@@ -234,7 +232,7 @@ mod tests {
         let bytes = vec![1; 70_000];
         let mut signature = Signature::new();
         signature.begin(0, 1);
-        assert!(!signature.push(&bytes, 65_535));
+        assert!(!signature.push(&bytes, 65_536));
         assert!(!signature.push(&bytes[..31], 1));
         assert!(signature.push(&bytes, 60_000));
     }

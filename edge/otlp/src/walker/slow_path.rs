@@ -31,11 +31,13 @@ pub(super) struct SpanView<'a> {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
     pub(super) status: i32,
+    pub(super) trace_state: &'a [u8],
     pub(super) ids: Option<SpanIds>,
 }
 
 /// Reads the fields of a span that are needed, except its attributes. The name is not checked for UTF-8 yet.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
+    const TRACE_STATE: Key = Key::of(3, LENGTH);
     const NAME: Key = Key::of(5, LENGTH);
     const KIND: Key = Key::of(6, VARINT);
     const START: Key = Key::of(7, FIXED64);
@@ -45,6 +47,7 @@ pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
     let mut fields = Cursor::new(bytes);
     while !fields.is_empty() {
         match fields.key()? {
+            TRACE_STATE => span.trace_state = fields.bytes()?,
             NAME => span.name = fields.bytes()?,
             KIND => span.kind = fields.varint()? as i32,
             START => span.start_ns = fields.fixed64()?,

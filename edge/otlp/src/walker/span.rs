@@ -12,6 +12,7 @@
 use tributary_model::SpanIds;
 
 use super::attribute_keys::AttributeKeys;
+use super::found_values::FoundValues;
 use super::padded::{PaddedBytes, WINDOW_BYTES};
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
 
@@ -23,6 +24,7 @@ pub(super) struct RawSpan<'a> {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
     pub(super) status: i32,
+    pub(super) trace_state: &'a [u8],
     /// Whether the span ends with its span id and trace id, as the Collector writes them.
     pub(super) ends_with_ids: bool,
 }
@@ -63,7 +65,7 @@ pub(super) fn read<'a>(
     span: &'a [u8],
     behind: usize,
     keys: &AttributeKeys,
-    values: &mut [Option<PaddedBytes<'a>>],
+    values: &mut FoundValues<'a>,
 ) -> Option<RawSpan<'a>> {
     let mut raw = RawSpan::default();
     let mut left = behind_ids(span)?;
@@ -109,7 +111,7 @@ fn short_attribute<'a>(
     key: (usize, usize),
     value: (usize, usize),
     keys: &AttributeKeys,
-    values: &mut [Option<PaddedBytes<'a>>],
+    values: &mut FoundValues<'a>,
 ) {
     if keys.may_have(window, key.0 + key.1 - HEAD_BYTES, key.1) {
         let key = PaddedBytes { from: &attribute[key.0..], len: key.1 };
@@ -125,10 +127,10 @@ fn store_value<'a>(
     key: PaddedBytes<'a>,
     value: PaddedBytes<'a>,
     keys: &AttributeKeys,
-    values: &mut [Option<PaddedBytes<'a>>],
+    values: &mut FoundValues<'a>,
 ) {
     if let Some(at) = keys.find_short(key) {
-        values[at].get_or_insert(value);
+        values.add(at, value);
     }
 }
 
@@ -187,7 +189,7 @@ fn field<'a>(
     behind: usize,
     raw: &mut RawSpan<'a>,
     keys: &AttributeKeys,
-    values: &mut [Option<PaddedBytes<'a>>],
+    values: &mut FoundValues<'a>,
 ) -> Option<&'a [u8]> {
     let (tag, rest) = field.split_first()?;
     match *tag {
@@ -197,7 +199,12 @@ fn field<'a>(
             Some(times(rest, raw))
         }
         ATTRIBUTE => long_attribute(field, keys, values),
-        TRACE_STATE | PARENT_SPAN_ID | EVENT | LINK => Some(split(rest)?.1),
+        TRACE_STATE => {
+            let (state, rest) = split(rest)?;
+            raw.trace_state = state.bytes();
+            Some(rest)
+        }
+        PARENT_SPAN_ID | EVENT | LINK => Some(split(rest)?.1),
         SPAN_ID if field.len() == behind + IDS_BYTES => {
             raw.ends_with_ids = field[1] == 8 && field[10..12] == [TRACE_ID, 16];
             raw.ends_with_ids.then_some(&field[IDS_BYTES..])
@@ -273,7 +280,7 @@ fn times<'a>(left: &'a [u8], raw: &mut RawSpan<'a>) -> &'a [u8] {
 fn other(field: &[u8]) -> Option<&[u8]> {
     let mut fields = Cursor::new(field);
     let key = fields.key().ok()?;
-    if matches!(key.field(), 5..=9 | 15) {
+    if matches!(key.field(), 3 | 5..=9 | 15) {
         return None;
     }
     fields.skip(key).ok()?;
@@ -312,7 +319,7 @@ const VALUE_FIRST: u32 = (ATTRIBUTE as u32) | (KEY_VALUE_VALUE as u32) << 16;
 fn long_attribute<'a>(
     field: &'a [u8],
     keys: &AttributeKeys,
-    values: &mut [Option<PaddedBytes<'a>>],
+    values: &mut FoundValues<'a>,
 ) -> Option<&'a [u8]> {
     let (attribute, rest) = split(field.get(1..)?)?;
     let [first_tag, first @ ..] = attribute.from else { return None };
@@ -328,7 +335,7 @@ fn long_attribute<'a>(
         _ => return None,
     };
     if let Some(at) = keys.find(key.bytes()) {
-        values[at].get_or_insert(value);
+        values.add(at, value);
     }
     Some(rest)
 }

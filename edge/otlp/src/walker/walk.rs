@@ -6,13 +6,17 @@ use std::ops::Range;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use prost::Message;
 use tributary_model::codec::Writer;
-use tributary_model::{GroupId, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd};
+use tributary_model::{
+    Family, Group, GroupId, InvalidWeight, SpanIds, SpanKind, StatusCode, Tenant, Weight, WindowEnd,
+};
 
 use super::admission::{AcceptedTimes, Admission};
-use super::grouping::{DecodedGroup, Grouping};
-use super::known::{KnownGroups, SignatureEntry};
-use super::padded::{PaddedBytes, WINDOW_BYTES};
-use super::pending::{MAX_PENDING, PendingSpan, PendingSpans};
+use super::attributes::{millionths, number};
+use super::found_values::FoundValues;
+use super::grouping::{Grouping, SpanGroups};
+use super::known::{Derived, KnownGroups, SignatureEntry};
+use super::padded::WINDOW_BYTES;
+use super::pending::{MAX_PENDING, Measured, PendingSpan, PendingSpans};
 use super::resources::{Resource, Resources};
 use super::signature::{READ_BEHIND, Signature};
 use super::slow_path::SpanView;
@@ -48,10 +52,12 @@ pub(super) struct Walk<'a> {
     window: CurrentWindow,
     /// The index of each window in the request's deltas.
     windows: HashMap<WindowEnd, u32>,
-    /// The cells of groups that have several, by cached group and window.
-    cells: HashMap<(u32, u32), u32>,
+    /// The cells of groups that have several, by cached group, window and weight.
+    cells: HashMap<(u32, u32, Weight), u32>,
     /// The cached group of each cell.
     group_of_cell: Vec<u32>,
+    /// The decoded attributes of the span that is being counted, if it has numeric ones.
+    values: Vec<Option<AnyValue>>,
     /// Groups that are not in the edge's group table yet.
     new_groups: Vec<NewGroup>,
     /// The size of the encoded groups of all cells, in bytes.
@@ -98,6 +104,7 @@ impl<'a> Walk<'a> {
             windows: HashMap::new(),
             cells: HashMap::new(),
             group_of_cell: Vec::new(),
+            values: Vec::new(),
             new_groups: Vec::new(),
             group_bytes: 0,
             signature: Signature::new(),
@@ -111,6 +118,7 @@ impl<'a> Walk<'a> {
                 clamped: 0,
                 overflowed: 0,
                 left_out: 0,
+                invalid_numbers: 0,
                 slow: 0,
                 exemplars: Vec::new(),
             },
@@ -120,7 +128,7 @@ impl<'a> Walk<'a> {
 
 impl Walk<'_> {
     pub(super) fn protobuf(&mut self, bytes: &[u8]) -> Result<(), Broken> {
-        let mut values = vec![None; self.grouping.span_keys.len()];
+        let mut values = FoundValues::default();
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
             let resource = self.resource(&bytes[range.clone()])?;
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
@@ -144,12 +152,7 @@ impl Walk<'_> {
             return self.slow_span(span, resource);
         }
         let copied = [span, &[0; WINDOW_BYTES]].concat();
-        self.span(
-            &copied,
-            0..span.len(),
-            resource,
-            &mut vec![None; self.grouping.span_keys.len()],
-        )?;
+        self.span(&copied, 0..span.len(), resource, &mut FoundValues::default())?;
         self.count_pending(&copied)
     }
 
@@ -179,7 +182,7 @@ impl Walk<'_> {
             slow_path::RESOURCE_ATTRIBUTES,
             &self.grouping.resource_keys,
         )?;
-        let resource = Resource::of(&values, &self.grouping.attributes);
+        let resource = Resource::of(&values);
         Ok(self.cache.resources.add(self.tenant_at, bytes, resource))
     }
 
@@ -190,9 +193,9 @@ impl Walk<'_> {
         bytes: &'s [u8],
         range: Range<usize>,
         resource: u32,
-        values: &mut [Option<PaddedBytes<'s>>],
+        values: &mut FoundValues<'s>,
     ) -> Result<(), Broken> {
-        values.fill(None);
+        values.clear();
         let read = span::read(
             &bytes[range.start..],
             bytes.len() - range.end,
@@ -202,16 +205,16 @@ impl Walk<'_> {
         if let Some(raw) = read
             && let signature =
                 &mut self.cache.pending.signatures[self.cache.pending.spans.len() % MAX_PENDING]
-            && sign(signature, &raw, resource, values)
+            && sign(signature, &raw, resource, values, self.grouping.grouping_keys)
         {
             let hash = self.cache.known.hash(signature.blocks());
-            let RawSpan { start_ns, end_ns, ends_with_ids, .. } = raw;
+            let (measured, ends_with_ids) =
+                (Measured::new(raw.start_ns, raw.end_ns, raw.trace_state), raw.ends_with_ids);
             self.cache.pending.spans.push(PendingSpan {
                 range,
                 resource,
                 hash,
-                start_ns,
-                end_ns,
+                measured,
                 ends_with_ids,
             });
             if self.cache.pending.spans.len() < MAX_PENDING {
@@ -236,77 +239,96 @@ impl Walk<'_> {
         }
         let mut spans = std::mem::take(&mut self.cache.pending.spans);
         for (at, span) in spans.drain(..).enumerate() {
-            if let Some(SignatureEntry { known, .. }) = found[at] {
-                if self.admit(span.end_ns) {
-                    let ids = || span::ids(&bytes[span.range.clone()], span.ends_with_ids);
-                    self.count(known, span.start_ns, span.end_ns, ids)?;
+            match found[at] {
+                Some(SignatureEntry { known, .. }) if !self.cache.known.get(known).has_numbers => {
+                    if self.admit(span.measured.end_ns) {
+                        self.count(known, span.measured, || {
+                            span::ids(&bytes[span.range.clone()], span.ends_with_ids)
+                        })?;
+                    }
                 }
-            } else {
-                self.count_uncached(bytes, &span, at)?;
+                _ => self.count_decoded(bytes, &span, at)?,
             }
         }
         self.cache.pending.spans = spans;
         Ok(())
     }
 
-    /// Counts a span whose group is not the first with its hash, or not cached at all.
-    #[cold]
+    /// Counts a pending span whose attributes have to be decoded: it has numeric ones, or its group may not be cached.
     #[inline(never)]
-    fn count_uncached(
-        &mut self,
-        bytes: &[u8],
-        span: &PendingSpan,
-        at: usize,
-    ) -> Result<(), Broken> {
-        let PendingSpan { ref range, resource, hash, start_ns, end_ns, ends_with_ids } = *span;
-        let signature = self.cache.pending.signatures[at].blocks();
-        let ids = || span::ids(&bytes[range.clone()], ends_with_ids);
-        if let Some(known) = self.cache.known.find(hash, signature) {
-            return if self.admit(end_ns) {
-                self.count(known, start_ns, end_ns, ids)
-            } else {
-                Ok(())
-            };
-        }
-        let mut values = vec![None; self.grouping.span_keys.len()];
-        let from = &bytes[range.start..];
-        let raw = span::read(from, bytes.len() - range.end, &self.grouping.span_keys, &mut values);
-        let is_common = values.iter().flatten().all(|value| span::is_scalar(value.bytes()));
-        let Some(raw) = raw.filter(|_| is_common) else {
+    fn count_decoded(&mut self, bytes: &[u8], span: &PendingSpan, at: usize) -> Result<(), Broken> {
+        let PendingSpan { ref range, resource, hash, measured, ends_with_ids } = *span;
+        let (grouping, mut found) = (self.grouping, FoundValues::default());
+        let raw = span::read(
+            &bytes[range.start..],
+            bytes.len() - range.end,
+            &grouping.span_keys,
+            &mut found,
+        );
+        let Some(raw) =
+            raw.filter(|_| found.all().iter().all(|(_, value)| span::is_scalar(value.bytes())))
+        else {
             return self.slow_span(&bytes[range.clone()], resource);
         };
-        if !self.admit(end_ns) {
+        if !self.admit(measured.end_ns) {
             return Ok(());
         }
-        let decoded = self.common_group(resource, &raw, &values)?;
-        let signature = self.cache.pending.signatures[at].blocks();
-        let Some(DecodedGroup { group, shortened }) = decoded else {
-            let known = self.cache.known.add(hash, signature, 0, false);
-            self.cache.known.get_mut(known).is_left_out = true;
-            self.walked.left_out += 1;
-            return Ok(());
+        let known = self.cache.known.find(hash, self.cache.pending.signatures[at].blocks());
+        self.values.clear();
+        self.values.resize(grouping.span_keys.len(), None);
+        for (key, value) in
+            found.all().iter().filter(|(key, _)| known.is_none() || grouping.is_number(*key))
+        {
+            self.values[*key] = Some(AnyValue::decode(value.bytes())?);
+        }
+        let known = match known {
+            Some(known) => known,
+            None => {
+                let groups = grouping.groups(
+                    self.cache.resources.get(resource),
+                    raw.name.bytes(),
+                    raw.kind,
+                    raw.status,
+                    &self.values,
+                )?;
+                let known = self.cache_groups(groups, hash, at);
+                self.cache.known.get_mut(known).has_numbers =
+                    found.all().iter().any(|(key, _)| grouping.is_number(*key));
+                known
+            }
         };
-        let mut w = Writer::new();
-        group.encode(&mut w);
-        let (id, encoded) = (group.id(self.tenant), w.into_bytes());
-        let known = self.cache.known.add(hash, signature, encoded.len(), shortened);
-        self.new_groups.push(NewGroup { known, hash, id, encoded });
-        self.count(known, start_ns, end_ns, ids)
+        let measured = self.with_rate(measured);
+        self.count(known, measured, || span::ids(&bytes[range.clone()], ends_with_ids))
     }
 
-    /// Decodes the group of a span on the fast path.
-    fn common_group(
-        &self,
-        resource: u32,
-        raw: &RawSpan<'_>,
-        values: &[Option<PaddedBytes<'_>>],
-    ) -> Result<Option<DecodedGroup>, Broken> {
-        let decode = |value: &Option<PaddedBytes<'_>>| {
-            value.map(|v| AnyValue::decode(v.bytes())).transpose()
+    /// Caches the groups of the pending span with this hash and index.
+    #[cold]
+    fn cache_groups(&mut self, groups: Option<SpanGroups>, hash: u64, at: usize) -> u32 {
+        let Some(SpanGroups { group, shortened, weight, derived }) = groups else {
+            let known = self.cache.known.add(
+                hash,
+                self.cache.pending.signatures[at].blocks(),
+                0,
+                false,
+                &[],
+            );
+            self.cache.known.get_mut(known).is_left_out = true;
+            return known;
         };
-        let values = values.iter().map(decode).collect::<Result<Vec<_>, _>>()?;
-        let resource = self.cache.resources.get(resource);
-        self.grouping.group(resource, raw.name.bytes(), raw.kind, raw.status, &values)
+        let derived = derived
+            .into_iter()
+            .map(|(group, attribute)| Derived { known: self.known_of(&group, false), attribute });
+        let (derived, encoded) = (Vec::from_iter(derived), encode(&group));
+        let known = self.cache.known.add(
+            hash,
+            self.cache.pending.signatures[at].blocks(),
+            encoded.len(),
+            shortened,
+            &derived,
+        );
+        self.cache.known.get_mut(known).weight = weight;
+        self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+        known
     }
 
     #[cold]
@@ -319,24 +341,43 @@ impl Walk<'_> {
         }
         let values =
             slow_path::attributes(bytes, slow_path::SPAN_ATTRIBUTES, &self.grouping.span_keys)?;
-        let resource = self.cache.resources.get(resource);
-        let decoded = self.grouping.group(resource, span.name, span.kind, span.status, &values)?;
-        self.decoded(decoded, &span)
+        let groups = self.grouping.groups(
+            self.cache.resources.get(resource),
+            span.name,
+            span.kind,
+            span.status,
+            &values,
+        )?;
+        self.count_in(groups, &span, values)
     }
 
-    /// Counts a span whose group was decoded.
-    pub(super) fn decoded(
+    /// Counts a span of which all groups and attributes were decoded.
+    pub(super) fn count_in(
         &mut self,
-        decoded: Option<DecodedGroup>,
+        groups: Option<SpanGroups>,
         span: &SpanView<'_>,
+        values: Vec<Option<AnyValue>>,
     ) -> Result<(), Broken> {
-        let Some(DecodedGroup { group, shortened }) = decoded else {
+        let Some(SpanGroups { group, shortened, weight, derived }) = groups else {
             self.walked.left_out += 1;
             return Ok(());
         };
-        let mut w = Writer::new();
-        group.encode(&mut w);
-        let encoded = w.into_bytes();
+        self.values = values;
+        let (known, measured) = (
+            self.known_of(&group, shortened),
+            self.with_rate(Measured::new(span.start_ns, span.end_ns, span.trace_state)),
+        );
+        let (window, duration) = self.count_duration(known, measured, weight, || span.ids)?;
+        for (group, attribute) in derived {
+            let known = self.known_of(&group, false);
+            self.count_derived(Derived { known, attribute }, window, duration)?;
+        }
+        Ok(())
+    }
+
+    /// Finds or adds the cached group whose signature is the encoding of this one.
+    fn known_of(&mut self, group: &Group, shortened: bool) -> u32 {
+        let encoded = encode(group);
         // Groups with and without shortened texts are cached separately, so that shortened spans are counted
         // correctly.
         let numbers = DECODED | u64::from(shortened) << 32 | u64::from(self.tenant_at);
@@ -349,12 +390,33 @@ impl Walk<'_> {
         self.signature.end();
         let signature = self.signature.blocks();
         let hash = self.cache.known.hash(signature);
-        let known = self.cache.known.find(hash, signature).unwrap_or_else(|| {
-            let known = self.cache.known.add(hash, signature, encoded.len(), shortened);
+        self.cache.known.find(hash, signature).unwrap_or_else(|| {
+            let known = self.cache.known.add(hash, signature, encoded.len(), shortened, &[]);
             self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
             known
-        });
-        self.count(known, span.start_ns, span.end_ns, || span.ids)
+        })
+    }
+
+    /// Gives a span without a threshold the weight that its decoded attributes state.
+    fn with_rate(&mut self, measured: Measured) -> Measured {
+        let threshold = self.limited(measured.weight);
+        let rate = self.grouping.rate.as_ref().filter(|_| !matches!(threshold, Some(Ok(_))));
+        let Some((_, rate)) = rate.and_then(|rate| rate.find(&self.values)) else {
+            return measured;
+        };
+        self.walked.invalid_numbers += u64::from(threshold.is_some());
+        Measured { weight: Some(Weight::of_rate(number(rate).unwrap_or(f64::NAN))), ..measured }
+    }
+
+    /// Makes a weight invalid if it is greater than the tenant lets a span state.
+    #[inline(always)]
+    fn limited(
+        &self,
+        weight: Option<Result<Weight, InvalidWeight>>,
+    ) -> Option<Result<Weight, InvalidWeight>> {
+        Some(weight?.and_then(|weight| {
+            if weight.0 <= self.grouping.max_weight.0 { Ok(weight) } else { Err(InvalidWeight) }
+        }))
     }
 
     /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped spans.
@@ -369,50 +431,92 @@ impl Walk<'_> {
         matches!(admission, Admission::Admitted)
     }
 
+    /// Counts a span in a cached group and in those that are derived from it.
     #[inline(always)]
     fn count(
         &mut self,
         known: u32,
-        start_ns: u64,
-        end_ns: u64,
+        measured: Measured,
         ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
-        if self.cache.known.get(known).is_left_out {
+        let group = self.cache.known.get(known);
+        if group.is_left_out {
             self.walked.left_out += 1;
             return Ok(());
         }
+        let derived = group.derived();
+        let (window, duration) = self.count_duration(known, measured, group.weight, ids)?;
+        derived
+            .into_iter()
+            .try_for_each(|at| self.count_derived(self.cache.known.derived[at], window, duration))
+    }
+
+    /// Counts a span in its own group. Returns its window, and what was counted.
+    #[inline(always)]
+    fn count_duration(
+        &mut self,
+        known: u32,
+        Measured { start_ns, end_ns, weight }: Measured,
+        usual_weight: Weight,
+        ids: impl FnOnce() -> Option<SpanIds>,
+    ) -> Result<(u32, Observation), Broken> {
         // An end before the start means that the clock was set back. The span is counted with a duration of
         // zero.
         let duration_ns = end_ns.saturating_sub(start_ns);
         self.walked.clamped += u64::from(end_ns < start_ns);
-        let span = Observation::of_duration(&self.config.layout, duration_ns);
+        self.walked.shortened += u64::from(self.cache.known.get(known).shortened);
+        let weight = self.limited(weight);
+        self.walked.invalid_numbers += u64::from(matches!(weight, Some(Err(_))));
+        let weight = weight.and_then(Result::ok).unwrap_or(usual_weight);
+        let duration =
+            Observation { weight, ..Observation::of_duration(&self.config.layout, duration_ns) };
         let window = self.window(end_ns);
-        let request = self.cache.request;
-        let group = self.cache.known.get(known);
-        self.walked.shortened += u64::from(group.shortened);
-        if group.request == request {
-            let cell = group.cell;
-            if self.walked.partial.cells[cell as usize].window == window
-                && self.walked.partial.observe(cell, span)
-            {
-                self.slowest.see(cell, duration_ns, end_ns, ids);
-                return Ok(());
-            }
-        }
-        let cell = self.other_cell(known, window, span)?;
+        let cell = self.observe(known, window, duration)?;
         self.slowest.see(cell, duration_ns, end_ns, ids);
-        Ok(())
+        Ok((window, duration))
     }
 
-    /// Finds or adds a cell for a group whose latest cell is of another request or window, or full. Returns
+    #[inline(always)]
+    fn count_derived(
+        &mut self,
+        Derived { known, attribute }: Derived,
+        window: u32,
+        duration: Observation,
+    ) -> Result<(), Broken> {
+        let observation = match attribute.map(|key| self.values[key].as_ref().and_then(millionths))
+        {
+            None => duration,
+            Some(value) => {
+                // An invalid value adds zero. So its group has a cell, which counts towards the limits of the request.
+                self.walked.invalid_numbers += u64::from(value.is_none());
+                Observation { bucket: None, value: value.unwrap_or(0), ..duration }
+            }
+        };
+        self.observe(known, window, observation).map(drop)
+    }
+
+    /// Adds to a group's cell, and returns the cell's index.
+    #[inline(always)]
+    fn observe(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
+        let (group, partial) = (self.cache.known.get(known), &mut self.walked.partial);
+        if group.request == self.cache.request
+            && partial.cells[group.cell as usize].window == window
+            && partial.observe(group.cell, span)
+        {
+            return Ok(group.cell);
+        }
+        self.other_cell(known, window, span)
+    }
+
+    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight, or full. Returns
     /// its index.
     fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
         let partial = &mut self.walked.partial;
         let group = self.cache.known.get_mut(known);
         if group.request == self.cache.request {
-            let last = partial.cells[group.cell as usize].window;
-            self.cells.insert((known, last), group.cell);
-            if let Some(&cell) = self.cells.get(&(known, window))
+            let last = &partial.cells[group.cell as usize];
+            self.cells.insert((known, last.window, last.weight), group.cell);
+            if let Some(&cell) = self.cells.get(&(known, window, span.weight))
                 && partial.observe(cell, span)
             {
                 group.cell = cell;
@@ -469,7 +573,8 @@ impl Walk<'_> {
             let interned = cache.known.get(known).interned;
             partial.cells[at].slot = interned.slot;
             partial.cells[at].number = interned.number;
-            if interned.overflowed {
+            // A span counts once here, though it may also overflow in groups of other families.
+            if interned.overflowed && is_of_spans(groups, interned.slot) {
                 *overflowed += u64::from(partial.cells[at].spans);
             }
         }
@@ -477,7 +582,14 @@ impl Walk<'_> {
         partial.generation = Some(generation);
         for NewGroup { known, hash, .. } in new_groups {
             // The group may get its own entry next time, when there is room.
-            if cache.known.get(known).interned.overflowed {
+            let has_overflowed = |known| cache.known.get(known).interned.overflowed;
+            if has_overflowed(known)
+                || cache
+                    .known
+                    .get(known)
+                    .derived()
+                    .any(|at| has_overflowed(cache.known.derived[at].known))
+            {
                 cache.known.forget(known, hash);
             }
         }
@@ -485,24 +597,37 @@ impl Walk<'_> {
     }
 }
 
-/// Writes the signature of a span. Returns false if a field is too long for it.
+fn is_of_spans(groups: &GroupTable, slot: GroupIndex) -> bool {
+    Family::of_encoded(groups.read().get(slot).encoded) == Some(Family::Spans)
+}
+
+fn encode(group: &Group) -> Vec<u8> {
+    let mut w = Writer::new();
+    group.encode(&mut w);
+    w.into_bytes()
+}
+
+/// Writes the signature of a span. Returns false if a field is too long for it. Of the keys from `grouping_keys` on, it has only
+/// which ones are present.
 #[inline(always)]
 fn sign(
     signature: &mut Signature,
     raw: &RawSpan<'_>,
     resource: u32,
-    values: &[Option<PaddedBytes<'_>>],
+    values: &FoundValues<'_>,
+    grouping_keys: usize,
 ) -> bool {
     let kind = SpanKind::from_number(raw.kind).unwrap_or_default();
     let status = StatusCode::from_number(raw.status).unwrap_or_default();
-    let number = u64::from(resource) << 16 | (kind as u64) << 8 | status as u64;
-    signature.begin(number, 1 + values.len());
+    let number = u64::from(resource) << 24
+        | (values.all().len() as u64) << 16
+        | (kind as u64) << 8
+        | status as u64;
+    signature.begin(number, 1 + 2 * values.all().len());
     let mut is_signed = signature.push(raw.name.from, raw.name.len);
-    for value in values {
-        match value {
-            Some(value) => is_signed &= signature.push(value.from, value.len),
-            None => signature.push_absent(),
-        }
+    for (key, value) in values.all() {
+        signature.push_number(*key as u16);
+        is_signed &= signature.push(value.from, if *key < grouping_keys { value.len } else { 0 });
     }
     signature.end();
     is_signed

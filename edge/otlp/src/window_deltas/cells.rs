@@ -52,7 +52,7 @@ impl Cells {
     /// Adds a request's cell with the buckets of its spans.
     #[inline(always)]
     pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
-        let (weight, spans) = (u64::from(cell.weight), u64::from(cell.spans));
+        let (weight, spans) = (u64::from(cell.weight.0), u64::from(cell.spans));
         let sum = u128::from(cell.sum) * u128::from(weight);
         self.add_parts(
             cell.slot,

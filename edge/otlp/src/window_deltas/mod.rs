@@ -346,8 +346,7 @@ mod tests {
             span_name: String::new(),
             kind: SpanKind::Server,
             status: StatusCode::Ok,
-            dimensions: Labels::default(),
-            external: Labels::default(),
+            ..Group::default()
         }
     }
 

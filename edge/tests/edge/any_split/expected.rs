@@ -61,11 +61,8 @@ impl Sums {
                     region: group.external.get("region").unwrap_or_default().into(),
                 };
                 for (end, delta) in windows {
-                    *sums.spans.entry(series.clone(), WindowEnd(end.0)) = Delta::from_weighted(
-                        delta.count,
-                        delta.sum,
-                        &delta.classic_buckets(layout, layout.bounds_ns()),
-                    );
+                    *sums.spans.entry(series.clone(), WindowEnd(end.0)) =
+                        Delta::from_weighted(delta.count, delta.sum, delta.durations(layout));
                 }
             }
             for series in content.samples.values() {

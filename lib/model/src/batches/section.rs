@@ -56,12 +56,23 @@ impl<'a> Deltas<'a> {
         self,
         layout: Option<&Layout>,
         delta: &mut Delta,
+        take: impl FnMut(WindowEnd, &Delta),
+    ) -> Result<(), DecodeError> {
+        self.each_with(|_| layout, delta, take)
+    }
+
+    /// The same, with the buckets of only those windows for which `layout_for` returns the layout.
+    #[inline]
+    pub fn each_with<'l>(
+        self,
+        layout_for: impl Fn(WindowEnd) -> Option<&'l Layout>,
+        delta: &mut Delta,
         mut take: impl FnMut(WindowEnd, &Delta),
     ) -> Result<(), DecodeError> {
         let mut r = Reader::new(self.0);
         while !r.is_empty() {
             let end = WindowEnd(r.signed()?);
-            delta.read(&mut r, layout)?;
+            delta.read(&mut r, layout_for(end))?;
             take(end, delta);
         }
         Ok(())

@@ -23,6 +23,7 @@ pub struct Delta {
 
 /// A bucket's number of spans shares a byte with its position, up to this number.
 const MAX_INLINE_SPANS: u64 = 4;
+const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
 
 impl Delta {
     pub fn clear(&mut self) {
@@ -57,21 +58,17 @@ impl Delta {
         divides.then_some(weight)
     }
 
-    /// The weights in each bucket of a classic histogram with these bounds, not cumulative.
-    pub fn classic_buckets(&self, layout: &Layout, bounds_ns: &[u64]) -> Vec<u64> {
-        let (classic, mut sums) =
-            (layout.classic_buckets(bounds_ns), vec![0u64; bounds_ns.len() + 1]);
-        for (bucket, units) in &self.buckets {
-            let sum = &mut sums[usize::from(classic[usize::from(*bucket)])];
-            *sum = sum.wrapping_add(*units);
-        }
-        sums
+    /// The units of each fine bucket that has any, with the duration that stands for its spans.
+    pub fn durations(&self, layout: &Layout) -> impl Iterator<Item = (u64, u64)> {
+        self.buckets
+            .iter()
+            .map(|(bucket, units)| (layout.middles_ns()[usize::from(*bucket)], *units))
     }
 
     /// Encodes the delta. A bucket mostly takes one byte, for its distance from the one before and for its number of spans.
     ///
     /// ```text
-    /// spans · common weight, or zero and the count · sum · number of integers that follow · buckets
+    /// spans · common weight, or zero and the count · sum · number of bytes that follow · buckets
     /// ```
     pub fn encode(&self, w: &mut Writer) {
         let weight = self.common_weight();
@@ -82,17 +79,21 @@ impl Delta {
         }
         let unit = weight.unwrap_or(1);
         w.varint(self.sum / u128::from(unit));
-        let large =
-            self.buckets.iter().filter(|(_, units)| units / MAX_INLINE_SPANS >= unit).count();
-        w.varint_u64((self.buckets.len() + large) as u64);
+        let mut bytes = 0;
+        self.each_integer(unit, |integer| bytes += (integer | 1).ilog2() / 7 + 1);
+        w.varint_u64(bytes.into());
+        self.each_integer(unit, |integer| w.varint_u64(integer));
+    }
+
+    /// Passes the integers that encode the buckets to `take`.
+    #[inline(always)]
+    fn each_integer(&self, unit: u64, mut take: impl FnMut(u64)) {
         let mut next = 0;
         for &(bucket, units) in &self.buckets {
-            let spans = units / unit;
-            w.varint_u64(
-                u64::from(bucket - next) * MAX_INLINE_SPANS + spans.min(MAX_INLINE_SPANS) - 1,
-            );
+            let spans = if unit == SPAN_WEIGHT { units / SPAN_WEIGHT } else { units / unit };
+            take(u64::from(bucket - next) * MAX_INLINE_SPANS + spans.min(MAX_INLINE_SPANS) - 1);
             if spans >= MAX_INLINE_SPANS {
-                w.varint_u64(spans - MAX_INLINE_SPANS);
+                take(spans - MAX_INLINE_SPANS);
             }
             next = bucket + 1;
         }
@@ -105,7 +106,6 @@ impl Delta {
         r: &mut Reader<'_>,
         layout: Option<&Layout>,
     ) -> Result<(), DecodeError> {
-        const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
         self.spans = r.varint()?;
         let weight = r.varint()?;
         self.count = if weight == 0 {
@@ -116,27 +116,56 @@ impl Delta {
         let unit = weight.max(1);
         self.sum = r.varint_u128()?.checked_mul(unit.into()).ok_or(TOO_LARGE)?;
         self.buckets.clear();
-        let mut left = r.varint()?;
-        let Some(layout) = layout else { return r.skip_varints(left) };
-        let mut next = 0;
-        while left > 0 {
-            let head = r.varint()?;
-            let (bucket, mut spans) = (next + head / MAX_INLINE_SPANS, head % MAX_INLINE_SPANS + 1);
-            left -= 1;
-            if spans == MAX_INLINE_SPANS {
-                left = left.checked_sub(1).ok_or(DecodeError::Truncated)?;
-                spans = spans.checked_add(r.varint()?).ok_or(TOO_LARGE)?;
-            }
-            if bucket >= layout.buckets() as u64 {
-                return Err(DecodeError::Bad("bucket"));
-            }
-            self.buckets.push((bucket as u16, spans.checked_mul(unit).ok_or(TOO_LARGE)?));
-            next = bucket + 1;
+        let bytes = r.bytes()?;
+        let Some(layout) = layout else { return Ok(()) };
+        // A bucket takes at most twelve bytes.
+        if bytes.len() > 12 * layout.buckets()
+            || read_buckets(bytes, unit, &mut self.buckets)? > layout.buckets() as u64
+        {
+            return Err(DecodeError::Bad("bucket"));
         }
         let is_canonical =
             if weight == 0 { self.common_weight().is_none() } else { self.spans > 0 };
         if is_canonical { Ok(()) } else { Err(DecodeError::Bad("delta: its weight")) }
     }
+}
+
+/// Decodes buckets into an empty list, and returns the index after the last one.
+#[inline(never)]
+fn read_buckets(bytes: &[u8], unit: u64, into: &mut Vec<(u16, u64)>) -> Result<u64, DecodeError> {
+    // The reader is passed by value, so that the loop can keep it in registers.
+    #[cold]
+    fn long(mut r: Reader<'_>) -> Result<(u64, &[u8]), DecodeError> {
+        Ok((r.varint()?, r.raw(r.left())?))
+    }
+    let integer = |bytes: &mut &[u8]| {
+        let value;
+        (value, *bytes) = match **bytes {
+            [first @ ..0x80, ..] => (u64::from(first), &bytes[1..]),
+            [first, second @ 1..0x80, ..] => {
+                (u64::from(first & 0x7f) | u64::from(second) << 7, &bytes[2..])
+            }
+            _ => long(Reader::new(bytes))?,
+        };
+        Ok::<_, DecodeError>(value)
+    };
+    into.resize(bytes.len(), (0, 0));
+    let (mut left, mut next, mut len) = (bytes, 0u64, 0);
+    for entry in into.iter_mut() {
+        if left.is_empty() {
+            break;
+        }
+        let head = integer(&mut left)?;
+        let (bucket, mut spans) =
+            (next.saturating_add(head / MAX_INLINE_SPANS), head % MAX_INLINE_SPANS + 1);
+        if spans == MAX_INLINE_SPANS {
+            spans = spans.checked_add(integer(&mut left)?).ok_or(TOO_LARGE)?;
+        }
+        *entry = (bucket as u16, spans.checked_mul(unit).ok_or(TOO_LARGE)?);
+        (next, len) = (bucket.saturating_add(1), len + 1);
+    }
+    into.truncate(len);
+    Ok(next)
 }
 
 /// For tests. Production code counts spans in smaller integers, and does its own rounding.

@@ -3,10 +3,13 @@
 
 use std::borrow::Cow;
 
+use crate::spans::family::Family;
 use crate::spans::group::Group;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field<'a> {
+    /// Its value is the family's [key](Family::key). It becomes no label.
+    Family,
     Service,
     SpanName,
     Kind,
@@ -23,6 +26,7 @@ const EXTERNAL: &str = "external/";
 impl<'a> Field<'a> {
     pub fn name(self) -> Cow<'static, str> {
         match self {
+            Field::Family => "family".into(),
             Field::Service => "service".into(),
             Field::SpanName => "span name".into(),
             Field::Kind => "kind".into(),
@@ -34,6 +38,7 @@ impl<'a> Field<'a> {
 
     pub fn of_name(name: &'a str) -> Option<Self> {
         Some(match name {
+            "family" => Field::Family,
             "service" => Field::Service,
             "span name" => Field::SpanName,
             "kind" => Field::Kind,
@@ -49,16 +54,19 @@ impl<'a> Field<'a> {
 impl Group {
     /// All fields of the group with their values.
     pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
+        let (is_of_spans, has_histogram) =
+            (self.family == Family::Spans, self.family.has_histogram());
         let own = [
-            (Field::Service, self.service.as_str()),
-            (Field::SpanName, &self.span_name),
-            (Field::Kind, self.kind.name()),
-            (Field::Status, self.status.name()),
+            (!is_of_spans).then_some((Field::Family, self.family.key())),
+            Some((Field::Service, self.service.as_str())),
+            is_of_spans.then_some((Field::SpanName, &self.span_name)),
+            has_histogram.then_some((Field::Kind, self.kind.name())),
+            has_histogram.then_some((Field::Status, self.status.name())),
         ];
         let dimensions =
             self.dimensions.iter().map(|(name, value)| (Field::Dimension(name), value));
         let external = self.external.iter().map(|(name, value)| (Field::External(name), value));
-        own.into_iter().chain(dimensions).chain(external)
+        own.into_iter().flatten().chain(dimensions).chain(external)
     }
 }
 
@@ -69,6 +77,7 @@ mod tests {
     #[test]
     fn names_round_trip() {
         let fields = [
+            Field::Family,
             Field::Service,
             Field::SpanName,
             Field::Kind,

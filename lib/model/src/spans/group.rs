@@ -1,4 +1,5 @@
-//! A group: all spans of a tenant with the same service, name, kind, status, dimensions and external labels.
+//! A group: one label set of a metric family. In the family of spans, it has all spans of a tenant with the same service, name, kind,
+//! status, dimensions and external labels.
 //!
 //! A group's id is a 128-bit hash over a canonical encoding, so every edge computes the same id, and from it
 //! the same shard. The encoding is versioned and pinned by test vectors: if it changed, each counter would
@@ -9,6 +10,7 @@ use std::fmt;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
+use crate::spans::family::Family;
 use crate::tenant::Tenant;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,11 +19,13 @@ pub struct GroupId(pub u128);
 /// The fields that identify a group within its tenant. `Naming` decides which labels they become.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group {
+    pub family: Family,
     pub service: String,
+    /// Only the family of spans has a span name, and only families with a histogram have a kind and a status.
     pub span_name: String,
     pub kind: SpanKind,
     pub status: StatusCode,
-    /// Dimensions by attribute name. Attributes that neither the span nor its resource has are absent.
+    /// The family's further labels, by attribute name. Attributes that neither the span nor its resource has are absent.
     pub dimensions: Labels,
     /// The edge's own labels, such as its region.
     pub external: Labels,
@@ -49,7 +53,7 @@ pub enum StatusCode {
 }
 
 /// The version of the group encoding: the first byte that is hashed.
-const GROUP_V1: u8 = 1;
+const GROUP_V3: u8 = 3;
 
 impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
@@ -59,31 +63,50 @@ impl Group {
     }
 
     pub fn encode(&self, w: &mut Writer) {
+        self.family.encode(w);
         w.str(&self.service);
-        w.str(&self.span_name);
-        w.u8(self.kind as u8);
-        w.u8(self.status as u8);
+        if self.family == Family::Spans {
+            w.str(&self.span_name);
+        }
+        if self.family.has_histogram() {
+            w.u8(self.kind as u8);
+            w.u8(self.status as u8);
+        }
         self.dimensions.encode(w);
         self.external.encode(w);
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (family, [service, span_name], kind, status) = Self::read_head(r)?;
+        let (service, span_name) = (service.into(), span_name.into());
         Ok(Group {
-            service: r.str()?.into(),
-            span_name: r.str()?.into(),
-            kind: SpanKind::decode(r)?,
-            status: StatusCode::decode(r)?,
+            family,
+            service,
+            span_name,
+            kind,
+            status,
             dimensions: Labels::decode(r)?,
             external: Labels::decode(r)?,
         })
     }
 
+    /// Reads what comes before the labels. The texts are the service and the span name.
+    fn read_head<'a>(
+        r: &mut Reader<'a>,
+    ) -> Result<(Family, [&'a str; 2], SpanKind, StatusCode), DecodeError> {
+        let family = Family::decode(r)?;
+        let texts = [r.str()?, if family == Family::Spans { r.str()? } else { "" }];
+        let (kind, status) = if family.has_histogram() {
+            (SpanKind::decode(r)?, StatusCode::decode(r)?)
+        } else {
+            Default::default()
+        };
+        Ok((family, texts, kind, status))
+    }
+
     /// Skips an encoded group, with the checks of `decode`.
     pub(crate) fn skip(r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        r.str()?;
-        r.str()?;
-        SpanKind::decode(r)?;
-        StatusCode::decode(r)?;
+        Self::read_head(r)?;
         Labels::read(r, |_, _| ())?;
         Labels::read(r, |_, _| ())
     }
@@ -91,7 +114,7 @@ impl Group {
 
 impl GroupId {
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
-        IdHasher::new(GROUP_V1, tenant)
+        IdHasher::new(GROUP_V3, tenant)
     }
 
     pub fn shard(self, shards: u16) -> u16 {
@@ -166,6 +189,7 @@ mod tests {
 
     fn checkout() -> Group {
         Group {
+            family: Family::Spans,
             service: "checkout".into(),
             span_name: "POST /pay".into(),
             kind: SpanKind::Server,
@@ -190,12 +214,20 @@ mod tests {
 
     #[test]
     fn encoding_round_trips() {
-        let mut w = Writer::new();
-        checkout().encode(&mut w);
-        let bytes = w.into_bytes();
-        let mut r = Reader::new(&bytes);
-        assert_eq!(Group::decode(&mut r), Ok(checkout()));
-        assert!(r.is_empty());
+        let instance = Group { family: Family::Instances, span_name: String::new(), ..checkout() };
+        let sum = Group {
+            family: Family::Sum("tokens".into()),
+            service: "chat".into(),
+            ..Group::default()
+        };
+        for group in [checkout(), instance, sum] {
+            let mut w = Writer::new();
+            group.encode(&mut w);
+            let bytes = w.into_bytes();
+            let mut r = Reader::new(&bytes);
+            assert_eq!(Group::decode(&mut r), Ok(group));
+            assert!(r.is_empty());
+        }
     }
 
     #[test]
@@ -206,10 +238,10 @@ mod tests {
     }
 
     const PINNED: [&str; 4] = [
-        "c69b8d6071fd8211a4d2fe81b509fc30",
-        "73d2623d563a64802b81447cd1570ffd",
-        "2cb38221370dc24de708e2b3918cb9e6",
-        "d17bbee17c19c1a8b30a715ea3cd0dd4",
+        "03e84a5a51ef3466c03acc2057d103b6",
+        "30772a01e84674fef92ba71b457fd5a4",
+        "19cd3858a929914ce60b260ac9e9bde9",
+        "55c2ae65b3e46ad2f15e5bdf8dcaf62e",
     ];
     const PINNED_SHARDS: [u16; 4] = [12, 7, 2, 13];
 }

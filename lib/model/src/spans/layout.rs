@@ -247,5 +247,5 @@ mod tests {
         assert_eq!(Layout::decode(&mut Reader::new(&bytes)), Ok(Layout::default()));
     }
 
-    const DEFAULT_ID: u64 = 1_686_878_073_621_659_162;
+    const DEFAULT_ID: u64 = 1_067_155_058_885_391_667;
 }

@@ -1,11 +1,14 @@
 //! Span metrics: groups, windows, deltas and exemplars, and the names under which they are read.
 
+pub(crate) mod attribute_sum;
 pub(crate) mod delta;
 pub(crate) mod exemplar;
+pub(crate) mod family;
 pub(crate) mod field;
 pub(crate) mod grid;
 pub(crate) mod group;
 pub(crate) mod layout;
 pub(crate) mod naming;
+pub(crate) mod sampling;
 pub(crate) mod span_processing;
 pub(crate) mod window;

@@ -1,5 +1,5 @@
 //! The metric names and labels of a group's series. The defaults are the names that the getting-started
-//! queries use.
+//! queries use. The names of all families begin as that of the calls does, such as with `traces_span_metrics_`.
 //!
 //! If a span's label has the name of an external label, the external label keeps it and the span's becomes
 //! `exported_<name>`.
@@ -7,7 +7,9 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
+use crate::spans::attribute_sum::AttributeSum;
 use crate::spans::delta::SPAN_WEIGHT;
+use crate::spans::family::{Family, Metric};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
 
@@ -86,6 +88,7 @@ impl Naming {
         for (field, value) in fields {
             let name = self.label(field);
             match field {
+                Field::Family => {}
                 Field::Service | Field::SpanName | Field::Kind | Field::Status => {
                     labels.set(name, value);
                 }
@@ -101,8 +104,8 @@ impl Naming {
         labels
     }
 
-    /// The type and help text of the two metrics.
-    pub fn metadata(&self) -> [Metadata; 2] {
+    /// The type and help text of the built-in metrics.
+    pub fn metadata(&self) -> Vec<Metadata> {
         let of = |metric: &String, kind: &str, help: String| {
             let (metric, kind) = (metric.clone(), kind.into());
             Metadata { metric, kind, help, unit: String::new() }
@@ -112,10 +115,24 @@ impl Naming {
             1_000_000 => "milliseconds".into(),
             ns => format!("units of {ns} ns"),
         };
-        [
-            of(&self.calls, "counter", "Number of calls, counted by their spans.".into()),
-            of(&self.latency, "histogram", format!("Duration of calls in {unit}.")),
-        ]
+        let mut all = Vec::new();
+        for (family, by) in [(Family::Spans, ""), (Family::Instances, " by instance")] {
+            let latency = self.metric(&family, Metric::Sum).trim_end_matches("_sum").to_owned();
+            all.push(of(
+                &self.metric(&family, Metric::Calls),
+                "counter",
+                format!("Number of calls{by}, counted by their spans."),
+            ));
+            all.push(of(&latency, "histogram", format!("Duration of calls{by} in {unit}.")));
+        }
+        for AttributeSum { name, attribute, .. } in AttributeSum::tokens() {
+            all.push(of(
+                &self.metric(&Family::Sum(name), Metric::Total),
+                "counter",
+                format!("Sum of the span attribute {attribute}."),
+            ));
+        }
+        all
     }
 
     /// Whether the label may have been renamed because of a conflict. Which field it then holds depends on
@@ -127,6 +144,7 @@ impl Naming {
     /// The name of a field's label, if no other label conflicts with it.
     pub fn label(&self, field: Field<'_>) -> String {
         match field {
+            Field::Family => METRIC_NAME.into(),
             Field::Service => self.service.clone(),
             Field::SpanName => self.span_name.clone(),
             Field::Kind => self.kind.clone(),
@@ -143,25 +161,48 @@ impl Naming {
         prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
     }
 
-    pub fn calls_labels(&self, base: &Labels) -> Labels {
-        named(base, &self.calls)
+    /// What the names of all families begin with.
+    pub fn prefix(&self) -> &str {
+        self.calls.strip_suffix("calls_total").unwrap_or_default()
     }
 
-    pub fn sum_labels(&self, base: &Labels) -> Labels {
-        named(base, &format!("{}_sum", self.latency))
+    /// The name of one of a family's metrics.
+    pub fn metric(&self, family: &Family, metric: Metric) -> String {
+        let prefix = self.prefix();
+        let of_spans = match (family, metric) {
+            (Family::Sum(name), _) => return format!("{prefix}{name}_total"),
+            (_, Metric::Calls | Metric::Total) => self.calls.clone(),
+            (_, Metric::Count) => format!("{}_count", self.latency),
+            (_, Metric::Sum) => format!("{}_sum", self.latency),
+            (_, Metric::Buckets) => format!("{}_bucket", self.latency),
+            (_, Metric::Seen) => format!("{prefix}seen_spans_total"),
+        };
+        if *family == Family::Spans {
+            of_spans
+        } else {
+            format!("{prefix}instance_{}", of_spans.strip_prefix(prefix).unwrap_or(&of_spans))
+        }
     }
 
-    pub fn count_labels(&self, base: &Labels) -> Labels {
-        named(base, &format!("{}_count", self.latency))
+    /// The family and the metric that have this name.
+    pub fn parse(&self, name: &str) -> Option<(Family, Metric)> {
+        let built_in = [Family::Spans, Family::Instances].into_iter().find_map(|family| {
+            let metric = family
+                .metrics()
+                .iter()
+                .chain([&Metric::Seen])
+                .find(|metric| self.metric(&family, **metric) == name)?;
+            Some((family, *metric))
+        });
+        built_in.or_else(|| {
+            Some((
+                Family::sum(name.strip_prefix(self.prefix())?.strip_suffix("_total")?)?,
+                Metric::Total,
+            ))
+        })
     }
 
     /// `bound_ns` is `None` for the bucket without an upper bound.
-    pub fn bucket_labels(&self, base: &Labels, bound_ns: Option<u64>) -> Labels {
-        let mut labels = named(base, &format!("{}_bucket", self.latency));
-        labels.set("le", self.le(bound_ns));
-        labels
-    }
-
     pub fn le(&self, bound_ns: Option<u64>) -> String {
         match bound_ns {
             Some(ns) => (ns as f64 / self.unit_ns as f64).to_string(),
@@ -169,21 +210,15 @@ impl Naming {
         }
     }
 
-    /// Converts the sum of a delta to the unit of `_sum`.
-    pub fn sum(&self, sum: u128) -> f64 {
-        sum as f64 / self.units_of_sum()
+    /// How many units of a delta make one unit of the metric.
+    pub fn units(&self, metric: Metric) -> f64 {
+        match metric {
+            Metric::Calls | Metric::Count | Metric::Buckets => SPAN_WEIGHT as f64,
+            Metric::Sum => SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0,
+            Metric::Seen => 1.0,
+            Metric::Total => SPAN_WEIGHT as f64 * 1e6,
+        }
     }
-
-    /// How many units of a delta's sum make one unit of `_sum`.
-    pub fn units_of_sum(&self) -> f64 {
-        SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0
-    }
-}
-
-fn named(base: &Labels, metric: &str) -> Labels {
-    let mut labels = base.clone();
-    labels.set(METRIC_NAME, metric);
-    labels
 }
 
 /// The prefix of a label that was renamed because of a conflict.
@@ -229,21 +264,22 @@ mod tests {
             kind: SpanKind::Client,
             status: StatusCode::Unset,
             dimensions: Labels::default(),
-            external: Labels::default(),
+            ..Group::default()
         }
     }
 
     #[test]
     fn default_names() {
         let naming = Naming::default();
-        let base = naming.labels(&group());
         assert_eq!(
-            naming.bucket_labels(&base, Some(1_400_000_000)).to_string(),
-            r#"{__name__="llm_traces_span_metrics_latency_bucket",le="1400",service_name="cart",span_kind="SPAN_KIND_CLIENT",span_name="GET /",status_code="STATUS_CODE_UNSET"}"#
+            naming.labels(&group()).to_string(),
+            r#"{service_name="cart",span_kind="SPAN_KIND_CLIENT",span_name="GET /",status_code="STATUS_CODE_UNSET"}"#
         );
-        assert_eq!(naming.le(Some(500_000)), "0.5");
-        assert_eq!(naming.le(None), "+Inf");
-        assert_eq!(naming.sum(1500), 1.5);
+        assert_eq!(
+            [Some(1_400_000_000), Some(500_000), None].map(|bound| naming.le(bound)),
+            ["1400", "0.5", "+Inf"]
+        );
+        assert_eq!(f64::from(1500 * 1024) / naming.units(Metric::Sum), 1.5);
     }
 
     #[test]
@@ -312,6 +348,28 @@ mod tests {
         assert_eq!(
             (labels.get("exported_le"), labels.get("exported_span_name")),
             (Some("3"), Some("4"))
+        );
+    }
+
+    #[test]
+    fn metric_names_say_their_family() {
+        let naming = Naming::default();
+        for (name, family, metric) in [
+            ("latency_bucket", Family::Spans, Metric::Buckets),
+            ("seen_spans_total", Family::Spans, Metric::Seen),
+            ("instance_calls_total", Family::Instances, Metric::Calls),
+            ("instance_latency_sum", Family::Instances, Metric::Sum),
+            ("input_tokens_total", Family::Sum("input_tokens".into()), Metric::Total),
+        ] {
+            let name = format!("llm_traces_span_metrics_{name}");
+            assert_eq!(
+                (naming.metric(&family, metric), naming.parse(&name)),
+                (name, Some((family, metric)))
+            );
+        }
+        assert_eq!(
+            ["input_tokens_total", "llm_traces_span_metrics__total"].map(|name| naming.parse(name)),
+            [None, None]
         );
     }
 }

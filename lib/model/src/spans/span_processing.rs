@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
+/// The attributes that become labels unless others are configured. They name the causes of most incidents, and have few values.
+pub const DEFAULT_DIMENSIONS: [&str; 4] =
+    ["service.version", "deployment.environment.name", "error.type", "gen_ai.request.model"];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpanProcessing {
     /// Whether the spans of HTTP, RPC and database calls get the names that OpenTelemetry's conventions give them.

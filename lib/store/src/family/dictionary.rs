@@ -82,9 +82,10 @@ impl Definition {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tributary_model::codec::Writer;
     use tributary_model::{SpanKind, StatusCode};
+
+    use super::*;
 
     #[test]
     fn the_bytes_are_pinned() {
@@ -96,6 +97,7 @@ mod tests {
             status: StatusCode::Error,
             dimensions: Labels::from_pairs([("route", "/")]),
             external: Labels::from_pairs([("region", "eu")]),
+            ..Group::default()
         };
         let labels = Labels::from_pairs([("__name__", "up")]);
         let (mut of_group, mut of_series) = (Writer::new(), Writer::new());
@@ -128,7 +130,7 @@ mod tests {
     const PINNED: [[&str; 2]; 2] = [
         [
             "73686f70000100000000000000000000000000000102",
-            "01046361727405474554202f02020105726f757465012f0106726567696f6e02657512299c3c",
+            "0100046361727405474554202f02020105726f757465012f0106726567696f6e026575f154099f",
         ],
         ["73686f70000300000000000000000000000000000506", "0101085f5f6e616d655f5f0275703de52b26"],
     ];

@@ -144,5 +144,5 @@ mod tests {
         assert_eq!(read, block.sum());
     }
 
-    const PINNED: &str = "038010000080100032399acb";
+    const PINNED: &str = "0480100200010b01f0e95985";
 }

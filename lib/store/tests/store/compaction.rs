@@ -125,15 +125,25 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
     let of_tenant = &content.tenants[&Tenant::default()];
     let of = |id: &GroupId| {
         let (mut openings, mut windows) = (Vec::new(), Vec::new());
-        let held = of_tenant.layouts.values().filter_map(|of_layout| of_layout.groups.get(id));
-        for of_group in held {
+        let held = of_tenant
+            .layouts
+            .values()
+            .filter_map(|of_layout| Some((&of_layout.layout, of_layout.groups.get(id)?)));
+        for (layout, of_group) in held {
+            // The buckets of an answer are those that the projection asks for.
+            let asked = layout.classic_buckets(Layout::default().fine_bounds_ns());
             let mut opening = (0u128, 0u128);
             for (end, delta) in &of_group.windows {
                 if end.0 <= from_ms {
                     opening.0 = opening.0.wrapping_add(delta.count.into());
                     opening.1 = opening.1.wrapping_add(delta.sum);
                 } else {
-                    windows.push((end.0, delta.clone()));
+                    let mut buckets = BTreeMap::new();
+                    for (bucket, weight) in &delta.buckets {
+                        *buckets.entry(asked[usize::from(*bucket)]).or_default() += weight;
+                    }
+                    windows
+                        .push((end.0, Delta { buckets: buckets.into_iter().collect(), ..*delta }));
                 }
             }
             openings.push(opening);

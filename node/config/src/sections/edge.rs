@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_model::{Duration, Layout};
+use tributary_model::{DEFAULT_DIMENSIONS, Duration, Layout};
 use tributary_query::source::MAX_HOLD_MS;
 
 use crate::Size;
@@ -11,7 +11,7 @@ use crate::yaml::section;
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
-/// A walker reads 64 attributes at most, among them the service and those that a tenant's span processing needs.
+/// A walker reads 128 attributes at most, among them the built-in ones and those of a tenant's span processing and sums.
 const MAX_DIMENSIONS: usize = 48;
 const MAX_EXTERNAL_LABELS: usize = 64;
 const MAX_NAME_BYTES: usize = 255;
@@ -26,8 +26,9 @@ section! {
         pub grace: Duration = Duration::seconds(2),
         /// The shape of the latency histogram.
         pub histogram: Histogram = Histogram::default(),
-        /// Attributes that become labels: the span's, or else its resource's. A tenant can have its own, and its own histogram.
-        pub dimensions: Vec<String> = Vec::new(),
+        /// Attributes that become labels: the span's, or else its resource's. A list here replaces the default one. A
+        /// tenant can have its own, and its own histogram.
+        pub dimensions: Vec<String> = DEFAULT_DIMENSIONS.map(String::from).to_vec(),
         /// Labels of this edge, on all that it counts, such as { region: eu-1 }.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// A span that ended longer ago than this when it arrived is dropped, with reason `late`.
@@ -124,7 +125,7 @@ impl Edge {
             checks.within("grace", self.grace, Duration::ZERO..=room);
         }
         checks.section("histogram", |checks| self.histogram.check(checks));
-        check_dimensions(&self.dimensions, checks);
+        check_attributes("dimensions", &self.dimensions, checks);
         self.check_external_labels(checks);
         checks.within(
             "max_span_age",
@@ -172,11 +173,11 @@ impl Edge {
     }
 }
 
-pub(crate) fn check_dimensions(dimensions: &[String], checks: &mut Checks) {
-    checks.count("dimensions", dimensions.len(), 0..=MAX_DIMENSIONS);
+pub(crate) fn check_attributes(list: &str, names: &[String], checks: &mut Checks) {
+    checks.count(list, names.len(), 0..=MAX_DIMENSIONS);
     let mut seen = BTreeSet::new();
-    for (at, name) in dimensions.iter().enumerate() {
-        let field = format!("dimensions[{at}]");
+    for (at, name) in names.iter().enumerate() {
+        let field = format!("{list}[{at}]");
         if name.is_empty() || name.len() > MAX_NAME_BYTES {
             let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
             checks.invalid(&field, format_args!("{name:?}"), wanted);

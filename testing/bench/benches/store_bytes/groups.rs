@@ -3,9 +3,7 @@
 use anyhow::Context;
 use tributary_bench::series::{Shape, WINDOW_MS};
 use tributary_bench::spans;
-use tributary_model::{
-    Delta, Group, GroupId, Labels, Layout, SPAN_WEIGHT, SpanKind, StatusCode, Tenant,
-};
+use tributary_model::{Delta, Group, GroupId, Layout, SPAN_WEIGHT, SpanKind, StatusCode, Tenant};
 
 pub(crate) struct Groups {
     pub(crate) tenant: Tenant,
@@ -35,8 +33,7 @@ fn named(group: &spans::Group) -> anyhow::Result<Group> {
         span_name: group.name.clone(),
         kind: SpanKind::from_number(group.kind as i32).context("a kind of OTLP")?,
         status: StatusCode::from_number(group.status as i32).context("a status of OTLP")?,
-        dimensions: Labels::default(),
-        external: Labels::default(),
+        ..Group::default()
     })
 }
 

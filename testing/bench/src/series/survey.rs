@@ -111,7 +111,7 @@ impl Survey {
             total.add(of_group);
             *services.entry(group.service.clone()).or_default() += of_group.count;
         }
-        let Delta { count, sum_us, buckets } = total;
+        let Delta { count, sum_us, buckets, .. } = total;
         let bounds_ms = self.bounds_ns.iter().map(|ns| *ns as f64 / 1e6).collect();
         Tally { count, sum_us, bounds_ms, buckets, services }
     }

@@ -9,6 +9,8 @@ mod requests;
 
 use anyhow::Context;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use prost::Message;
 use tributary_bench::spans::{self, Shape};
 
@@ -53,9 +55,37 @@ fn requests() -> Vec<Vec<u8>> {
         of_shape(&Shape { shuffled: true, ..of.clone() }, 5, NOW_NS),
         of_shape(&Shape { distinct_values: true, ..of.clone() }, 6, NOW_NS),
         of_shape(&Shape { spans_per_resource: 1, instances: 2, ..of.clone() }, 7, NOW_NS),
+        calls_to_models(),
         of_shape(&of, 8, NOW_NS - 40 * DAY_NS),
         of_shape(&of, 9, NOW_NS + DAY_NS),
     ]
+}
+
+/// Sampled spans with tokens.
+fn calls_to_models() -> Vec<u8> {
+    let mut request =
+        ExportTraceServiceRequest::decode(&request(4, 2, 10)[..]).expect("it was just encoded");
+    let spans = request
+        .resource_spans
+        .iter_mut()
+        .flat_map(|resource| &mut resource.scope_spans)
+        .flat_map(|scope| &mut scope.spans);
+    for (span, state) in
+        spans.zip(["", "ot=th:e666", "a=b,ot=rv:0123456789abcd;th:8", "ot=th:fffff"])
+    {
+        let values = [
+            ("gen_ai.request.model", Value::StringValue("model".into())),
+            ("gen_ai.usage.input_tokens", Value::IntValue(1200)),
+            ("gen_ai.usage.completion_tokens", Value::DoubleValue(30.0)),
+        ];
+        span.trace_state = state.into();
+        span.attributes.extend(values.map(|(key, value)| KeyValue {
+            key: key.into(),
+            value: Some(AnyValue { value: Some(value) }),
+            ..KeyValue::default()
+        }));
+    }
+    request.encode_to_vec()
 }
 
 fn of_shape(shape: &Shape, seed: u64, end_ns: u64) -> Vec<u8> {

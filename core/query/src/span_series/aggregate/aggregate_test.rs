@@ -97,7 +97,16 @@ fn histories() -> impl Strategy<Value = History> {
 }
 
 fn questions() -> impl Strategy<Value = Question> {
-    let metrics = ["calls_total", "latency_bucket", "latency_sum", "latency_count"];
+    let metrics = [
+        "calls_total",
+        "latency_bucket",
+        "latency_sum",
+        "latency_count",
+        "seen_spans_total",
+        "instance_calls_total",
+        "instance_latency_bucket",
+        "tokens_total",
+    ];
     let metric = prop::sample::select(metrics.to_vec());
     let matchers = ["", r#"{service_name="s0"}"#, r#"{le="10"}"#, r#"{le=~"2|10|.*Inf"}"#];
     let matchers = prop::sample::select(matchers.to_vec());
@@ -157,7 +166,22 @@ async fn world(history: &History) -> World {
         }
         let mut content = DeltaSet::default();
         let of_layout = content.tenant(&tenant).layout(layout.id(), layout);
-        of_layout.groups.insert(group.id(&tenant), GroupContent { group, windows });
+        // The same spans count for an instance, and their durations for a sum.
+        let dimensions = tributary_model::Labels::from_pairs([("instance", &*group.span_name)]);
+        let unnamed = Group { span_name: String::new(), dimensions, ..group.clone() };
+        let of_instance = Group { family: Family::Instances, ..unnamed.clone() };
+        let of_sum = Group {
+            family: Family::Sum("tokens".into()),
+            status: StatusCode::default(),
+            ..unnamed
+        };
+        for group in [group, of_instance, of_sum] {
+            let mut windows = windows.clone();
+            if !group.family.has_histogram() {
+                windows.values_mut().for_each(|delta| delta.buckets.clear());
+            }
+            of_layout.groups.insert(group.id(&tenant), GroupContent { group, windows });
+        }
         world.ship(1, content, MIDNIGHT + history.complete_to * WIDTH).await;
         if burst.checkpoint_after {
             world.store.checkpoint().await.expect("the disk is well");
@@ -274,7 +298,7 @@ mod quantiles;
 mod summaries;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(16), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tributary_oracle::cases(24), ..ProptestConfig::default() })]
 
     #[test]
     fn aggregations_from_deltas_equal_those_from_series(

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use tributary_model::Labels;
+use tributary_model::{Labels, Naming};
 use tributary_store::GroupHistory;
 
 use super::rows::Rows;
@@ -13,14 +13,13 @@ use crate::plan::RangeFunction;
 use crate::source::{AggregateRequest, TimeMs};
 use crate::span_series::columns::CounterColumns;
 use crate::span_series::grid::Grid;
-use crate::span_series::reading::Reading;
-use crate::span_series::requested_series::RequestedSeries;
+use crate::span_series::requested_series::GroupSeries;
 
 pub(super) struct SeriesAdder<'a> {
     pub(super) request: &'a AggregateRequest,
     /// The requested metric with all of its buckets.
-    pub(super) requested: RequestedSeries<'a>,
-    pub(super) reading: &'a Reading,
+    pub(super) metrics: Vec<GroupSeries>,
+    pub(super) naming: &'a Naming,
     pub(super) grid: Grid,
     /// The number of units in which rows count that make one unit of a series.
     pub(super) units: f64,
@@ -29,8 +28,12 @@ pub(super) struct SeriesAdder<'a> {
 impl SeriesAdder<'_> {
     /// `times` are those of the group's samples.
     pub(super) fn add(&self, history: &GroupHistory, times: &Arc<[TimeMs]>, rows: &mut Rows) {
-        let columns =
-            CounterColumns::of(history, &self.requested, &Labels::default(), self.reading);
+        let columns = CounterColumns {
+            history,
+            metrics: &self.metrics,
+            base: &Labels::default(),
+            naming: self.naming,
+        };
         let series = columns.series(times, self.grid.complete_to, false);
         let complete_to = series
             .first()

@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use tributary_model::WindowEnd;
+use tributary_model::{Metric, WindowEnd};
 use tributary_store::{GroupHistory, LayoutHistory};
 
 use super::rows::Rows;
@@ -16,7 +16,6 @@ use super::sampled_stretches::{Sampled, SampledStretches};
 use super::step_ranges::StepRanges;
 use crate::eval::Coverage;
 use crate::source::{SampleFunction, TimeMs};
-use crate::span_series::requested_series::Metric;
 
 pub(super) struct DeltaAdder {
     pub(super) metric: Metric,
@@ -191,8 +190,9 @@ impl DeltaAdder {
                 }
             };
             match self.metric {
-                Metric::Calls => add(0, opening.count, windows.counts()),
-                Metric::Sum => {
+                Metric::Calls | Metric::Count => add(0, opening.count, windows.counts()),
+                Metric::Seen => add(0, opening.spans, windows.spans()),
+                Metric::Sum | Metric::Total => {
                     // Durations of broken clocks may add up to more than 64 bits.
                     let mut sum = 0u128;
                     let running = windows.sums().iter().map(|delta| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::{Labels, METRIC_NAME};
+use tributary_model::{Labels, METRIC_NAME, Metric};
 
 use super::outputs::{OfWidth, Outputs};
 use super::rows::{Extreme, Rows};
@@ -12,12 +12,13 @@ use crate::eval::KeyOf;
 use crate::fine::HistogramSeries;
 use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, TimeMs};
 use crate::span_series::reading::Reading;
-use crate::span_series::requested_series::{Metric, RequestedSeries};
+use crate::span_series::requested_series::GroupSeries;
 
 pub(super) struct Finish<'a> {
     pub(super) request: &'a AggregateRequest,
     pub(super) metric: Metric,
-    pub(super) requested: &'a RequestedSeries<'a>,
+    /// The requested series of each group, which all have this metric.
+    pub(super) wanted: &'a [GroupSeries],
     pub(super) reading: &'a Reading,
 }
 
@@ -31,22 +32,30 @@ impl Finish<'_> {
         }
     }
 
-    /// Makes fine histograms of the outputs. Their rows say at which steps they have a value.
+    /// Makes fine histograms of the outputs. Their rows count the spans that were seen.
     pub(super) fn fine_series(&self, mut outputs: Outputs) -> Vec<HistogramSeries> {
         let (layout, unit_ns) = (self.reading.layout(), self.reading.naming.unit_ns as f64);
         let bounds: Arc<[f64]> =
             layout.fine_bounds_ns().iter().map(|ns| *ns as f64 / unit_ns).collect();
+        let ranges = BTreeMap::from_iter(
+            outputs.by_width.iter().map(|of| (of.width_ms, self.ranges(of.width_ms))),
+        );
         let mut series = Vec::new();
         for (index, labels) in std::mem::take(&mut outputs.labels).into_iter().enumerate() {
-            let rows = Vec::from_iter(
-                outputs.by_width.iter().filter_map(|of| of.rows.get(index)?.as_ref()),
-            );
-            let has_value = |step: usize| rows.iter().any(|rows: &&Rows| rows.groups[step] > 0);
-            let present = Vec::from_iter((0..self.request.steps.count()).map(has_value));
+            let steps = self.request.steps.count();
+            let (mut present, mut seen) = (vec![false; steps], vec![0.0; steps]);
+            for OfWidth { width_ms, rows } in &outputs.by_width {
+                let Some(Some(rows)) = rows.get(index) else { continue };
+                for (step, spans) in self.values(rows, &ranges[width_ms]).into_iter().enumerate() {
+                    present[step] |= rows.groups[step] > 0;
+                    seen[step] += spans;
+                }
+            }
             if present.contains(&true) {
                 series.push(HistogramSeries {
                     labels,
                     present,
+                    seen,
                     bounds: bounds.clone(),
                     sums: std::mem::take(outputs.fine_sums(index)),
                 });
@@ -61,14 +70,14 @@ impl Finish<'_> {
             return;
         };
         let (steps, ranges) = (self.request.steps.count(), self.ranges(width_ms));
-        let wanted = self.buckets();
-        answer.bounds = Some(wanted.iter().map(|(_, le)| le.clone()).collect());
+        let wanted = self.wanted;
+        answer.bounds = Some(wanted.iter().map(|series| series.le.clone()).collect());
         answer.values.reserve_exact(rows.len() * wanted.len() * steps);
         for (labels, rows) in outputs.labels.into_iter().zip(rows) {
             let Some(rows) = rows.filter(Rows::has_values) else { continue };
             answer.labels.push(self.with_name(labels));
             let mut values = self.values(&rows, &ranges);
-            for (bucket, _) in &wanted {
+            for GroupSeries { bucket, .. } in wanted {
                 let row = &mut values[bucket * steps..][..steps];
                 self.finish(row, &rows.groups);
                 answer.values.extend_from_slice(row);
@@ -82,11 +91,11 @@ impl Finish<'_> {
         let (steps, extreme) = (self.request.steps.count(), Extreme::of(self.request));
         let mut all = BTreeMap::<Labels, Rows>::new();
         for OfWidth { width_ms, rows } in outputs.by_width {
-            let (wanted, ranges) = (self.buckets(), self.ranges(width_ms));
+            let (wanted, ranges) = (self.wanted, self.ranges(width_ms));
             for (labels, rows) in outputs.labels.iter().zip(rows) {
                 let Some(rows) = rows.filter(Rows::has_values) else { continue };
                 let values = self.values(&rows, &ranges);
-                for (bucket, le) in &wanted {
+                for GroupSeries { bucket, le, .. } in wanted {
                     let mut labels = self.with_name(labels.clone());
                     if keeps_bounds {
                         labels.set("le", le.as_str());
@@ -108,22 +117,6 @@ impl Finish<'_> {
         }
     }
 
-    /// The requested buckets, each with its index and its `le`.
-    fn buckets(&self) -> Vec<(usize, String)> {
-        if self.metric != Metric::Buckets {
-            return vec![(0, String::new())];
-        }
-        let all = self
-            .reading
-            .bounds_ns
-            .iter()
-            .copied()
-            .map(Some)
-            .chain([None])
-            .map(|bound| self.reading.naming.le(bound));
-        all.enumerate().filter(|(_, le)| self.requested.has_bucket(le)).collect()
-    }
-
     fn ranges(&self, width_ms: TimeMs) -> StepRanges {
         StepRanges::of(self.request, self.reading.complete_to, width_ms)
     }
@@ -132,7 +125,7 @@ impl Finish<'_> {
         match Extreme::of(self.request) {
             Some(_) => rows.cumulative.clone(),
             None => {
-                rows.values(self.request.function, ranges, self.metric.units(&self.reading.naming))
+                rows.values(self.request.function, ranges, self.reading.naming.units(self.metric))
             }
         }
     }
@@ -159,7 +152,7 @@ impl Finish<'_> {
     /// Adds the metric's name if the request keeps it. The results of functions have none.
     fn with_name(&self, mut labels: Labels) -> Labels {
         if self.request.function.is_latest() && self.keeps(METRIC_NAME) {
-            labels.set(METRIC_NAME, self.requested.name(&self.reading.naming));
+            labels.set(METRIC_NAME, self.wanted.first().map_or("", |series| &series.name));
         }
         labels
     }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use tributary_model::Metric;
 use tributary_store::View;
 
 use super::outputs::Outputs;
 use crate::source::{Selection, SourceError};
 use crate::span_series::reading::NodeRequest;
-use crate::span_series::requested_series::{Metric, RequestedSeries};
+use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::{Options, ShardReader, task};
 
 pub(super) struct Job {

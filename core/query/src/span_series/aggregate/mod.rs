@@ -10,7 +10,7 @@
 //!
 //! Deltas are integers, so those of all groups of an output are added up first, bucket by bucket and step by step. Only
 //! the sums become series. `SeriesAdder` takes the groups for which this is not possible. For quantiles, `FineAdder` adds up the fine
-//! buckets while they are decoded, and the rows only say at which steps an output has a value.
+//! buckets while they are decoded, and the rows count the spans that were seen.
 
 mod by_series;
 mod delta_adder;
@@ -27,6 +27,7 @@ mod step_ranges;
 use std::sync::Arc;
 
 use futures::future::{try_join, try_join_all};
+use tributary_model::Metric;
 use tributary_proto::DAY_MS;
 use tributary_store::View;
 
@@ -36,9 +37,9 @@ pub(super) use self::outputs::{OfWidth, Outputs};
 pub(super) use self::rows::Rows;
 use super::lag::Lag;
 use super::reading::{NodeRequest, Reading};
-use super::requested_series::{Metric, RequestedSeries};
+use super::requested_series::RequestedSeries;
 use super::{Options, SpanSeries, resolution, store_error};
-use crate::fine::FineHistograms;
+use crate::fine::{FineHistograms, PAGE, StepSums};
 use crate::source::{AggregateRequest, AggregatedSeries, Selection, SourceError, TimeMs};
 use crate::steps::Steps;
 
@@ -57,19 +58,19 @@ impl SpanSeries {
         request: &AggregateRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         let requested = RequestedSeries::of(&request.matchers, &self.options.naming);
-        let Some(metric) = requested.only_metric() else { return Ok(None) };
+        let Some((family, metric)) = requested.only_metric() else { return Ok(None) };
         let Some(Aggregated { outputs, reading, warnings, infos }) =
             self.add_up(request, &requested, metric, false).await?
         else {
             return Ok(None);
         };
         let mut answer = AggregatedSeries {
-            metric: requested.name(&reading.naming),
+            metric: reading.naming.metric(&family, metric),
             warnings,
             infos,
             ..AggregatedSeries::default()
         };
-        Finish { request, metric, requested: &requested, reading: &reading }
+        Finish { request, metric, wanted: &requested.series(&family, &reading), reading: &reading }
             .series(outputs, &mut answer);
         Ok(Some(answer))
     }
@@ -79,7 +80,7 @@ impl SpanSeries {
         request: &AggregateRequest,
     ) -> Result<Option<FineHistograms>, SourceError> {
         let (requested, metric) =
-            (RequestedSeries::of(&request.matchers, &self.options.naming), Metric::Calls);
+            (RequestedSeries::of(&request.matchers, &self.options.naming), Metric::Seen);
         if !requested.is_whole_histogram() {
             return Ok(None);
         }
@@ -89,8 +90,8 @@ impl SpanSeries {
             return Ok(None);
         };
         let has_exact_bounds = !outputs.has_other_bounds;
-        let series = Finish { request, metric, requested: &requested, reading: &reading }
-            .fine_series(outputs);
+        let series =
+            Finish { request, metric, wanted: &[], reading: &reading }.fine_series(outputs);
         Ok(Some(FineHistograms {
             series,
             bounds_ns: reading.bounds_ns.to_vec(),
@@ -123,7 +124,7 @@ impl SpanSeries {
             let job = Job::new(part.clone(), metric, &self.options, Arc::clone(&points));
             let (mut of_part, of_others) = try_join(
                 job.run(shards.views.clone()),
-                self.outputs_of_others(&shards.parts, part.clone(), metric.buckets(&reading)),
+                self.outputs_of_others(&shards.parts, part.clone(), reading.rows_of(metric)),
             )
             .await?;
             let Some(of_others) = of_others else { return Ok(None) };
@@ -131,6 +132,10 @@ impl SpanSeries {
             if steps.count() == request.steps.count() {
                 outputs = of_part;
             } else {
+                // Each page of fine buckets gets a row for all steps, also if it has spans in only one portion.
+                let pages: usize =
+                    outputs.fine.iter().chain(&of_part.fine).map(StepSums::pages).sum();
+                self.options.check_points(pages * PAGE * request.steps.count())?;
                 outputs.place(of_part, at, request.steps.count());
             }
         }
@@ -156,7 +161,11 @@ pub(super) async fn run_node_request(
     if has_stored_series(&views, &request.aggregate.selection(), &requested).await? {
         return Ok(None);
     }
-    let metric = if request.is_fine { Some(Metric::Calls) } else { requested.only_metric() };
+    let metric = if request.is_fine {
+        Some(Metric::Seen)
+    } else {
+        requested.only_metric().map(|(_, metric)| metric)
+    };
     let metric = metric.ok_or_else(|| SourceError::Store("more than one metric".into()))?;
     Job::new(request, metric, options, Arc::default()).run(views).await.map(Some)
 }

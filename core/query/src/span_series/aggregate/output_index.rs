@@ -98,11 +98,12 @@ impl<'a> OutputIndex<'a> {
 
 impl Shape {
     fn fits(&self, group: &Group) -> bool {
-        let Group { service, span_name, dimensions, external, .. } = &self.example;
+        let Group { family, service, span_name, dimensions, external, .. } = &self.example;
         let same_names = |a: &Labels, b: &Labels| {
             a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.0 == b.0)
         };
-        service.is_empty() == group.service.is_empty()
+        *family == group.family
+            && service.is_empty() == group.service.is_empty()
             && span_name.is_empty() == group.span_name.is_empty()
             && same_names(dimensions, &group.dimensions)
             && same_names(external, &group.external)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tributary_model::{Delta, GroupId, Layout, Naming, SPAN_WEIGHT, WindowEnd};
+use tributary_model::{Delta, Family, GroupId, Layout, Metric, WindowEnd};
 use tributary_store::{GroupHistory, HistoryVisitor, Precision, Projection};
 
 use super::by_series::SeriesAdder;
@@ -16,7 +16,7 @@ use crate::eval::KeyOf;
 use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
 use crate::span_series::grid::Grid;
 use crate::span_series::reading::{NodeRequest, Reading};
-use crate::span_series::requested_series::Metric;
+use crate::span_series::requested_series::GroupSeries;
 use crate::span_series::{ShardReader, store_error};
 
 /// For each value, its rows hold an integer and a float, and the value is computed from both.
@@ -69,12 +69,9 @@ impl ShardReader<'_> {
             adders: Vec::new(),
             by_series: SeriesAdder {
                 request,
-                requested: if node_request.is_fine {
-                    self.requested.only_count()
-                } else {
-                    self.requested.with_all_buckets()
-                },
-                reading: self.reading,
+                // The names of these series do not matter.
+                metrics: GroupSeries::of(&Family::Spans, metric, self.reading),
+                naming: &self.reading.naming,
                 grid: Grid {
                     start: *start,
                     end: *end,
@@ -82,7 +79,7 @@ impl ShardReader<'_> {
                     complete_to: self.reading.complete_to,
                     cutoffs: self.cutoffs,
                 },
-                units: metric.units(&self.reading.naming),
+                units: self.reading.naming.units(metric),
             },
             is_full_resolution: range.0 >= self.cutoffs.raw_ms,
             extreme: Extreme::of(request),
@@ -93,7 +90,7 @@ impl ShardReader<'_> {
             one_group: Rows::default(),
         };
         let mut projection = if node_request.is_fine {
-            Projection { fine_after_ms: Some(*start), ..Projection::default() }
+            Projection { fine_after_ms: Some(*start), skips_opening: true, ..Projection::default() }
         } else {
             self.requested.projection(self.reading)
         };
@@ -144,8 +141,8 @@ impl ShardReader<'_> {
         outputs: &mut Outputs,
     ) -> Result<Vec<(GroupId, usize)>, SourceError> {
         let Selection { tenant, .. } = self.selection;
-        let (naming, matchers) = (&self.reading.naming, self.requested.group_matchers());
-        let found = self.view.find_groups(tenant, matchers, naming, range.0, range.1).await;
+        let (naming, matchers) = (&self.reading.naming, self.requested.store_matchers());
+        let found = self.view.find_groups(tenant, &matchers, naming, range.0, range.1).await;
         let grouping = request.aggregation.as_ref().map(|of| KeyOf::from(&of.grouping));
         let mut index = OutputIndex::new(naming, self.requested, grouping);
         let found = found.map_err(store_error)?.into_iter();
@@ -171,7 +168,7 @@ impl HistoryVisitor for GroupReader<'_> {
 impl GroupReader<'_> {
     fn add(&mut self, history: &GroupHistory, output: usize) -> Result<(), SourceError> {
         if let Some(fine) = &mut self.fine {
-            fine.end_group(self.outputs);
+            fine.end_group();
             if fine.allocated > 0 {
                 self.shard.count(std::mem::take(&mut fine.allocated))?;
             }
@@ -196,7 +193,7 @@ impl GroupReader<'_> {
         if found != Found::Values {
             return Ok(());
         }
-        let buckets = self.metric.buckets(self.shard.reading);
+        let buckets = self.shard.reading.rows_of(self.metric);
         let rows = outputs.rows(width_ms, output);
         if rows.is_none() {
             self.shard.count(buckets * steps * NUMBERS)?;
@@ -254,19 +251,4 @@ fn has_aligned_windows(history: &GroupHistory) -> bool {
     let widths = || history.layouts.values().map(|of_layout| of_layout.layout.window_ms());
     let narrowest = widths().min().unwrap_or(1);
     widths().all(|width| width % narrowest == 0)
-}
-
-impl Metric {
-    /// How many units of the rows make one unit of the series' values.
-    pub(super) fn units(self, naming: &Naming) -> f64 {
-        match self {
-            Metric::Calls | Metric::Buckets => SPAN_WEIGHT as f64,
-            Metric::Sum => naming.units_of_sum(),
-        }
-    }
-
-    /// The number of rows of an output.
-    pub(super) fn buckets(self, reading: &Reading) -> usize {
-        if self == Metric::Buckets { reading.bounds_ns.len() + 1 } else { 1 }
-    }
 }

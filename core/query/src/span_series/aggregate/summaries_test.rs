@@ -99,6 +99,22 @@ fn usual_source(world: &World) -> SpanSeries {
     )
 }
 
+#[derive(Default)]
+struct WindowCounter {
+    decoded: usize,
+    kept: usize,
+}
+
+impl tributary_store::HistoryVisitor for WindowCounter {
+    fn window(&mut self, _: usize, _: &Arc<Layout>, _: WindowEnd, _: &Delta) {
+        self.decoded += 1;
+    }
+
+    fn history(&mut self, _: usize, history: &mut GroupHistory) {
+        self.kept += history.layouts.values().map(|of| of.windows.len()).sum::<usize>();
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn hourly_steps_read_few_windows_with_all_late_spans() {
     let burst = |spans| Burst {
@@ -127,23 +143,15 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
         cuts_ms: (0..=24).map(|hour| MIDNIGHT + hour * HOUR_MS).collect(),
         pause_ms: HOUR_MS,
     };
-    let (range, mut windows) = ((MIDNIGHT, MIDNIGHT + 24 * HOUR_MS), 0);
+    let (range, mut counter) = ((MIDNIGHT, MIDNIGHT + 24 * HOUR_MS), WindowCounter::default());
+    let projection = Projection { fine_after_ms: Some(MIDNIGHT), ..Projection::default() };
     for view in world.store.views() {
-        let mut count = |_, history: &mut GroupHistory| {
-            windows += history.layouts.values().map(|of| of.windows.len()).sum::<usize>();
-        };
-        view.read_histories(
-            &tenant,
-            &[group],
-            range,
-            &Projection::default(),
-            Some(&precision),
-            &mut count,
-        )
-        .await
-        .expect("reads");
+        view.read_histories(&tenant, &[group], range, &projection, Some(&precision), &mut counter)
+            .await
+            .expect("reads");
     }
-    assert_eq!(windows, 4 * 24 + 1, "the late span is in a block of its own");
+    assert_eq!(counter.decoded, 4 * 24 + 1, "the late span is in a block of its own");
+    assert_eq!(counter.kept, 27, "the windows between two cuts are merged");
 
     let at = MIDNIGHT + 2 * HOUR_MS;
     let question = Question {

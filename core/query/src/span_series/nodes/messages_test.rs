@@ -6,7 +6,6 @@ use tributary_store::{MatchOp, Matcher};
 
 use super::answers::*;
 use super::*;
-use crate::fine::PAGE;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
 };
@@ -58,7 +57,7 @@ fn outputs() -> Outputs {
         *outputs.rows(10_000, index) = Some(rows);
     }
     outputs.fine.resize_with(2, Default::default);
-    outputs.fine[1].add_page(2, &[2048; PAGE], &(1..3), 3);
+    outputs.fine[1].add_buckets(&[(32, 2048), (47, 1024)], 1..3, 3);
     outputs
 }
 

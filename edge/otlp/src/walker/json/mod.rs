@@ -29,10 +29,9 @@ impl Walk<'_> {
         let text = json_text(bytes)?;
         let grouping = self.grouping;
         let keys = [&grouping.span_keys, &grouping.resource_keys];
-        let reader =
-            JsonTraceReader::new(text, keys, &grouping.attributes, |resource, span, values| {
-                self.json_span(text, resource, span, values)
-            });
+        let reader = JsonTraceReader::new(text, keys, &grouping.names, |resource, span, values| {
+            self.json_span(text, resource, span, values)
+        });
         reader.read()
     }
 
@@ -48,7 +47,10 @@ impl Walk<'_> {
             return Ok(());
         }
         let name = scalar::read(text, span.name, scalar::beginning)?.unwrap_or_default();
+        let trace_state =
+            scalar::read(text, span.trace_state, scalar::beginning)?.unwrap_or_default();
         let view = SpanView {
+            trace_state: trace_state.as_bytes(),
             name: name.as_bytes(),
             kind: scalar::read(text, span.kind, scalar::integer)?.unwrap_or(0),
             start_ns: scalar::read(text, span.start_ns, scalar::long)?.unwrap_or(0),
@@ -56,9 +58,9 @@ impl Walk<'_> {
             status: scalar::read(text, span.status.code, scalar::integer)?.unwrap_or(0),
             ids: ids(span),
         };
-        let values = decoded(text, values, |at| &self.grouping.attributes[at])?;
-        let group = self.grouping.group(resource, view.name, view.kind, view.status, &values)?;
-        self.decoded(group, &view)
+        let values = decoded(text, values, |at| &self.grouping.names[at])?;
+        let groups = self.grouping.groups(resource, view.name, view.kind, view.status, &values)?;
+        self.count_in(groups, &view, values)
     }
 }
 

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess};
 use serde_json::Deserializer;
 
+use super::super::Broken;
 use super::super::attribute_keys::AttributeKeys;
 use super::super::resources::Resource;
-use super::super::{Broken, SERVICE_NAME};
 use super::object::{AttributeValue, Fields, Items, List, Object, Piece, object};
 use super::{scalar, value};
 use crate::json::JsonError;
@@ -22,7 +22,7 @@ pub(super) struct JsonTraceReader<'de, F> {
     text: &'de str,
     span_keys: &'de AttributeKeys,
     resource_keys: &'de AttributeKeys,
-    dimensions: &'de [String],
+    names: &'de [String],
     take: F,
     /// The attribute values of the current span.
     values: Vec<AttributeValue<'de>>,
@@ -35,6 +35,7 @@ pub(super) struct JsonTraceReader<'de, F> {
 pub(super) struct JsonSpan<'de> {
     pub(super) trace_id: Option<Piece<'de>>,
     pub(super) span_id: Option<Piece<'de>>,
+    pub(super) trace_state: Option<Piece<'de>>,
     pub(super) name: Option<Piece<'de>>,
     pub(super) kind: Option<Piece<'de>>,
     pub(super) start_ns: Option<Piece<'de>>,
@@ -55,19 +56,11 @@ where
     pub(super) fn new(
         text: &'de str,
         [span_keys, resource_keys]: [&'de AttributeKeys; 2],
-        dimensions: &'de [String],
+        names: &'de [String],
         take: F,
     ) -> Self {
         let values = vec![None; span_keys.len()];
-        JsonTraceReader {
-            text,
-            span_keys,
-            resource_keys,
-            dimensions,
-            take,
-            values,
-            stopped_by: None,
-        }
+        JsonTraceReader { text, span_keys, resource_keys, names, take, values, stopped_by: None }
     }
 
     pub(super) fn read(mut self) -> Result<(), Broken> {
@@ -99,10 +92,8 @@ where
     }
 
     fn resource<E: Error>(&mut self, values: &[AttributeValue<'de>]) -> Result<Resource, E> {
-        let dimensions = self.dimensions;
-        let named = |at: usize| dimensions.get(at).map_or(SERVICE_NAME, String::as_str);
-        let values = self.stop(decoded(self.text, values, named))?;
-        Ok(Resource::of(&values, dimensions))
+        let names = self.names;
+        self.stop(decoded(self.text, values, |at| &names[at])).map(|values| Resource::of(&values))
     }
 }
 
@@ -228,6 +219,7 @@ impl<'de> Fields<'de> for SpanFields<'_, 'de> {
     const NAMES: &'static [&'static str] = &[
         "traceId",
         "spanId",
+        "traceState",
         "name",
         "kind",
         "startTimeUnixNano",
@@ -240,6 +232,7 @@ impl<'de> Fields<'de> for SpanFields<'_, 'de> {
         match name {
             "traceId" => self.span.trace_id = map.next_value()?,
             "spanId" => self.span.span_id = map.next_value()?,
+            "traceState" => self.span.trace_state = map.next_value()?,
             "name" => self.span.name = map.next_value()?,
             "kind" => self.span.kind = map.next_value()?,
             "startTimeUnixNano" => self.span.start_ns = map.next_value()?,

@@ -16,7 +16,7 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message;
-use tributary_model::Labels;
+use tributary_model::{AttributeSum, Labels, Sampling};
 
 use super::oracle::{NOW, SECOND, TestWalker, expected};
 use crate::walker::*;
@@ -36,7 +36,7 @@ const RESOURCE: Schema = Schema { messages: &[(1, &KEY_VALUE, true)], scalars: &
 const STATUS: Schema = Schema { messages: &[], scalars: &[(2, LENGTH), (3, VARINT)] };
 const SPAN: Schema = Schema {
     messages: &[(9, &KEY_VALUE, true), (11, &LEAF, true), (13, &LEAF, true), (15, &STATUS, false)],
-    scalars: &[(1, LENGTH), (5, LENGTH), (6, VARINT), (7, FIXED64), (8, FIXED64)],
+    scalars: &[(1, LENGTH), (3, LENGTH), (5, LENGTH), (6, VARINT), (7, FIXED64), (8, FIXED64)],
 };
 const SCOPE_SPANS: Schema = Schema { messages: &[(2, &SPAN, true)], scalars: &[(3, LENGTH)] };
 const RESOURCE_SPANS: Schema =
@@ -224,6 +224,9 @@ fn attributes() -> impl Strategy<Value = Vec<KeyValue>> {
         Just("service.name"),
         Just("zone"),
         Just("url.full"),
+        Just("k8s.pod.name"),
+        Just("bytes"),
+        Just("sample.rate"),
         Just("")
     ];
     let attribute = (key, value()).prop_map(|(key, value)| KeyValue {
@@ -242,8 +245,10 @@ fn spans() -> impl Strategy<Value = Span> {
         1 => Just(NOW + 3600 * SECOND),
     ];
     let status = prop_oneof![Just(None), (0..4i32).prop_map(Some)];
-    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes()).prop_map(
-        |(name, kind, end_ns, duration_ns, status, attributes)| Span {
+    let state = prop_oneof![3 => Just(""), 1 => Just("ot=th:e666"), 1 => Just("a=b,ot=th:8"), 1 => Just("ot=th:?"), 1 => Just("ot=th:fff")];
+    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes(), state).prop_map(
+        |(name, kind, end_ns, duration_ns, status, attributes, state)| Span {
+            trace_state: state.into(),
             trace_id: vec![1; 16],
             span_id: vec![2; 8],
             name: name.into(),
@@ -281,6 +286,20 @@ pub(crate) fn config() -> Config {
     Config {
         dimensions: dimensions.map(str::to_owned).to_vec(),
         external: Labels::from_pairs([("region", "eu")]),
+        sampling: Sampling {
+            attribute: Some("sample.rate".into()),
+            services: [("GET".into(), 0.25)].into(),
+            min_probability: Some(0.001),
+        },
+        // One of the attributes is a dimension as well.
+        sums: Vec::from([("bytes", "url.full"), ("http.status", "zone")].map(
+            |(attribute, label)| AttributeSum {
+                name: attribute.replace('.', "_"),
+                attribute: attribute.into(),
+                labels: vec![label.into()],
+                ..AttributeSum::default()
+            },
+        )),
         ..Config::default()
     }
 }

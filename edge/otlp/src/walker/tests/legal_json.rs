@@ -199,6 +199,7 @@ fn span(span: &Span, dice: &mut Dice) -> String {
         unless(span.start_time_unix_nano == 0, "startTimeUnixNano", start, dice),
         unless(span.end_time_unix_nano == 0, "endTimeUnixNano", end, dice),
         attributes(&span.attributes, dice),
+        unless(span.trace_state.is_empty(), "traceState", text(&span.trace_state, dice), dice),
         unless(status.is_none(), "status", status.unwrap_or_else(|| "{}".into()), dice),
         Some(("traceId", "\"5B8efff798038103D269b633813fc60c\"".into())),
         Some(("events", junk(dice, 0))),

@@ -1,13 +1,19 @@
-//! Computes the expected result of a request from `prost`'s tree, in the simplest way.
+//! Computes the expected result of a request from `prost`'s tree, in the simplest way. It knows no filters and no older names of
+//! attributes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use tributary_model::{DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
+use opentelemetry_proto::tonic::trace::v1::Span;
+use tributary_model::{
+    DeltaSet, Family, Group, GroupContent, Labels, SpanKind, StatusCode, Weight,
+};
 
 use crate::text::text;
+use crate::walker::attributes::{millionths, number};
+use crate::walker::resources::SERVICE_NAME;
 use crate::walker::*;
 use crate::window_deltas::WindowDeltas;
 
@@ -85,8 +91,7 @@ pub(crate) fn expected(
             let mut shortened = false;
             let mut cut = |text: String| {
                 shortened |= text.len() > 1024;
-                let end = (0..=text.len().min(1024)).rev().find(|at| text.is_char_boundary(*at));
-                text[..end.unwrap_or(0)].to_owned()
+                first_kib(&text)
             };
             let mut dimensions = Labels::default();
             for name in &config.dimensions {
@@ -96,6 +101,7 @@ pub(crate) fn expected(
             }
             let service = find(resource, SERVICE_NAME).map(|value| cut(text(value)));
             let group = Group {
+                family: Family::Spans,
                 service: service.unwrap_or_default(),
                 span_name: cut(span.name.clone()),
                 kind: SpanKind::from_number(span.kind).unwrap_or_default(),
@@ -108,17 +114,92 @@ pub(crate) fn expected(
             };
             folded.shortened += u64::from(shortened);
             folded.clamped += u64::from(span.start_time_unix_nano > end_ns);
-            let of_layout = folded.content.tenant(tenant).layout(layout.id(), layout);
-            let windows = BTreeMap::new();
-            let of_group = of_layout
-                .groups
-                .entry(group.id(tenant))
-                .or_insert_with(|| GroupContent { group, windows });
-            let delta = of_group.windows.entry(layout.window(end_ns)).or_default();
-            delta.observe(layout, end_ns.saturating_sub(span.start_time_unix_nano));
+            let weight = u64::from(weight(span, resource, &group.service, config).0);
+            let derived = derived(&group, span, resource, config);
+            for (group, value) in derived.into_iter().chain([(group, None)]) {
+                let of_layout = folded.content.tenant(tenant).layout(layout.id(), layout);
+                let windows = BTreeMap::new();
+                let of_group = of_layout
+                    .groups
+                    .entry(group.id(tenant))
+                    .or_insert_with(|| GroupContent { group, windows });
+                let delta = of_group.windows.entry(layout.window(end_ns)).or_default();
+                if let Some(value) = value {
+                    delta.count += weight;
+                    delta.spans += 1;
+                    delta.sum += u128::from(value) * u128::from(weight);
+                } else {
+                    delta.observe_weighted(
+                        layout,
+                        end_ns.saturating_sub(span.start_time_unix_nano),
+                        weight,
+                    );
+                }
+            }
         }
     }
     folded
+}
+
+fn weight(span: &Span, resource: &[KeyValue], service: &str, config: &Config) -> Weight {
+    let rate = |attributes| find(attributes, config.sampling.attribute.as_ref()?);
+    let is_believed = |weight: &Weight| weight.0 <= config.sampling.max_weight().0;
+    let threshold = Weight::of_trace_state(span.trace_state.as_bytes())
+        .and_then(Result::ok)
+        .filter(is_believed);
+    threshold
+        .or_else(|| Weight::of_rate(number(rate(&span.attributes)?)?).ok().filter(is_believed))
+        .or_else(|| Weight::of_rate(text(rate(resource)?).parse().ok()?).ok())
+        .or_else(|| Weight::of_rate(*config.sampling.services.get(service)?).ok())
+        .unwrap_or(Weight::ONE)
+}
+
+/// The groups of a span in other families. Those of sums have the value that it adds.
+fn derived(
+    group: &Group,
+    span: &Span,
+    resource: &[KeyValue],
+    config: &Config,
+) -> Vec<(Group, Option<u64>)> {
+    let labels = |names: &[String], own: &[KeyValue]| {
+        let value = |name| find(own, name).or_else(|| find(resource, name));
+        Labels::from_pairs(
+            names.iter().filter_map(|name| Some((name.as_str(), first_kib(&text(value(name)?))))),
+        )
+    };
+    let mut groups = Vec::new();
+    if let Some(pod) = find(resource, "k8s.pod.name").map(text).filter(|pod| !pod.is_empty()) {
+        let mut dimensions = labels(&config.dimensions, &[]);
+        dimensions.set("instance", first_kib(&pod));
+        groups.push((
+            Group {
+                family: Family::Instances,
+                span_name: String::new(),
+                dimensions,
+                ..group.clone()
+            },
+            None,
+        ));
+    }
+    for sum in &config.sums {
+        let Some(value) =
+            find(&span.attributes, &sum.attribute).map(|value| millionths(value).unwrap_or(0))
+        else {
+            continue;
+        };
+        let (family, dimensions) =
+            (Family::Sum(sum.name.clone()), labels(&sum.labels, &span.attributes));
+        let (service, external) = (group.service.clone(), group.external.clone());
+        groups.push((
+            Group { family, service, dimensions, external, ..Group::default() },
+            Some(value),
+        ));
+    }
+    groups
+}
+
+fn first_kib(text: &str) -> String {
+    text[..text.floor_char_boundary(1024)].to_owned()
 }
 
 fn find<'a>(attributes: &'a [KeyValue], name: &str) -> Option<&'a AnyValue> {

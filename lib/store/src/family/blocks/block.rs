@@ -40,7 +40,7 @@ impl Block {
     /// Adds deltas of the head.
     pub(crate) fn add_deltas(&mut self, deltas: Deltas<'_>, layout: &Layout) {
         let read = deltas.each(Some(layout), &mut Delta::default(), |end, delta| {
-            self.visible.add(end, delta.clone())
+            self.visible.add(end, delta.clone());
         });
         read.expect("the deltas were checked when their batch was read");
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     const PINNED: [&str; 2] = [
-        "0304020201c2130a0101020200000002c03e01010a01010202000000796985a8",
-        "03010102000a01010202000000ec3642c0",
+        "0504020201c21301010180080004010000000301000302c03e0101010101800800040100000003010003c360704c",
+        "05010102000101018008000401000000030100018f24831e",
     ];
 }

@@ -60,7 +60,7 @@ fn a_whole_partition_takes_few_bytes_a_window() {
     // The sum of three even numbers is nearly normal, with a deviation of 0.5.
     let mut duration_ns = || (30e6 * (draw() + draw() + draw() - 1.5).exp()) as u64;
     for (each, weight, max_bytes) in
-        [(1, 1024, 2.5), (20, 1024, 8.0), (20, 10_239, 8.0), (2000, 1024, 32.0)]
+        [(1, 1024, 2.5), (20, 1024, 8.0), (20, 10_239, 8.0), (2000, 1024, 42.0)]
     {
         let mut delta = || {
             let mut delta = Delta::default();
@@ -122,7 +122,7 @@ proptest! {
     fn a_part_of_a_block_can_be_read(deltas in proptest::collection::vec(delta(), 3), after in 0..300i64, until in 0..300i64) {
         let layout = Layout::default();
         let windows = windows((1..=2 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS).zip(deltas.into_iter().cycle()));
-        let wanted = Wanted { until_ms: until * WIDTH_MS, buckets_after_ms: after * WIDTH_MS, sums: false };
+        let wanted = Wanted { after_ms: i64::MIN, until_ms: until * WIDTH_MS, buckets_after_ms: after * WIDTH_MS, sums: false };
         let needed = |end: WindowEnd, delta: &Delta| {
             (end, delta.count, delta.spans, (end.0 > wanted.buckets_after_ms).then(|| delta.buckets.clone()))
         };
@@ -142,4 +142,4 @@ proptest! {
     }
 }
 
-const PINNED: &str = "02039f9c01020002020a0200021802000102020001020002003700000000000000cebd4aa59bc4202b00000000000000a7a2e20f";
+const PINNED: &str = "04039f9c01020002020200021802000b0000200001001b804000020034000000000000d0508d8e3112830f00000000000000055e901b386bc555bf07";

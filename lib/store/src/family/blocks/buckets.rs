@@ -93,17 +93,20 @@ impl Header {
         bits.unary(form);
         bits.write((first - self.lowest).into(), self.offset_bits);
         if form == BY_SPAN {
-            write_by_span(numbers, low_bits, bits)
+            write_by_span(numbers, low_bits, bits);
         } else {
-            write_by_bucket(numbers, bits)
+            write_by_bucket(numbers, bits);
         }
     }
 
     /// The Rice code is shortest with as many lower bits as the logarithm of the mean distance.
     #[inline(always)]
     fn low_bits(self, spans: u32) -> u32 {
+        // This is the logarithm of `spread / distances + 1/4`, without a division.
         let distances = spans.max(2) - 1;
-        (((4 * u32::from(self.spread) + distances) / (4 * distances)) | 1).ilog2()
+        let (dividend, divisor) = (4 * u32::from(self.spread) + distances, 4 * distances);
+        let bits = dividend.ilog2().saturating_sub(divisor.ilog2());
+        bits.saturating_sub(u32::from(divisor << bits > dividend))
     }
 }
 
@@ -161,8 +164,8 @@ impl<'a> ChunkReader<'a> {
         Ok(Some(ChunkReader { header, bits: BitReader::new(r.raw(r.left())?), buckets }))
     }
 
-    /// Decodes the buckets of the next window, whose spans have this mean weight.
-    #[inline(always)]
+    /// Decodes the buckets of the next window, whose spans have this mean weight. Inlined, its loops would run out of registers.
+    #[inline(never)]
     pub(super) fn read(
         &mut self,
         spans: u64,
@@ -178,7 +181,13 @@ impl<'a> ChunkReader<'a> {
             usize::from(self.header.lowest) + self.bits.read(self.header.offset_bits) as usize;
         let last = match form {
             BY_SPAN if (1..=MAX_SINGLE_SPANS).contains(&spans) => {
-                self.read_by_span(first, spans as usize, weight, into)?
+                let window = (first, spans as usize, weight);
+                // Each of the usual cases is compiled with constant shifts.
+                match self.header.low_bits(spans as u32) {
+                    0 => self.read_by_span(window, 0, into)?,
+                    1 => self.read_by_span(window, 1, into)?,
+                    low_bits => self.read_by_span(window, low_bits, into)?,
+                }
             }
             BY_SPAN => return Err(INVALID),
             _ => self.read_by_bucket(first, if form == BY_BUCKET { weight } else { 1 }, into)?,
@@ -190,35 +199,40 @@ impl<'a> ChunkReader<'a> {
     #[inline(always)]
     fn read_by_span(
         &mut self,
-        first: usize,
-        spans: usize,
-        weight: u64,
+        (first, spans, weight): (usize, usize, u64),
+        low_bits: u32,
         into: &mut Vec<(u16, u64)>,
     ) -> Result<usize, DecodeError> {
         const VALID: u64 = (1 << PEEK_BITS) - 1;
-        let (bits, low_bits) = (&mut self.bits, self.header.low_bits(spans as u32));
-        let (mut low_at, low_mask) = (bits.position, (1 << low_bits) - 1);
-        let mut word_at = low_at + (spans - 1) * low_bits as usize;
+        let (bits, mut left) = (&mut self.bits, spans - 1);
+        let (mut low_at, mut word_at) = (bits.position, bits.position + left * low_bits as usize);
         let (mut word, mut next_at) = (bits.peek(word_at) & VALID, word_at);
         into.resize(spans, (0, 0));
+        let entries = &mut into[..];
         let (mut bucket, mut units, mut at) = (first, weight, 0);
-        into[0] = (bucket as u16, units);
-        for _ in 1..spans {
-            while word == 0 {
-                word_at += PEEK_BITS as usize;
-                if word_at > bits.len() {
-                    return Err(INVALID);
+        entries[0] = (bucket as u16, units);
+        while left > 0 {
+            let (mut lows, now) =
+                (bits.peek(low_at), left.min((PEEK_BITS / low_bits.max(1)) as usize));
+            (low_at, left) = (low_at + now * low_bits as usize, left - now);
+            for _ in 0..now {
+                while word == 0 {
+                    word_at += PEEK_BITS as usize;
+                    if word_at > bits.len() {
+                        return Err(INVALID);
+                    }
+                    word = bits.peek(word_at) & VALID;
                 }
-                word = bits.peek(word_at) & VALID;
+                let one_at = word_at + word.trailing_zeros() as usize;
+                let distance =
+                    (one_at - next_at) << low_bits | (lows & ((1 << low_bits) - 1)) as usize;
+                (word, next_at, lows) = (word & (word - 1), one_at + 1, lows >> low_bits);
+                bucket += distance;
+                at += usize::from(distance > 0);
+                units =
+                    std::hint::select_unpredictable(distance > 0, 0, units).wrapping_add(weight);
+                entries[at] = (bucket as u16, units);
             }
-            let one_at = word_at + word.trailing_zeros() as usize;
-            word &= word - 1;
-            let distance = (one_at - next_at) << low_bits | (bits.peek(low_at) & low_mask) as usize;
-            (next_at, low_at) = (one_at + 1, low_at + low_bits as usize);
-            bucket += distance;
-            at += usize::from(distance > 0);
-            units = std::hint::select_unpredictable(distance > 0, 0, units).wrapping_add(weight);
-            into[at] = (bucket as u16, units);
         }
         into.truncate(at + 1);
         bits.position = next_at;
@@ -251,14 +265,14 @@ impl<'a> ChunkReader<'a> {
                 1..=7 => {
                     let word = bits.read(PACK as u32 * width);
                     (0..PACK).for_each(|at| {
-                        add(pack + at, word >> (at as u32 * width) & ((1 << width) - 1))
+                        add(pack + at, word >> (at as u32 * width) & ((1 << width) - 1));
                     });
                 }
                 8..=PEEK_BITS => {
-                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read(width)))
+                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read(width)));
                 }
                 57..=u64::BITS => {
-                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read_wide(width)))
+                    (pack..pack + PACK).for_each(|bucket| add(bucket, bits.read_wide(width)));
                 }
                 _ => return Err(INVALID),
             }

@@ -80,6 +80,8 @@ const BLOCK_V4: u8 = 4;
 /// The parts of a block that a reader needs, beside the counts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
+    /// Windows that end at this time or before may be left out.
+    pub(crate) after_ms: i64,
     /// Later windows are left out.
     pub(crate) until_ms: i64,
     /// Windows that end at this time or before may lack their buckets.
@@ -89,7 +91,7 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     pub(crate) const ALL: Wanted =
-        Wanted { until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
+        Wanted { after_ms: i64::MIN, until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
 }
 
 /// Encodes windows. There must be some, and their ends must be multiples of `width_ms` apart.
@@ -150,6 +152,9 @@ fn read(
     let sums = wanted.sums.then(|| Sums::decode(sums, rows, layout)).transpose()?;
     for (first, ends) in (0..).step_by(CHUNK_WINDOWS).zip(ends.chunks(CHUNK_WINDOWS)) {
         let (chunk, until) = (r.bytes()?, ends.partition_point(|end| end.0 <= wanted.until_ms));
+        if ends.last().is_some_and(|last| last.0 <= wanted.after_ms) {
+            continue;
+        }
         let needs_buckets = ends[..until]
             .last()
             .is_some_and(|last| wanted.sums || last.0 > wanted.buckets_after_ms);

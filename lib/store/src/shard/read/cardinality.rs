@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use tributary_journal::disk;
-use tributary_model::Tenant;
+use tributary_model::{Family, Field, Tenant};
 use tributary_proto::off_runtime;
 
 use crate::family::index::{PartKey, SeriesKind};
@@ -12,10 +12,13 @@ use crate::index::{self, Directory, largest};
 use crate::shard::model::index_part::new_index_parts;
 use crate::shard::model::view::View;
 
+/// More metric families than a tenant has on one day.
+const MAX_FAMILIES: usize = 256;
+
 /// The number of a tenant's groups and series, and their most frequent values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cardinality {
-    /// Groups of span metrics, by the names of their [`Field`](tributary_model::Field)s.
+    /// Groups of span metrics, by the names of their [`Field`]s.
     pub groups: Members,
     /// Series of samples, by their labels.
     pub series: Members,
@@ -45,22 +48,34 @@ impl View {
     /// Returns the statistics of a tenant, with the `most` most frequent values of each field.
     pub async fn cardinality(&self, tenant: &Tenant, most: usize) -> disk::Result<Cardinality> {
         Ok(Cardinality {
-            groups: self.statistics(tenant, SeriesKind::Groups, most).await?,
-            series: self.statistics(tenant, SeriesKind::Series, most).await?,
+            groups: self.statistics(tenant, SeriesKind::Groups, |_| most).await?,
+            series: self.statistics(tenant, SeriesKind::Series, |_| most).await?,
         })
     }
 
-    /// Returns the number of a tenant's groups that have data on the day of `now_ms`.
+    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those of instances. Pods come and go
+    /// all day, so their groups would leave no room for others.
     pub async fn groups_today(&self, tenant: &Tenant, now_ms: i64) -> disk::Result<u64> {
-        let Members { day_ms, count, .. } = self.statistics(tenant, SeriesKind::Groups, 0).await?;
-        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) { count } else { 0 })
+        let most = |field: &str| if field == Field::Family.name() { MAX_FAMILIES } else { 0 };
+        let Members { day_ms, count, fields } =
+            self.statistics(tenant, SeriesKind::Groups, most).await?;
+        let families = fields.iter().flat_map(|field| &field.largest);
+        let instances: u64 = families
+            .filter(|(key, _)| key == Family::Instances.key())
+            .map(|(_, groups)| groups)
+            .sum();
+        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) {
+            count - instances
+        } else {
+            0
+        })
     }
 
     async fn statistics(
         &self,
         tenant: &Tenant,
         of: SeriesKind,
-        most: usize,
+        most: impl Fn(&str) -> usize + Send + Sync,
     ) -> disk::Result<Members> {
         let is_wanted = |part: &PartKey| (&part.tenant, part.of) == (tenant, of);
         let written = self.catalogue.parts.keys().filter(|part| is_wanted(part));
@@ -85,7 +100,7 @@ impl View {
             let fields = directory.fields().iter().map(|field| {
                 let wanted = directory.rows_of(&field.name);
                 let rows = &rows[wanted.start as usize..wanted.end as usize];
-                let largest = largest(&directory, &field.name, rows, most)?;
+                let largest = largest(&directory, &field.name, rows, most(&field.name))?;
                 Ok(FieldValues { name: field.name.clone(), values: field.values.into(), largest })
             });
             let fields = fields.collect::<Result<_, family::Damaged>>()?;

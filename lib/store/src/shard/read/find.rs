@@ -9,7 +9,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
-use tributary_model::{Field, Group, GroupId, Labels, Naming, SeriesId, Tenant};
+use tributary_model::{
+    Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
+};
 
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
 use crate::family::dictionary::{Definition, SeriesRef};
@@ -17,6 +19,7 @@ use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{self, DAY_MS, Day, one};
 use crate::index::{Condition, Search};
 use crate::matcher::{MatchOp, Matcher};
+use crate::metric_selector::MetricSelector;
 use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
@@ -37,7 +40,7 @@ pub(crate) struct DeleteCandidates {
 
 impl View {
     /// Returns the groups that may match and may have windows that end in the range. `naming` maps label names to the
-    /// fields of a group.
+    /// fields of a group. Matchers on the metric name select the families of which they match a metric.
     pub async fn find_groups(
         &self,
         tenant: &Tenant,
@@ -50,19 +53,28 @@ impl View {
         // accepts a missing one excludes no group here.
         let is_usable =
             |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
-        let matchers: Vec<_> = matchers.iter().copied().filter(is_usable).collect();
+        let selector = MetricSelector::new(matchers.iter().copied(), naming);
+        let Some(of_family) = selector.family_matchers() else { return Ok(BTreeMap::new()) };
+        let of_labels = matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
+        let matchers: Vec<_> = of_labels.filter(is_usable).chain(&of_family).collect();
         let carries = |matcher: &Matcher, field: &str| {
             Field::of_name(field).is_some_and(|field| naming.carries(matcher.name(), field))
         };
         let is_service = |matcher: &&&Matcher| {
             matcher.name() == naming.service && matcher.op() == MatchOp::Equal
         };
+        // A sum is much rarer than a service.
+        let sum =
+            selector.named().map(|(family, _)| family).filter(|family| !family.has_histogram());
         let service = matchers.iter().find(is_service).map_or("", |matcher| matcher.value());
+        let text = sum.as_ref().map_or(service, Family::key);
         let found = self
-            .find(tenant, SeriesKind::Groups, &matchers, service, carries, (from_ms, to_ms))
+            .find(tenant, SeriesKind::Groups, &matchers, text, carries, (from_ms, to_ms))
             .await?;
         let groups = found.into_iter().filter_map(|definition| match definition {
-            Definition::Group(id, group) => Some((id, group)),
+            Definition::Group(id, group) => {
+                (!selector.metrics(&group.family).is_empty()).then_some((id, group))
+            }
             Definition::Series(..) => None,
         });
         Ok(groups.collect())
@@ -138,8 +150,10 @@ impl View {
             // A group without data since the day before may still have samples in the range.
             let day_before_ms = from_ms.saturating_sub(DAY_MS);
             let found = self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
+            let of_labels =
+                matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
             let matches =
-                |group: &Group| Matcher::all_match(matchers.iter().copied(), &naming.labels(group));
+                |group: &Group| Matcher::all_match(of_labels.clone(), &naming.labels(group));
             of_groups.extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
         }
         let matchers: Vec<_> = series.iter().collect();
@@ -154,13 +168,13 @@ impl View {
         })
     }
 
-    /// `service` is a text that all wanted groups have.
+    /// `text` is a text that all wanted groups have.
     async fn find(
         &self,
         tenant: &Tenant,
         of: SeriesKind,
         matchers: &[&Matcher],
-        service: &str,
+        text: &str,
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
         (from_ms, to_ms): (i64, i64),
     ) -> disk::Result<Vec<Definition>> {
@@ -187,7 +201,7 @@ impl View {
                 continue;
             }
             found.push(match entry.series_ref {
-                SeriesRef::Group(_) if entry.contains(service) => entry.definition(),
+                SeriesRef::Group(_) if entry.contains(text) => entry.definition(),
                 SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
                     Definition::Series(id, labels.clone())
                 }

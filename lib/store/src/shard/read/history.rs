@@ -58,6 +58,11 @@ impl HistoryRange {
         HistoryRange { cutoffs, from_ms, to_ms, tier, totals_to_ms }
     }
 
+    /// Windows that end at this time or before are not needed at all.
+    fn skipped_to_ms(&self, projection: &Projection) -> i64 {
+        if projection.skips_opening && self.tier == Tier::Raw { self.from_ms } else { i64::MIN }
+    }
+
     fn month_ms(&self) -> i64 {
         TimePartition::Month.start(self.from_ms.saturating_add(1))
     }
@@ -94,13 +99,16 @@ impl View {
         let reader = HistoryReader { view: self, tenant, groups, range };
         let precision =
             precision.filter(|_| range.tier == Tier::Raw && reader.only_width().is_some());
-        let mut scans = reader.scan_sums().await?;
+        let mut scans =
+            if projection.skips_opening { Vec::new() } else { reader.scan_sums().await? };
         scans.extend(reader.scan_blocks(precision).await?);
         scans.extend(reader.scan_recent().await?);
+        let skipped_to_ms = range.skipped_to_ms(projection);
         let mut head: Vec<_> = self
             .head
             .by_entry(tenant)
             .flat_map(|(entry, batch)| batch.layouts.iter().map(move |of| (entry, of.cursor())))
+            .filter(|(_, cursor)| cursor.batch().last_end.0 > skipped_to_ms)
             .collect();
         let mut decoder = Decoder::new(&reader, projection, precision, visitor);
         for (index, group) in groups.iter().enumerate() {
@@ -121,6 +129,13 @@ impl View {
                     WriteVersion::Entry(*entry),
                     &tombstones,
                 );
+            }
+            if projection.skips_opening {
+                decoder
+                    .history
+                    .layouts
+                    .values_mut()
+                    .for_each(|of_layout| of_layout.opening.clear());
             }
             decoder.history.finish();
             decoder.visitor.history(index, &mut decoder.history);
@@ -324,6 +339,7 @@ impl<'a, V: HistoryVisitor> Decoder<'a, V> {
             projection,
             precision,
             wanted: Wanted {
+                after_ms: range.skipped_to_ms(projection),
                 until_ms: range.to_ms.max(range.from_ms),
                 buckets_after_ms,
                 sums: projection.sums,
@@ -436,7 +452,7 @@ impl<'a, V: HistoryVisitor> Decoder<'a, V> {
         let width_ms = tier.width_ms(layout);
         if tombstones.is_empty() && blocks::is_plain(value) {
             return blocks::each_window(value, (layout, width_ms), wanted, delta, |end, delta| {
-                builder.add(end, delta, false)
+                builder.add(end, delta, false);
             });
         }
         add_without_deleted(
@@ -457,14 +473,18 @@ impl<'a, V: HistoryVisitor> Decoder<'a, V> {
         version: WriteVersion,
         tombstones: &SeriesTombstones<'_>,
     ) {
-        let needs_buckets = self.wanted.buckets_after_ms < i64::MAX;
+        let Wanted { buckets_after_ms, until_ms, .. } = self.wanted;
         let (mut builder, layout, delta) =
             self.builder(id).expect("a view has the layouts of its head");
         if tombstones.is_empty() {
             return deltas
-                .each(needs_buckets.then_some(layout), delta, |end, delta| {
-                    builder.add(end, delta, false)
-                })
+                .each_with(
+                    |end| (buckets_after_ms < end.0 && end.0 <= until_ms).then_some(layout),
+                    delta,
+                    |end, delta| {
+                        builder.add(end, delta, false);
+                    },
+                )
                 .expect(CHECKED);
         }
         let mut block = Block::default();

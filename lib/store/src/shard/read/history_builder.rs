@@ -39,6 +39,8 @@ pub struct LayoutHistory {
 #[derive(Clone, Debug, Default)]
 pub struct Projection {
     pub sums: bool,
+    /// Whether the opening sums are left at zero, so that nothing before the range has to be read.
+    pub skips_opening: bool,
     /// The bounds of the classic buckets.
     pub bounds_ns: Option<Arc<[u64]>>,
     /// The windows of the range that end after this time are passed to [`HistoryVisitor::window`].

@@ -1,6 +1,6 @@
 //! What histories speak of, by small numbers: tenants, layouts, and for each shard groups and series that live there.
 
-use tributary_model::{Group, GroupId, Labels, Layout, LayoutId, Limit, SeriesId, Tenant};
+use tributary_model::{Family, Group, GroupId, Labels, Layout, LayoutId, Limit, SeriesId, Tenant};
 use tributary_proto::{BootId, EdgeId, ProducerId};
 
 pub(crate) const SHARDS: usize = 2;
@@ -99,9 +99,15 @@ impl Residents {
 }
 
 fn group(tenant: &Tenant, number: u32, more_labels: &[(String, String)]) -> (GroupId, Group) {
+    let family = match number % 5 {
+        3 => Family::Instances,
+        4 => Family::Sum("tokens".into()),
+        _ => Family::Spans,
+    };
     let group = Group {
+        span_name: if family == Family::Spans { "GET /" } else { "" }.into(),
+        family,
         service: format!("s{number}"),
-        span_name: "GET /".into(),
         dimensions: Labels::from_pairs(
             more_labels.iter().cloned().chain([("route".into(), format!("/{number}"))]),
         ),

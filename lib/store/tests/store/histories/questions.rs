@@ -206,7 +206,10 @@ impl Question {
 /// Services are called `s0`, `s1`, …, and their routes `/0`, `/1`, …
 fn matchers(rng: &mut StdRng) -> Vec<(&'static str, MatchOp, &'static str)> {
     use MatchOp::{Equal, NotEqual, NotRegex, Regex};
-    const ALL: [(&str, MatchOp, &str); 10] = [
+    const ALL: [(&str, MatchOp, &str); 13] = [
+        ("__name__", Equal, "llm_traces_span_metrics_calls_total"),
+        ("__name__", Equal, "llm_traces_span_metrics_tokens_total"),
+        ("__name__", Regex, ".*instance_calls.*|.*tokens.*"),
         ("service_name", Equal, "s1"),
         ("service_name", NotEqual, "s2"),
         ("service_name", Regex, "s[0-4]|s7"),
@@ -226,7 +229,10 @@ fn matcher((label, op, value): &(&str, MatchOp, &str)) -> Matcher {
 }
 
 fn matches(matchers: &[Matcher], group: &Group) -> bool {
-    Matcher::all_match(matchers, &Naming::default().labels(group))
+    let naming = Naming::default();
+    let mut labels = naming.labels(group);
+    labels.set("__name__", naming.metric(&group.family, group.family.metrics()[0]));
+    Matcher::all_match(matchers, &labels)
 }
 
 /// As a query does: who may match is looked at more closely.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use thiserror::Error;
 use tributary_model::codec::DecodeError;
 use tributary_model::{
-    Delta, Deltas, Exemplars, ExemplarsByGroup, GroupId, Layout, LayoutId, Limit, LimitExceeded,
-    Point, Section, Tenant, sections,
+    Delta, Deltas, Exemplars, ExemplarsByGroup, Family, GroupId, Layout, LayoutId, Limit,
+    LimitExceeded, Point, Section, Tenant, WindowEnd, sections,
 };
 
 use super::pending_index::PendingIndex;
@@ -59,6 +59,8 @@ pub(crate) struct LayoutBatch {
     pub(crate) layout: Arc<Layout>,
     /// When the last of its parts was received.
     pub(crate) received_ms: i64,
+    /// The end of its latest window.
+    pub(crate) last_end: WindowEnd,
     /// In ascending order.
     groups: Vec<GroupId>,
     /// For each group, where its part of `deltas` ends.
@@ -100,14 +102,17 @@ impl HeadBatch {
                     return Err(DecodeError::Bad("layout: its windows are shorter than a second"));
                 }
                 Section::Layout(id, layout) => {
-                    of_tenant.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms))
+                    of_tenant.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms));
                 }
                 Section::Group { id, definition, deltas } => {
                     has_strays |= !is_home(id.0);
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
+                    let has_histogram =
+                        Family::of_encoded(definition).is_some_and(|family| family.has_histogram());
+                    let samples = if has_histogram { samples_of(&of_layout.layout) } else { 1 };
                     let (days, windows) =
-                        days_of(deltas, &of_layout.layout, &mut of_tenant.ingested)?;
+                        days_of(deltas, samples, &mut of_tenant.ingested, &mut of_layout.last_end)?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()
                         + deltas.bytes().len() * size_of::<(u16, u64)>();
                     of_tenant.decoded_bytes = of_tenant.decoded_bytes.max(decoded_bytes);
@@ -203,17 +208,19 @@ impl HeadBatch {
     }
 }
 
-/// The days of a group's deltas (mostly one), and the number of its windows. Adds the number of samples to `ingested`.
+/// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to `ingested` for each, and raises `last_end`.
 fn days_of(
     deltas: Deltas<'_>,
-    layout: &Layout,
+    samples: u64,
     ingested: &mut SamplesByDay,
+    last_end: &mut WindowEnd,
 ) -> Result<(Vec<Day>, usize), DecodeError> {
-    let (mut days, mut windows, samples) = (Vec::with_capacity(1), 0, samples_of(layout));
+    let (mut days, mut windows) = (Vec::with_capacity(1), 0);
     deltas.each(None, &mut Delta::default(), |end, _| {
         let day = Day::of(end.0);
         ingested.add(day, samples);
         windows += 1;
+        *last_end = end.max(*last_end);
         if days.last() != Some(&day) {
             days.push(day);
         }
@@ -309,6 +316,7 @@ impl LayoutBatch {
             id,
             layout,
             received_ms,
+            last_end: WindowEnd(i64::MIN),
             groups: Vec::new(),
             ends: Vec::new(),
             deltas: Vec::new(),
@@ -324,6 +332,7 @@ impl LayoutBatch {
 
     fn merged(&self, later: &LayoutBatch) -> Self {
         let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received_ms);
+        merged.last_end = self.last_end.max(later.last_end);
         merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());
         let (mut mine, mut theirs) = (self.groups().peekable(), later.groups().peekable());
         while let Some(id) = mine.peek().into_iter().chain(theirs.peek()).map(|(id, _)| *id).min() {

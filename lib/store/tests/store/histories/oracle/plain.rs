@@ -210,7 +210,7 @@ impl Cell {
     fn classic(&self, classic: &[u16]) -> Cell {
         let mut cell = Cell { buckets: BTreeMap::new(), ..*self };
         self.buckets.iter().for_each(|(at, units)| {
-            *cell.buckets.entry(classic[usize::from(*at)]).or_default() += units
+            *cell.buckets.entry(classic[usize::from(*at)]).or_default() += units;
         });
         cell
     }

@@ -1,0 +1,118 @@
+//! What the default configuration counts beside the groups of spans.
+
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1::Span;
+use prost::Message;
+use tributary_model::{Family, Metric, Naming};
+
+use super::counting::{attribute, request, span};
+use super::oracle::{NOW, TestWalker};
+use crate::group_table::TenantLimits;
+use crate::walker::{Config, Encoding, Tenant};
+
+/// The series of all families but that of spans, as `name{labels} value`.
+fn series(walker: &mut TestWalker, request: &ExportTraceServiceRequest) -> Vec<String> {
+    let naming = Naming { calls: "calls_total".into(), ..Naming::default() };
+    let folded =
+        walker.fold(&request.encode_to_vec(), Encoding::Protobuf, &Tenant::default()).unwrap();
+    let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
+    let mut lines = Vec::new();
+    for content in layouts
+        .flat_map(|layout| layout.groups.values())
+        .filter(|content| content.group.family != Family::Spans)
+    {
+        let metric = content.group.family.metrics()[0];
+        let units = content
+            .windows
+            .values()
+            .map(|delta| if metric == Metric::Total { delta.sum } else { delta.count.into() });
+        let value = units.sum::<u128>() as f64 / naming.units(metric);
+        lines.push(format!(
+            "{}{} {value}",
+            naming.metric(&content.group.family, metric),
+            naming.labels(&content.group)
+        ));
+    }
+    lines.sort();
+    lines
+}
+
+fn call(texts: &[(&str, &str)], tokens: &[(&str, i64)]) -> Span {
+    let texts = texts
+        .iter()
+        .map(|(key, text)| attribute(&format!("gen_ai.{key}"), Value::StringValue((*text).into())));
+    let tokens = tokens
+        .iter()
+        .map(|(key, count)| attribute(&format!("gen_ai.usage.{key}"), Value::IntValue(*count)));
+    Span { attributes: texts.chain(tokens).collect(), ..span("call", NOW - 1, NOW) }
+}
+
+fn of_pod(number: usize) -> ExportTraceServiceRequest {
+    let mut request = request(vec![span("a", NOW - 1, NOW), span("b", NOW - 1, NOW)]);
+    let own = [
+        ("k8s.pod.name", format!("shop-{number}")),
+        ("host.name", "node-1".into()),
+        ("service.version", "2".into()),
+    ];
+    let resource = request.resource_spans[0].resource.as_mut().unwrap();
+    resource.attributes.extend(own.map(|(key, text)| attribute(key, Value::StringValue(text))));
+    request
+}
+
+#[test]
+fn tokens_count_once_under_their_old_and_new_names() {
+    let new = [("operation.name", "chat"), ("request.model", "m"), ("provider.name", "p")];
+    let old = [new[0], new[1], ("system", "p")];
+    let request = request(vec![
+        call(&new, &[("input_tokens", 100), ("output_tokens", 7), ("cache_read.input_tokens", 64)]),
+        call(&new, &[("input_tokens", 20), ("prompt_tokens", 20), ("output_tokens", -1)]),
+        call(&old, &[("prompt_tokens", 3), ("completion_tokens", 1)]),
+        Span { trace_state: "ot=th:8".into(), ..call(&new, &[("input_tokens", 500)]) },
+        call(&[("operation.name", "invoke_agent"), new[1]], &[("input_tokens", 1123)]),
+        call(&[], &[("input_tokens", 1123)]),
+    ]);
+    let labels = r#"{gen_ai_operation_name="chat",gen_ai_provider_name="p",gen_ai_request_model="m",service_name="shop"}"#;
+    let expected = [("cached", 64), ("input", 1123), ("output", 8)]
+        .map(|(kind, sum)| format!("{kind}_tokens_total{labels} {sum}"));
+    // The second time, all groups are cached.
+    let mut walker = TestWalker::new(&Config::default());
+    assert_eq!([(); 2].map(|()| series(&mut walker, &request)), [expected.clone(), expected]);
+}
+
+#[test]
+fn an_instance_has_no_operations() {
+    let expected = r#"instance_calls_total{host_name="node-1",instance="shop-1",service_name="shop",service_version="2",span_kind="SPAN_KIND_SERVER",status_code="STATUS_CODE_ERROR"} 2"#;
+    assert_eq!(series(&mut TestWalker::new(&Config::default()), &of_pod(1)), [expected]);
+    assert!(
+        series(&mut TestWalker::new(&Config { instances: false, ..Config::default() }), &of_pod(1))
+            .is_empty()
+    );
+}
+
+#[test]
+fn instances_leave_room_for_the_groups_of_spans() {
+    let mut walker = TestWalker::with_limit(&Config::default(), 40);
+    let named = (0..1000)
+        .filter(|pod| series(&mut walker, &of_pod(*pod))[0].contains("instance=\"shop-"))
+        .count();
+    assert_eq!(named, 10);
+    let new = request(vec![span("new", NOW - 1, NOW)]).encode_to_vec();
+    assert_eq!(walker.fold(&new, Encoding::Protobuf, &Tenant::default()).unwrap().overflowed, 0);
+}
+
+#[test]
+fn an_instance_leaves_the_overflow_group_when_there_is_room() {
+    let mut walker = TestWalker::new(&Config::default());
+    let mut is_named_with = |limit: usize, pod| {
+        walker.groups.set_tenant_limits(TenantLimits {
+            by_tenant: [(Tenant::default(), limit)].into(),
+            is_shared: false,
+        });
+        series(&mut walker, &of_pod(pod))[0].contains("instance=\"shop-")
+    };
+    assert_eq!(
+        [is_named_with(4, 1), is_named_with(4, 2), is_named_with(8, 2)],
+        [true, false, true]
+    );
+}

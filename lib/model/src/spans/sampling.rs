@@ -1,0 +1,122 @@
+//! The weights of sampled spans. A span that was kept with a probability of 1/10 stands for ten calls.
+//!
+//! A weight depends only on the span and the configuration, so it does not matter which edge counts the span.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::spans::delta::SPAN_WEIGHT;
+
+/// What a tenant says about its samplers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Sampling {
+    /// An attribute of the span or its resource that has the rate: see [`Weight::of_rate`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attribute: Option<String>,
+    /// The rate of each service, for spans without that attribute.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, f64>,
+    /// A span that states a lower probability for itself is not believed. A trace state can come from any caller of a service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_probability: Option<f64>,
+}
+
+impl Sampling {
+    /// The greatest weight that a span can state for itself. It allows for thresholds that were rounded to few digits.
+    pub fn max_weight(&self) -> Weight {
+        let limit = self.min_probability.and_then(|probability| Weight::of_rate(probability).ok());
+        Weight(limit.map_or(u32::MAX, |Weight(units)| units + units / 100))
+    }
+}
+
+/// The rates are checked with [`Weight::of_rate`], which refuses NaN.
+impl Eq for Sampling {}
+
+/// The number of calls that a span stands for, in units of 1/1024.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Weight(pub u32);
+
+/// A threshold or a rate that is malformed, or whose weight would exceed [`Weight::MAX_CALLS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvalidWeight;
+
+/// The number of hexadecimal digits of a whole threshold.
+const THRESHOLD_DIGITS: usize = 14;
+
+impl Weight {
+    pub const ONE: Weight = Weight(SPAN_WEIGHT as u32);
+    /// The most calls that one span can stand for.
+    pub const MAX_CALLS: u32 = 1 << 20;
+
+    /// The weight for a probability up to 1, such as 0.1. A greater number means one in so many, such as 10.
+    pub fn of_rate(rate: f64) -> Result<Self, InvalidWeight> {
+        let calls = if rate <= 1.0 { 1.0 / rate } else { rate };
+        let is_valid = (1.0..=f64::from(Self::MAX_CALLS)).contains(&calls);
+        if is_valid {
+            Ok(Weight((calls * SPAN_WEIGHT as f64).round() as u32))
+        } else {
+            Err(InvalidWeight)
+        }
+    }
+
+    /// The weight that a W3C trace state such as `ot=th:e666` gives a span. `None` if it has no threshold.
+    ///
+    /// The threshold is a number of 56 bits without its trailing zeros. A sampler keeps the spans whose randomness is not below it.
+    pub fn of_trace_state(state: &[u8]) -> Option<Result<Self, InvalidWeight>> {
+        let values = state
+            .split(|byte| *byte == b',')
+            .find_map(|member| member.trim_ascii().strip_prefix(b"ot="))?;
+        let digits =
+            values.split(|byte| *byte == b';').find_map(|value| value.strip_prefix(b"th:"))?;
+        let add_digit = |threshold: u64, digit: &u8| {
+            Some(threshold << 4 | u64::from(char::from(*digit).to_digit(16)?))
+        };
+        let threshold = digits
+            .iter()
+            .try_fold(0, add_digit)
+            .filter(|_| (1..=THRESHOLD_DIGITS).contains(&digits.len()));
+        Some(threshold.ok_or(InvalidWeight).and_then(|threshold| {
+            let all = 1u64 << (4 * digits.len());
+            Self::of_rate(all as f64 / (all - threshold) as f64)
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thresholds_give_the_weights_that_opentelemetry_defines() {
+        let of = |state: &str| {
+            Weight::of_trace_state(state.as_bytes()).map(|weight| weight.map(|weight| weight.0))
+        };
+        for (state, units) in [
+            ("ot=th:0", 1024),
+            ("ot=th:8", 2048),
+            ("ot=th:c0000000000000", 4096),
+            ("ot=th:e666", 10_239),
+            ("vendor=th:8, ot=rv:0123456789abcd;th:fd70a ,other=1", 102_398),
+            ("ot=th:fffff", 1 << 30),
+        ] {
+            assert_eq!(of(state), Some(Ok(units)), "{state}");
+        }
+        for state in ["", "ot=", "ot=rv:0123456789abcd", "not=th:8", "ot=oth:8", "ot=p:2,th:8"] {
+            assert_eq!(of(state), None, "{state}");
+        }
+        for state in ["ot=th:", "ot=th:-8", "ot=th:8g", "ot=th:800000000000000", "ot=th:ffffff"] {
+            assert_eq!(of(state), Some(Err(InvalidWeight)), "{state}");
+        }
+    }
+
+    #[test]
+    fn a_rate_is_a_probability_or_its_inverse() {
+        assert_eq!(
+            [0.1, 10.0, 1.0].map(Weight::of_rate),
+            [10_240, 10_240, 1024].map(|units| Ok(Weight(units)))
+        );
+        assert_eq!([0.0, -1.0, 1e-9, 1e9, f64::NAN].map(Weight::of_rate), [Err(InvalidWeight); 5]);
+    }
+}

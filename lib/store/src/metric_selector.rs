@@ -1,0 +1,88 @@
+//! The metrics of groups that the matchers on `__name__` select.
+
+use tributary_model::{Family, METRIC_NAME, Metric, Naming};
+
+use crate::matcher::{MatchOp, Matcher, ValuePrefix};
+
+#[derive(Clone)]
+pub struct MetricSelector<'a> {
+    names: Vec<&'a Matcher>,
+    naming: &'a Naming,
+    of_spans: Vec<Metric>,
+    of_instances: Vec<Metric>,
+}
+
+impl<'a> MetricSelector<'a> {
+    /// Matchers on other labels are ignored.
+    pub fn new(matchers: impl IntoIterator<Item = &'a Matcher>, naming: &'a Naming) -> Self {
+        let names = matchers.into_iter().filter(|matcher| matcher.name() == METRIC_NAME).collect();
+        let none = MetricSelector { names, naming, of_spans: Vec::new(), of_instances: Vec::new() };
+        MetricSelector {
+            of_spans: none.search(&Family::Spans),
+            of_instances: none.search(&Family::Instances),
+            ..none
+        }
+    }
+
+    /// The selected metrics of a family.
+    pub fn metrics(&self, family: &Family) -> &[Metric] {
+        match family {
+            Family::Spans => &self.of_spans,
+            Family::Instances => &self.of_instances,
+            Family::Sum(_) if self.matches(family, Metric::Total) => family.metrics(),
+            Family::Sum(_) => &[],
+        }
+    }
+
+    /// Whether the name of some sum may match. Tenants choose these names, so the sums cannot be listed.
+    pub fn may_select_sums(&self) -> bool {
+        let prefix = self.naming.prefix().as_bytes();
+        let may_be_sum = |ValuePrefix { start, is_exact }: &ValuePrefix| {
+            if *is_exact {
+                matches!(
+                    str::from_utf8(start).ok().and_then(|name| self.naming.parse(name)),
+                    Some((Family::Sum(_), _))
+                )
+            } else {
+                start.starts_with(prefix) || prefix.starts_with(start)
+            }
+        };
+        self.names.iter().all(|matcher| {
+            let is_negative = matches!(matcher.op(), MatchOp::NotEqual | MatchOp::NotRegex);
+            is_negative
+                || matcher.candidates().others_pass
+                || matcher.candidates().prefixes.iter().any(may_be_sum)
+        })
+    }
+
+    /// The family and the metric of a name that has to be equal.
+    pub fn named(&self) -> Option<(Family, Metric)> {
+        self.naming.parse(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
+    }
+
+    /// Matchers on the key of a group's family, which all selected groups pass. `None` if no group is selected.
+    pub(crate) fn family_matchers(&self) -> Option<Vec<Matcher>> {
+        let matcher = |op, family: &Family| {
+            Matcher::new(METRIC_NAME, op, family.key()).expect("it is no pattern")
+        };
+        if let Some((family, _)) = self.named() {
+            return Some(vec![matcher(MatchOp::Equal, &family)]);
+        }
+        let unselected = [Family::Spans, Family::Instances]
+            .into_iter()
+            .filter(|family| self.metrics(family).is_empty());
+        let matchers = Vec::from_iter(unselected.map(|family| matcher(MatchOp::NotEqual, &family)));
+        (matchers.len() < 2 || self.may_select_sums()).then_some(matchers)
+    }
+
+    fn search(&self, family: &Family) -> Vec<Metric> {
+        let is_named = self.names.iter().any(|matcher| matcher.op() == MatchOp::Equal);
+        let all = family.metrics().iter().copied().chain(is_named.then_some(Metric::Seen));
+        all.filter(|metric| self.matches(family, *metric)).collect()
+    }
+
+    fn matches(&self, family: &Family, metric: Metric) -> bool {
+        let name = self.naming.metric(family, metric);
+        self.names.iter().all(|matcher| matcher.matches(&name))
+    }
+}
