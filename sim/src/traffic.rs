@@ -14,7 +14,7 @@ use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
-use crate::oracle::{FUTURE_S, LATENESS_S, Limits, SentSpan};
+use crate::oracle::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
 
 const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
@@ -59,6 +59,7 @@ pub(crate) fn request(number: usize) -> Sent {
         service: format!("request-{number}"),
         limits: Limits::Within,
         end_ns: now_ns(),
+        calls: 1,
         ..span(&tenant)
     };
     spans.insert(rng.gen_range(0..=spans.len()), marker.clone());
@@ -92,6 +93,9 @@ fn span(tenant: &Tenant) -> SentSpan {
         start_ns,
         end_ns,
         limits,
+        calls: *[1, 1, 1, 1, 2, 4].choose(&mut rng).expect("some"),
+        pod: *[None, None, None, Some("pod-1"), Some("pod-2")].choose(&mut rng).expect("some"),
+        tokens: rng.gen_ratio(1, 6).then(|| rng.gen_range(200_000..1_000_000)),
     }
 }
 
@@ -147,17 +151,28 @@ fn end() -> (u64, Limits) {
 fn encode(spans: &[SentSpan]) -> Vec<u8> {
     let resource_spans = spans.iter().map(|span| ResourceSpans {
         resource: Some(Resource {
-            attributes: vec![KeyValue {
-                key: "service.name".into(),
-                value: Some(AnyValue { value: Some(Value::StringValue(span.service.clone())) }),
-                ..Default::default()
-            }],
+            attributes: [text("service.name", &span.service)]
+                .into_iter()
+                .chain(span.pod.map(|pod| text("k8s.pod.name", pod)))
+                .collect(),
             ..Default::default()
         }),
         scope_spans: vec![ScopeSpans {
             spans: vec![Span {
                 name: span.name.clone(),
                 kind: span.kind,
+                trace_state: match span.calls {
+                    2 => "ot=th:8",
+                    4 => "ot=th:c",
+                    _ => "",
+                }
+                .into(),
+                attributes: span.tokens.map_or(Vec::new(), |tokens| {
+                    vec![
+                        text("gen_ai.request.model", MODEL),
+                        attribute("gen_ai.usage.input_tokens", Value::IntValue(tokens as i64)),
+                    ]
+                }),
                 status: span.status.map(|code| Status { code, ..Default::default() }),
                 start_time_unix_nano: span.start_ns,
                 end_time_unix_nano: span.end_ns,
@@ -168,4 +183,12 @@ fn encode(spans: &[SentSpan]) -> Vec<u8> {
         ..Default::default()
     });
     ExportTraceServiceRequest { resource_spans: resource_spans.collect() }.encode_to_vec()
+}
+
+fn attribute(key: &str, value: Value) -> KeyValue {
+    KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
+}
+
+fn text(key: &str, text: &str) -> KeyValue {
+    attribute(key, Value::StringValue(text.into()))
 }

@@ -13,15 +13,11 @@ use tributary_query::{Engine, Params, Value};
 
 use super::{Violation, violated};
 use crate::cluster::CoreLife;
-use crate::oracle::Tally;
+use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally};
 
 const NAME: &str = "PromQL agrees with the clients";
-const LABELS: &str = "service_name, span_name, span_kind, status_code, region";
-const COUNTS: [&str; 3] = [
-    "llm_traces_span_metrics_calls_total",
-    "llm_traces_span_metrics_latency_count",
-    "llm_traces_span_metrics_latency_bucket{le=\"+Inf\"}",
-];
+const LABELS: &str = "service_name, span_name, instance, span_kind, status_code, region";
+const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"+Inf\"}"];
 
 /// `time_ms`: when every window of `exact` is over and complete.
 pub(crate) async fn promql_agrees(
@@ -35,14 +31,26 @@ pub(crate) async fn promql_agrees(
         Some(others) => source.with_others(others),
         None => source,
     };
-    let sent = exact.spans_by_group();
+    let mut sent = BTreeMap::<Series, f64>::new();
+    for (series, _, delta) in exact.deltas() {
+        *sent.entry((**series).clone()).or_default() += if series.span_name == OF_TOKENS {
+            delta.sum_us as f64 / 1e6
+        } else {
+            delta.count as f64
+        };
+    }
     for tenant in ["default", "shop", "nobody"] {
+        let sent = BTreeMap::from_iter(
+            sent.iter()
+                .filter(|(series, _)| series.tenant == tenant)
+                .map(|(series, sum)| (series.clone(), *sum)),
+        );
         for metric in COUNTS {
-            let query = format!("sum by ({LABELS}) ({metric})");
+            let sum =
+                |metric: &str| format!("sum by ({LABELS}) (llm_traces_span_metrics_{metric})");
+            let query =
+                [metric, &format!("instance_{metric}"), "input_tokens_total"].map(sum).join(" or ");
             let answered = answer(&source, tenant, &query, time_ms).await?;
-            let sent = sent.iter().filter(|(series, _)| series.tenant == tenant);
-            let sent: BTreeMap<_, _> =
-                sent.map(|(series, spans)| ((**series).clone(), *spans as f64)).collect();
             if let Some(what) = difference(&sent, &answered) {
                 return violated(NAME, format!("tenant {tenant}, {query}: {what}"));
             }
@@ -73,7 +81,11 @@ async fn answer(
         let series = Series {
             tenant: tenant.into(),
             service: label("service_name"),
-            span_name: label("span_name"),
+            span_name: match (sample.labels.get("span_name"), sample.labels.get("instance")) {
+                (Some(name), _) => name.into(),
+                (None, Some(instance)) => format!("{OF_INSTANCE}{instance}"),
+                (None, None) => OF_TOKENS.into(),
+            },
             kind: label("span_kind"),
             status: label("status_code"),
             region: label("region"),

@@ -1,6 +1,7 @@
 //! One request as its client knows it: what it carries, and what became of it each time it was sent.
 
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use tributary_edge::TraceAnswer;
@@ -8,6 +9,7 @@ use tributary_oracle::Series;
 use tributary_proto::{ProducerId, ShardId};
 
 use super::Limits;
+use super::tally::series_of;
 use crate::traffic::Sent;
 
 pub(crate) struct Request {
@@ -23,12 +25,14 @@ pub(crate) struct Request {
     pub(super) beyond_memory: u64,
 }
 
-/// A span that counts if its request does.
+/// A call that counts in one group if its request does. A span has several if it has a weight, or counts in several families.
 pub(super) struct Expected {
     pub(super) series: Arc<Series>,
     pub(super) end_ns: u64,
     pub(super) duration_ns: u64,
     pub(super) shard: ShardId,
+    /// Whether it is the first of its span.
+    is_first: bool,
     pub(super) is_borderline: bool,
     /// Whether completeness must not pass its window without it. Known when the ack comes.
     pub(super) is_covered: bool,
@@ -62,19 +66,26 @@ pub(crate) enum Fate {
 impl Request {
     pub(super) fn new(sent: &Sent, region: &str, shards: u16) -> Self {
         let counted = sent.spans.iter().filter(|span| span.may_count());
-        let expected = counted.map(|span| Expected {
-            series: span.series(region),
-            end_ns: span.end_ns,
-            duration_ns: span.end_ns.saturating_sub(span.start_ns),
-            shard: ShardId(super::group_of(span, region).shard(shards)),
-            is_borderline: span.limits == Limits::Borderline,
-            is_covered: false,
+        let expected = counted.flat_map(|span| {
+            let calls = span
+                .groups(region)
+                .into_iter()
+                .flat_map(|group| repeat_n(group, span.calls as usize));
+            calls.enumerate().map(|(at, (group, duration_ns))| Expected {
+                series: series_of(&span.tenant, &group),
+                end_ns: span.end_ns,
+                duration_ns,
+                shard: ShardId(group.id(&span.tenant).shard(shards)),
+                is_first: at == 0,
+                is_borderline: span.limits == Limits::Borderline,
+                is_covered: false,
+            })
         });
         let spans: Vec<_> = expected.collect();
         let borderline = spans.iter().find(|span| span.is_borderline);
         Request {
             borderline: borderline.map(|span| Arc::clone(&span.series)),
-            marker: sent.marker.series(region),
+            marker: series_of(&sent.tenant, &sent.marker.groups(region)[0].0),
             spans,
             tries: Vec::new(),
             answer: None,
@@ -109,8 +120,8 @@ impl Request {
 
     /// Whether its borderline spans count, as far as its answer tells.
     pub(super) fn takes_borderline(&self) -> Option<bool> {
-        let borderline = self.spans.iter().filter(|span| span.is_borderline).count();
-        let within = (self.spans.len() - borderline) as u64;
+        let within =
+            self.spans.iter().filter(|span| span.is_first && !span.is_borderline).count() as u64;
         self.answer.map(|answer| answer.accepted > within)
     }
 }

@@ -1,9 +1,6 @@
 //! One span as its client knows it, and where it must land.
 
-use std::sync::Arc;
-
-use tributary_model::{Group, GroupId, Labels, SpanKind, StatusCode, Tenant};
-use tributary_oracle::{Series, kind_name, status_name};
+use tributary_model::{Family, Group, Labels, SpanKind, StatusCode, Tenant};
 
 #[derive(Clone, Debug)]
 pub(crate) struct SentSpan {
@@ -18,7 +15,14 @@ pub(crate) struct SentSpan {
     pub(crate) end_ns: u64,
     /// Whether its end lies within the limits, with a margin for clock skew.
     pub(crate) limits: Limits,
+    /// The number of calls that its trace state makes it stand for: 1, 2 or 4.
+    pub(crate) calls: u64,
+    pub(crate) pod: Option<&'static str>,
+    pub(crate) tokens: Option<u64>,
 }
+
+/// The model of the spans that have tokens.
+pub(crate) const MODEL: &str = "model";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limits {
@@ -34,29 +38,45 @@ impl SentSpan {
         matches!(self.limits, Limits::Within | Limits::Borderline)
     }
 
-    pub(super) fn series(&self, region: &str) -> Arc<Series> {
-        Arc::new(Series {
-            tenant: self.tenant.as_str().into(),
+    /// Its own group first, and then those of other families. Each has the duration that the span counts with.
+    pub(super) fn groups(&self, region: &str) -> Vec<(Group, u64)> {
+        let of_model = Labels::from_pairs(self.tokens.map(|_| ("gen_ai.request.model", MODEL)));
+        let own = Group {
+            family: Family::Spans,
             service: self.service.clone(),
             span_name: self.name.clone(),
-            kind: kind_name(self.kind).into(),
-            status: status_name(self.status).into(),
-            region: region.into(),
-        })
+            kind: SpanKind::from_number(self.kind).unwrap_or_default(),
+            status: self.status.and_then(StatusCode::from_number).unwrap_or_default(),
+            dimensions: of_model,
+            external: Labels::from_pairs([("region", region)]),
+        };
+        let duration_ns = self.end_ns.saturating_sub(self.start_ns);
+        let unnamed = Group { span_name: String::new(), ..own.clone() };
+        let of_pod = self.pod.map(|pod| {
+            (
+                Group {
+                    family: Family::Instances,
+                    dimensions: Labels::from_pairs([("instance", pod)]),
+                    ..unnamed.clone()
+                },
+                duration_ns,
+            )
+        });
+        // Sums are in millionths, as a duration in seconds is when it is rounded to microseconds.
+        let of_tokens = self.tokens.map(|tokens| {
+            let family = Family::Sum("input_tokens".into());
+            (
+                Group {
+                    family,
+                    kind: SpanKind::default(),
+                    status: StatusCode::default(),
+                    ..unnamed
+                },
+                tokens * 1_000_000_000,
+            )
+        });
+        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_tokens).collect()
     }
-}
-
-/// The address of a span's group, for asking the right shard.
-pub(crate) fn group_of(span: &SentSpan, region: &str) -> GroupId {
-    let group = Group {
-        service: span.service.clone(),
-        span_name: span.name.clone(),
-        kind: SpanKind::from_number(span.kind).unwrap_or_default(),
-        status: span.status.and_then(StatusCode::from_number).unwrap_or_default(),
-        dimensions: Labels::default(),
-        external: Labels::from_pairs([("region", region)]),
-    };
-    group.id(&span.tenant)
 }
 
 /// A span that ended longer ago is dropped.

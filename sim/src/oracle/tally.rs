@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
-use tributary_model::{DeltaSet, GroupContent};
+use tributary_model::{DeltaSet, Family, Group, GroupContent, Tenant};
 use tributary_oracle::{Delta, Series, WindowEnd};
 
 pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
+
+/// The span names that stand for the other families. The name of an instance follows the first.
+pub(crate) const OF_INSTANCE: &str = "(instance) ";
+pub(crate) const OF_TOKENS: &str = "(tokens)";
 
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     let mut tally = Tally::default();
@@ -15,23 +19,35 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
             .values()
             .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
         for (layout, GroupContent { group, windows }) in groups {
-            let series = Arc::new(Series {
-                tenant: tenant.as_str().into(),
-                service: group.service.clone(),
-                span_name: group.span_name.clone(),
-                kind: group.kind.name().into(),
-                status: group.status.name().into(),
-                region: group.external.get("region").unwrap_or_default().into(),
-            });
+            let series = series_of(tenant, group);
             for (end, delta) in windows {
+                // The oracle takes tokens for seconds. They are so many that they all lie in its last bucket.
+                let of_sum = (!group.family.has_histogram()).then_some((u64::MAX, delta.count));
                 let delta = Delta::from_weighted(
                     delta.count,
                     delta.sum,
-                    &delta.classic_buckets(layout, layout.bounds_ns()),
+                    delta.durations(layout).chain(of_sum),
                 );
                 tally.add(Arc::clone(&series), WindowEnd(end.0), &delta);
             }
         }
     }
     tally
+}
+
+pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
+    Arc::new(Series {
+        tenant: tenant.as_str().into(),
+        service: group.service.clone(),
+        span_name: match group.family {
+            Family::Spans => group.span_name.clone(),
+            Family::Instances => {
+                format!("{OF_INSTANCE}{}", group.dimensions.get("instance").unwrap_or_default())
+            }
+            Family::Sum(_) => OF_TOKENS.into(),
+        },
+        kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),
+        status: if group.family.has_histogram() { group.status.name() } else { "" }.into(),
+        region: group.external.get("region").unwrap_or_default().into(),
+    })
 }
