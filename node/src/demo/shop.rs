@@ -25,10 +25,10 @@ struct Operation {
 }
 
 /// The operations that visits begin with, with the weight of each.
-const ENTRIES: [(usize, u32); 3] = [(0, 10), (1, 5), (2, 2)];
+const ENTRIES: [(usize, u32); 4] = [(0, 10), (1, 5), (2, 2), (14, 2)];
 
 /// An operation calls only later ones in this list, so that calls do not form cycles.
-const OPERATIONS: [Operation; 14] = [
+const OPERATIONS: [Operation; 17] = [
     op("frontend", "GET /product", 3.0, 0.0001, &[13, 3, 4]),
     op("frontend", "POST /cart", 4.0, 0.0002, &[5]),
     op("frontend", "POST /checkout", 5.0, 0.0003, &[6]),
@@ -43,6 +43,9 @@ const OPERATIONS: [Operation; 14] = [
     op("email", "Email/Confirm", 140.0, 0.0003, &[]),
     op("payment", "Payment/ScoreFraud", 60.0, 0.0001, &[]),
     op("catalog", "Catalog/GetProduct", 6.0, 0.0001, &[]),
+    op("assistant", "POST /ask", 8.0, 0.0001, &[15, 16]),
+    op("assistant", "chat small-model", 400.0, 0.0005, &[]),
+    op("assistant", "chat large-model", 4000.0, 0.0005, &[]),
 ];
 
 const fn op(
@@ -61,8 +64,13 @@ const SLOW_ONE_IN: u32 = 1000;
 const BROKEN: &str = "Payment/Charge";
 const BROKEN_SLOWER: f64 = 8.0;
 const BROKEN_ERROR_RATIO: f64 = 0.2;
-/// `SPAN_KIND_SERVER` in OTLP.
+/// The service of which only every second span is sent, and the trace state that says so.
+const SAMPLED: &str = "catalog";
+const ONE_IN_TWO: &str = "ot=th:8";
+const PODS: u32 = 2;
+/// `SPAN_KIND_SERVER` and `SPAN_KIND_CLIENT` in OTLP.
 const SERVER: i32 = 2;
+const CLIENT: i32 = 3;
 /// `STATUS_CODE_ERROR` in OTLP.
 const ERROR: i32 = 2;
 
@@ -111,19 +119,51 @@ impl Shop {
         let failed = self.random.gen_bool(error_ratio);
         let status =
             failed.then(|| Status { code: ERROR, message: "random error of the demo".into() });
+        let (model, is_sampled) =
+            (operation.name.strip_prefix("chat "), operation.service == SAMPLED);
         let span = Span {
+            trace_state: if is_sampled { ONE_IN_TWO } else { "" }.into(),
+            attributes: model.map_or(Vec::new(), |model| self.call_to_model(model, duration_ns)),
             trace_id: trace.to_vec(),
             span_id: id.to_vec(),
             parent_span_id: parent.to_vec(),
             name: operation.name.into(),
-            kind: SERVER,
+            kind: if model.is_some() { CLIENT } else { SERVER },
             start_time_unix_nano: end_ns.saturating_sub(duration_ns),
             end_time_unix_nano: end_ns,
             status,
             ..Span::default()
         };
-        spans.push(of_service(operation.service, if is_new { "2.4.0" } else { "2.3.0" }, span));
+        if !is_sampled || self.random.r#gen() {
+            spans.push(of_service(
+                operation.service,
+                if is_new { "2.4.0" } else { "2.3.0" },
+                self.random.gen_range(0..PODS),
+                span,
+            ));
+        }
         duration_ns
+    }
+
+    /// The attributes of a call to a language model, which writes 100 tokens per second.
+    fn call_to_model(&mut self, model: &str, duration_ns: u64) -> Vec<KeyValue> {
+        let (input, output) =
+            (self.random.gen_range(1200..4000), (duration_ns / 10_000_000) as i64);
+        let tokens = [
+            ("input", input),
+            ("cache_read.input", 1024),
+            ("output", output),
+            ("reasoning.output", output / 4),
+        ];
+        let tokens = tokens.map(|(kind, count)| {
+            attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(count))
+        });
+        let texts = [
+            ("gen_ai.operation.name", "chat"),
+            ("gen_ai.provider.name", "demo"),
+            ("gen_ai.request.model", model),
+        ];
+        texts.map(text).into_iter().chain(tokens).collect()
     }
 
     /// A random duration with a log-normal distribution around the median. Some calls are much slower.
@@ -136,12 +176,24 @@ impl Shop {
     }
 }
 
-fn of_service(service: &str, version: &str, span: Span) -> ResourceSpans {
-    let attribute = |(key, value): (&str, &str)| {
-        let value = Some(AnyValue { value: Some(Value::StringValue(value.into())) });
-        KeyValue { key: key.into(), value, ..KeyValue::default() }
-    };
-    let attributes = [("service.name", service), (super::VERSION, version)].map(attribute).into();
+fn attribute(key: &str, value: Value) -> KeyValue {
+    KeyValue {
+        key: key.into(),
+        value: Some(AnyValue { value: Some(value) }),
+        ..KeyValue::default()
+    }
+}
+
+fn text((key, value): (&str, &str)) -> KeyValue {
+    attribute(key, Value::StringValue(value.into()))
+}
+
+fn of_service(service: &str, version: &str, pod: u32, span: Span) -> ResourceSpans {
+    let pod = format!("{service}-{}-{pod}", version.replace('.', ""));
+    let attributes =
+        [("service.name", service), ("service.version", version), ("k8s.pod.name", &pod)]
+            .map(text)
+            .into();
     let resource = Some(Resource { attributes, ..Resource::default() });
     let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
     ResourceSpans { resource, scope_spans, ..ResourceSpans::default() }
@@ -154,14 +206,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visits_reach_all_ten_services_and_some_fail() {
+    fn visits_reach_all_services_and_some_fail() {
         let mut shop = Shop { incident_ns: 0, ..Shop::new(7) };
         let visits: Vec<_> = (0..2000).flat_map(|_| shop.visit(1 << 60)).collect();
         let spans = || visits.iter().flat_map(|r| &r.scope_spans).flat_map(|s| &s.spans);
         let names: BTreeSet<_> = spans().map(|span| span.name.as_str()).collect();
         assert_eq!(names.len(), OPERATIONS.len());
         let services: BTreeSet<_> = OPERATIONS.iter().map(|operation| operation.service).collect();
-        assert_eq!(services.len(), 10);
+        assert_eq!(services.len(), 11);
         assert!(spans().any(|span| span.status.is_some()));
         assert!(spans().all(|span| span.start_time_unix_nano < span.end_time_unix_nano));
     }

@@ -50,6 +50,24 @@ test("the keyboard alone leads to a trace", async () => {
   await assertOpensTrace(() => page.keyboard.press("Enter"));
 });
 
+test("the start page has the tokens of each model, and marks sampled services", async () => {
+  await open();
+  const row = page.getByRole("group", { name: "Calls and tokens by model" }).getByRole("row", { name: /small-model/ });
+  assert.match(await row.innerText(), /\d\s+ms[^]*\dk/);
+  const marked = page.locator(".services tbody tr", { hasText: "≈" });
+  assert.deepEqual(await marked.locator("th").allInnerTexts(), ["catalog"]);
+});
+
+test("a service has its quantiles, a heatmap, and its bad instances first", async () => {
+  await open("service?name=payment");
+  for (const name of ["p50", "p95", "p99", "mean"])
+    await page.getByRole("group", { name: "Latency", exact: true }).getByRole("button", { name }).waitFor();
+  await page.getByRole("button", { name: "Table of Latency heatmap" }).click();
+  await page.getByRole("columnheader", { name: /ms to [\d.]+\ss/ }).waitFor();
+  const first = page.getByRole("group", { name: "Requests by instance" }).locator("tbody tr").first();
+  assert.match(await first.innerText(), /payment-\S+[^]*eu-west-1\s+2\.4\.0/);
+});
+
 for (const [view, path, selector] of [
   ["start", "", PAYMENT],
   ["service", "service?name=payment", "a.graph-point"],

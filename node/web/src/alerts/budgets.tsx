@@ -1,15 +1,19 @@
 import { api } from "../core/api";
 import { count, number, percent } from "../core/format";
 import { useLoad } from "../core/load";
+import { describeSampling } from "../start/services";
 
 export interface Budget {
   service: string;
   slo: string;
   target: number;
   within?: string;
-  countedWithin?: string;
   requests: number;
+  seenSpans: number;
   bad: number;
+  /** The range of `bad`, if the threshold lies inside a fine bucket. */
+  badAtLeast?: number;
+  badAtMost?: number;
   budget: number;
   remaining: number;
 }
@@ -24,16 +28,21 @@ export function useBudgets() {
 export const isExhausted = ({ bad, remaining }: Budget) => bad > 0 && remaining <= 0;
 export const shareLeft = ({ budget, remaining }: Budget) => (budget > 0 ? remaining / budget : 1);
 
-export function goalOf({ target, within, countedWithin = within }: Budget): string {
-  const counted = countedWithin === within ? "" : ` (counted within ${countedWithin})`;
-  return `${target} % of requests ${within ? `finish within ${within}${counted}` : "succeed"}`;
-}
+export const goalOf = ({ target, within }: Budget) =>
+  `${target} % of requests ${within ? `finish within ${within}` : "succeed"}`;
 
 export function BudgetMeter({ budget }: { budget: Budget }) {
   const share = Math.max(0, shareLeft(budget));
-  const details =
-    `Objective: ${goalOf(budget)}.\nIn the last 30 days, ${count(budget.bad)} of ${count(budget.requests)} did not.\n` +
-    `The budget is ${number(budget.budget)} requests, and ${number(budget.remaining)} remain.`;
+  const { bad, badAtLeast = bad, badAtMost = bad } = budget;
+  const range = badAtLeast < badAtMost ? ` (at least ${count(badAtLeast)}, at most ${count(badAtMost)})` : "";
+  const details = [
+    `Objective: ${goalOf(budget)}.`,
+    `In the last 30 days, ${count(bad)}${range} of ${count(budget.requests)} did not.`,
+    `The budget is ${number(budget.budget)} requests, and ${number(budget.remaining)} remain.`,
+    describeSampling(budget) ?? "",
+  ]
+    .join("\n")
+    .trim();
   return (
     <span class={`budget ${isExhausted(budget) ? "bad" : share < 0.25 ? "warn" : ""}`} title={details}>
       <span class="muted">{budget.slo}</span>

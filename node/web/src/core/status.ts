@@ -7,6 +7,8 @@ export interface Settings {
   otlpGrpcPort: number;
   traceUrl: string;
   names: {
+    /** What the names of all metric families begin with. */
+    prefix: string;
     calls: string;
     latency: string;
     unitMs: number;

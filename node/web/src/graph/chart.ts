@@ -1,4 +1,4 @@
-import { type Labels, type RequestOptions, api } from "../core/api";
+import { type Answer, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { completeTo, isBehind } from "../core/completeness";
 import { seriesName } from "../core/format";
 import { completeness } from "../core/status";
@@ -34,10 +34,17 @@ export interface ChartOptions extends RequestOptions {
   name?: (labels: Labels) => string;
 }
 
-type Matrix = { result: { metric: Labels; values?: [number, string][] }[] };
+export type Matrix = { result: { metric: Labels; values?: [number, string][] }[] };
 
 /** Evaluates a query over the web UI's time range. A line ends where its data is missing. */
-export async function loadChart(query: string, options: ChartOptions = {}): Promise<Chart> {
+export const loadChart = (query: string, options: ChartOptions = {}) =>
+  loadLines((times) => api<Matrix>("query_range", { query, ...times }, options), options);
+
+/** The same for any request that takes `start`, `end` and `step`. */
+export async function loadLines(
+  load: (times: Parameters) => Promise<Answer<Matrix>>,
+  options: ChartOptions,
+): Promise<Chart> {
   const { regions, ofSpans = true, offset = 0, name = seriesName } = options;
   const { start, end, step } = range.value;
   // Completeness is read before the query: data that arrives in between must not make an old answer look complete.
@@ -46,7 +53,7 @@ export async function loadChart(query: string, options: ChartOptions = {}): Prom
   const whole = completeToOf();
   // The server ignores this parameter. It keeps answers from before the arrival of late data from being shared after it.
   const behind = whole.isBehind ? whole.time : undefined;
-  const { data, warnings = [], infos = [] } = await api<Matrix>("query_range", { query, ...seconds, behind }, options);
+  const { data, warnings = [], infos = [] } = await load({ ...seconds, behind });
 
   let missingFrom = Infinity;
   const lines = data.result.map(({ metric, values: samples = [] }): Line => {

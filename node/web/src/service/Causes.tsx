@@ -23,6 +23,7 @@ interface Cause {
   requests: number;
   earlierCount: number;
   earlierRequests: number;
+  isEstimated: boolean;
 }
 
 interface Explanation {
@@ -103,7 +104,7 @@ function describeCounts(cause: Cause): string {
   const before = cause.earlierRequests
     ? `before ${ratio(cause.earlierCount, cause.earlierRequests)}`
     : "no such requests before";
-  return `${ratio(cause.count, cause.requests)} requests, ${before}`;
+  return `${cause.isEstimated ? "about " : ""}${ratio(cause.count, cause.requests)} requests, ${before}`;
 }
 
 /** "Payment/Charge in eu-1, version 2.4.0" */

@@ -8,7 +8,7 @@ import { Card, Problem, Warnings } from "../ui/Card";
 import { describeOffset } from "../start/services";
 import { Heatmap } from "./Heatmap";
 import { type Exemplar, toPoint } from "./exemplars";
-import { MEASURES, type Measure, buckets, leadingValues, quantile } from "./measures";
+import { MEASURES, type Measure, buckets, leadingValues, mean, quantile } from "./measures";
 import { type Scope, VERSION, filterHref, filters, labelTitle, serviceMatchers, valueTitle } from "./scope";
 
 const MAX_LINES = 8;
@@ -58,12 +58,6 @@ export function Graphs({ scope, offset, exemplars }: Props) {
         Points open traces: ○ slowest, <span class="bad">◆</span> failed, ▲ above the axis. Drag to zoom.
         {earlier && ` Thin dashed lines show ${describeOffset(earlier)}.`}
         {split?.hasMore && ` The lines are the ${MAX_LINES} with the most failures, latency or requests.`}
-        {!scope.dimensions.includes(VERSION) && (
-          <>
-            {" "}
-            To mark new versions, add <code>service.version</code> to <code>edge.dimensions</code> in the configuration.
-          </>
-        )}
       </p>
     </Card>
   );
@@ -82,18 +76,18 @@ interface MeasureProps {
 function MeasureGraph({ measure, scope, split, offset, isWaiting, points, marks }: MeasureProps) {
   const matchers = split?.hasMore ? [...scope.matchers, anyOf(split.label, split.values)] : scope.matchers;
   const query = measure.query(matchers, split ? [split.label] : []);
-  const median = measure === MEASURES.slow && !split ? quantile(0.5, buckets(matchers, [])) : undefined;
+  const others = measure === MEASURES.slow && !split ? otherLatencies(matchers) : [];
 
   const loaded = useLoad(isWaiting ? undefined : [scope, split, offset], async (signal) => {
     const name: ChartOptions["name"] = (labels) => (split ? valueTitle(labels[split.label]) : measure.line);
     const options = { signal, regions: scope.regions, name };
     const charts = [loadChart(query, options)];
     if (offset) charts.push(loadChart(query, { ...options, offset }));
-    if (median) charts.push(loadChart(median, { ...options, name: () => "median" }));
+    for (const { name, query } of others) charts.push(loadChart(query, { ...options, name: () => name }));
     const chart = mergeCharts(await Promise.all(charts));
     for (const line of chart.lines) {
       if (split) line.color = colorAt(Math.max(0, split.values.indexOf(line.labels[split.label] ?? "")));
-      else line.color = line.name === measure.line ? measure.color : "--series-7";
+      else line.color = others.find(({ name }) => name === line.name)?.color ?? measure.color;
     }
     return chart;
   });
@@ -109,7 +103,7 @@ function MeasureGraph({ measure, scope, split, offset, isWaiting, points, marks 
         loaded={loaded}
         format={measure.format}
         top={Math.max(top, measure.top)}
-        queries={median ? [query, median] : [query]}
+        queries={[query, ...others.map((other) => other.query)]}
         points={points}
         marks={marks}
       />
@@ -117,6 +111,12 @@ function MeasureGraph({ measure, scope, split, offset, isWaiting, points, marks 
     </div>
   );
 }
+
+const otherLatencies = (matchers: string[]) => [
+  { name: "p50", color: "--series-7", query: quantile(0.5, buckets(matchers, [])) },
+  { name: "p99", color: "--series-1", query: quantile(0.99, buckets(matchers, [])) },
+  { name: "mean", color: "--series-2", query: mean(matchers) },
+];
 
 /** Marks where a version sends its first spans while another one has sent before. */
 function useVersionMarks({ service, dimensions, regions }: Scope): Mark[] | undefined {

@@ -1,15 +1,18 @@
+import { api } from "../core/api";
 import { millis, perSecond } from "../core/format";
 import { useLoad } from "../core/load";
-import { settings } from "../core/status";
+import { selector } from "../core/promql";
 import { Graph } from "../graph/Graph";
 import type { Mark } from "../graph/Overlay";
-import { type Chart, type Line, extremes, loadChart } from "../graph/chart";
+import { type Chart, type Line, extremes, loadLines } from "../graph/chart";
 import { type Painter, cssColor } from "../graph/plot";
 import { type Exemplar, toPoint } from "./exemplars";
 import { buckets } from "./measures";
 import type { Scope } from "./scope";
 
 const MAX_AXIS_LABELS = 8;
+/** The table and the cursor add up the rows of the picture to so many bands. */
+const MAX_BANDS = 12;
 
 interface Props {
   scope: Scope;
@@ -18,15 +21,14 @@ interface Props {
 }
 
 export function Heatmap({ scope, exemplars, marks }: Props) {
-  const query = buckets(scope.matchers, []);
-  const loaded = useLoad(scope, async (signal) => toBands(await loadChart(query, { signal, regions: scope.regions })));
-  const bounds = loaded.data?.lines.map(boundOf) ?? [];
+  const loaded = useLoad(scope, (signal) => loadRows(scope, signal));
+  const rows = loaded.data;
+  const bounds = rows?.lines.map(({ labels }) => Number(labels.to)) ?? [];
   const stride = Math.ceil(bounds.length / MAX_AXIS_LABELS);
-  const picture = loaded.data && {
-    paint: painterOf(loaded.data),
+  const picture = rows && {
+    paint: painterOf(rows),
     ticks: Array.from({ length: Math.max(2, bounds.length + 1) }, (_, i) => i),
-    format: (tick: number) =>
-      tick % stride === 0 && Number.isFinite(bounds[tick - 1]) ? millis(bounds[tick - 1]) : "",
+    format: (tick: number) => (tick > 0 && tick % stride === 0 ? millis(bounds[tick - 1]) : ""),
   };
   const points = exemplars.map((exemplar) =>
     toPoint(exemplar, bounds.filter((bound) => bound < exemplar.durationMs).length + 0.5),
@@ -34,9 +36,9 @@ export function Heatmap({ scope, exemplars, marks }: Props) {
   return (
     <Graph
       title="Latency heatmap"
-      loaded={loaded}
+      loaded={{ ...loaded, data: rows && { ...rows, lines: toBands(rows.lines) } }}
       format={perSecond}
-      queries={[query]}
+      queries={[buckets(scope.matchers, [])]}
       picture={picture}
       points={points}
       marks={marks}
@@ -44,26 +46,34 @@ export function Heatmap({ scope, exemplars, marks }: Props) {
   );
 }
 
-const boundOf = ({ labels: { le } }: Line) => (le === "+Inf" ? Infinity : Number(le) * settings.names.unitMs);
+/** One line for each fine bucket, with its requests per second. Its bounds are the labels `from` and `to`. */
+function loadRows({ matchers, regions }: Scope, signal: AbortSignal): Promise<Chart> {
+  type Counts = { boundsMs: number[]; counts: number[][] };
+  return loadLines(
+    async (times) => {
+      const answer = await api<Counts>("heatmap", { ...times, match: selector("", matchers) }, { signal });
+      const [{ boundsMs, counts }, start, step] = [answer.data, Number(times.start), Number(times.step)];
+      const result = counts.map((row, i) => ({
+        metric: { from: String(boundsMs[i]), to: String(boundsMs[i + 1]) },
+        values: row.map((count, at): [number, string] => [start + (at + 1) * step, String(count / step)]),
+      }));
+      return { ...answer, data: { result } };
+    },
+    { regions },
+  );
+}
 
-/** Turns cumulative buckets into the requests between their bounds, and leaves out the empty ones at both ends. */
-function toBands(chart: Chart): Chart {
-  const sorted = chart.lines.toSorted((a, b) => boundOf(a) - boundOf(b));
-  const below = sorted[0]?.values.map(() => 0);
-  const bands = sorted.map((line, i) => ({
-    ...line,
-    name:
-      boundOf(line) === Infinity && i > 0 ? `over ${millis(boundOf(sorted[i - 1]))}` : `up to ${millis(boundOf(line))}`,
-    values: line.values.map((value, step) => {
-      if (value === null) return null;
-      const difference = value - below[step];
-      below[step] = value;
-      // What remains of equal buckets is a rounding error.
-      return difference > value * 1e-9 ? difference : 0;
-    }),
-  }));
-  const isUsed = (band: Line) => band.values.some(Boolean);
-  return { ...chart, lines: bands.slice(bands.findIndex(isUsed), bands.findLastIndex(isUsed) + 1) };
+function toBands(rows: Line[]): Line[] {
+  const height = Math.ceil(rows.length / MAX_BANDS) || 1;
+  return Array.from({ length: Math.ceil(rows.length / height) }, (_, band) => {
+    const own = rows.slice(band * height, (band + 1) * height);
+    const sum = (step: number) => own.reduce((sum, { values }) => sum + (values[step] ?? 0), 0);
+    return {
+      ...own[0],
+      name: `${millis(Number(own[0].labels.from))} to ${millis(Number(own.at(-1)!.labels.to))}`,
+      values: own[0].values.map((value, step) => (value === null ? null : sum(step))),
+    };
+  });
 }
 
 function painterOf({ lines }: Chart): Painter {

@@ -1,17 +1,20 @@
 import { AlertList } from "../alerts/AlertList";
 import { useAlerts } from "../alerts/alerts";
 import { BudgetMeter, useBudgets } from "../alerts/budgets";
+import { regionMatchers } from "../core/promql";
 import { settings } from "../core/status";
 import { parameters } from "../core/url";
-import { describeChange, toneOf, useOverview } from "../start/services";
+import { describeChange, describeSampling, toneOf, useOverview } from "../start/services";
 import { Card, Problem } from "../ui/Card";
 import { Causes, useCauses } from "./Causes";
 import { Graphs } from "./Graphs";
+import { Instances } from "./Instances";
+import { Models } from "./Models";
 import { Operations } from "./Operations";
 import { Regions } from "./Regions";
 import { Traces } from "./Traces";
 import { useExemplars } from "./exemplars";
-import { useScope } from "./scope";
+import { MODEL, serviceMatchers, useScope } from "./scope";
 import "./service.css";
 
 const MAX_ALERTS = 3;
@@ -22,6 +25,8 @@ export function ServiceView() {
   const causes = useCauses(service);
   const exemplars = useExemplars(scope);
   const offset = causes.data?.offset ?? undefined;
+  // Instances and tokens lack the labels by which the graphs are filtered.
+  const unfiltered = [...serviceMatchers(service), ...regionMatchers()];
   return (
     <>
       <Heading service={service} />
@@ -34,7 +39,9 @@ export function ServiceView() {
       {scope && scope.regions.length > 1 && (
         <Regions scope={scope} offset={offset} suggested={causes.data?.causes[0]?.kind} />
       )}
+      {scope?.dimensions.includes(MODEL) && <Models matchers={unfiltered} regions={scope.regions} />}
       {scope && <Operations scope={scope} />}
+      <Instances matchers={unfiltered} />
       <Alerts service={service} />
     </>
   );
@@ -50,6 +57,7 @@ function Heading({ service }: { service: string }) {
         {row?.changes.map((change) => (
           <div>{describeChange(change)}</div>
         ))}
+        {row && <div class="note">{describeSampling(row)}</div>}
       </div>
       {budgets.length > 0 && (
         <div class="tools">

@@ -59,6 +59,17 @@ export const TOTALS = {
 
 export const total = (query: string, signal: AbortSignal) => instant(query, period.value.end * 1000, { signal });
 
+/** The totals of several queries, as one row for each label set of the first. */
+export async function totalsTable<Column extends string>(queries: Record<Column, string>, signal: AbortSignal) {
+  const columns = Object.keys(queries) as Column[];
+  const found = await Promise.all(columns.map((column) => total(queries[column], signal)));
+  const values = found.map((series) => new Map(series.map(({ labels, value }) => [JSON.stringify(labels), value])));
+  return found[0].map(({ labels }) => {
+    const cells = columns.map((column, i) => [column, values[i].get(JSON.stringify(labels)) ?? NaN]);
+    return { labels, ...(Object.fromEntries(cells) as Record<Column, number>) };
+  });
+}
+
 /** Chooses the values of a label that are worth showing: those with the most failures, the slowest and the busiest. */
 export async function leadingValues(matchers: string[], label: string, limit: number, signal: AbortSignal) {
   const top = async (query: Query, length: number) => {
@@ -81,13 +92,20 @@ export function buckets(matchers: string[], by: string[], isTotal = false): stri
 
 /** A quantile in milliseconds. */
 export function quantile(share: number, buckets: string): string {
-  const { unitMs } = settings.names;
-  return `histogram_quantile(${share}, ${buckets})${unitMs === 1 ? "" : ` * ${unitMs}`}`;
+  return inMillis(`histogram_quantile(${share}, ${buckets})`);
 }
 
-const onlyFailed = (matchers: string[]) => [...matchers, ...equal({ [settings.names.status]: FAILED })];
+/** The mean latency in milliseconds. */
+export function mean(matchers: string[]): string {
+  const { latency } = settings.names;
+  return inMillis(`${sum(`${latency}_sum`, matchers, [])} / ${sum(`${latency}_count`, matchers, [])}`);
+}
 
-function sum(metric: string, matchers: string[], by: string[], isTotal = false): string {
+const inMillis = (query: string) => (settings.names.unitMs === 1 ? query : `${query} * ${settings.names.unitMs}`);
+
+export const onlyFailed = (matchers: string[]) => [...matchers, ...equal({ [settings.names.status]: FAILED })];
+
+export function sum(metric: string, matchers: string[], by: string[], isTotal = false): string {
   const { start, end } = period.value;
   const series = selector(metric, matchers);
   const change = isTotal

@@ -18,6 +18,7 @@ export interface Scope {
 }
 
 export const VERSION = "service_version";
+export const MODEL = "gen_ai_request_model";
 const PREFIX = "is.";
 const MANY_OPERATIONS = 30;
 
@@ -72,6 +73,9 @@ export function labelTitle(label: string): string {
       [kind, "kind"],
       [status, "status"],
       [VERSION, "version"],
+      [MODEL, "model"],
+      ["deployment_environment_name", "environment"],
+      ["error_type", "error type"],
     ]).get(label) ?? label
   );
 }

@@ -4,7 +4,7 @@ import { parameters, serviceHref } from "../core/url";
 import { Card } from "../ui/Card";
 import { Pager, Search, SortHeader, isReversed, rowsOfPage, searchText } from "../ui/list";
 import { Sparkline } from "./Sparkline";
-import { type Overview, type Service, toneOf } from "./services";
+import { type Overview, type Service, describeSampling, toneOf } from "./services";
 
 const failureShare = ({ failures, requests }: Service) => failures / requests;
 
@@ -31,7 +31,7 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
   return (
     <Card
       title="All services"
-      note="Every span counts as a request."
+      note={`Every span counts as a request.${services.some(describeSampling) ? " ≈ marks estimates from sampled spans." : ""}`}
       tools={<Search label="Search services" />}
       isStale={isStale}
     >
@@ -60,7 +60,10 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
               <td class="wide-only">
                 <Sparkline overview={overview} counts={row.counts} />
               </td>
-              <td class="number">{count(row.requests)}</td>
+              <td class="number" title={describeSampling(row)}>
+                {describeSampling(row) && "≈ "}
+                {count(row.requests)}
+              </td>
               <td class={`number ${row.failures ? "" : "muted"}`}>{percent(failureShare(row))}</td>
               <td class="number">{millis(row.p95Ms ?? NaN)}</td>
               <td class="budget-column">

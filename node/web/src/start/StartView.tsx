@@ -4,9 +4,11 @@ import { type Alert, useAlerts } from "../alerts/alerts";
 import { type Budget, isExhausted, useBudgets } from "../alerts/budgets";
 import { isBehind } from "../core/completeness";
 import { clock, plural } from "../core/format";
+import { regionMatchers } from "../core/promql";
 import { to } from "../core/time";
 import { href, region, serviceHref } from "../core/url";
 import { FirstMinutes } from "../first-minutes/FirstMinutes";
+import { Models } from "../service/Models";
 import { Card, Problem, Warnings } from "../ui/Card";
 import { useRejections } from "./rejections";
 import { ServiceTable } from "./ServiceTable";
@@ -48,6 +50,9 @@ export function StartView() {
       {overview && <Findings overview={overview} isStale={isStale} />}
       {overview && !isEmpty && (
         <ServiceTable overview={overview} budgets={budgets.data?.budgets ?? []} isStale={isStale} />
+      )}
+      {overview && !isEmpty && (
+        <Models matchers={regionMatchers()} regions={region.value === undefined ? undefined : [region.value]} />
       )}
       {isFirstUse ? <FirstMinutes /> : isEmpty && <p class="message">There are no spans in this range.</p>}
     </>

@@ -1,5 +1,5 @@
 import { api } from "../core/api";
-import { clock, millis, number, percent } from "../core/format";
+import { clock, count, millis, number, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { regionMatch } from "../core/promql";
 import { DAY, HOUR, type Range, period } from "../core/time";
@@ -16,6 +16,8 @@ export interface Change {
 export interface Service {
   service: string;
   requests: number;
+  /** The spans from which the requests were counted. Behind a sampler they are fewer. */
+  seenSpans: number;
   failures: number;
   p95Ms: number | null;
   counts: number[];
@@ -48,6 +50,12 @@ export function describeChange({ kind, since, until, now, usual, slowerThanMs = 
         : "fail"
       : `${isOver ? "took" : "take"} more than ${millis(slowerThanMs)}`;
   return `${percent(now)} of requests ${what} ${when}, usually ${percent(usual)}`;
+}
+
+/** Says that counts are estimates. `undefined` if they are exact. */
+export function describeSampling({ requests, seenSpans }: Pick<Service, "requests" | "seenSpans">): string | undefined {
+  if (seenSpans >= 0.99 * requests) return undefined;
+  return `Counts are estimated from ${count(seenSpans)} sampled spans, ${percent(seenSpans / requests)} of all.`;
 }
 
 export function describeOffset(offset: number | null): string {

@@ -25,7 +25,7 @@ def demo(directory):
 
         def has_the_past_hour(region):
             rows = demo.api("services", match=f'{{region="{region}"}}')["data"]["services"]
-            return len(rows) == 10 and all(all(row["counts"][1:-1]) for row in rows)
+            return len(rows) == 11 and all(all(row["counts"][1:-1]) for row in rows)
 
         # The demo sends the past from the present backwards, so its oldest minute arrives last.
         eventually(lambda: len(demo.query(f"count by (region) ({CALLS})", demo.ready_at - 58 * 60)) == 2, 600, every=1)
@@ -42,9 +42,9 @@ def await_spans_after(demo, moment):
 @pytest.mark.parametrize(
     "expr, services",
     [
-        (f"sum by (service_name) (rate({CALLS}[5m]))", 10),
+        (f"sum by (service_name) (rate({CALLS}[5m]))", 11),
         (f'sum by (service_name) (rate({CALLS}{{status_code="STATUS_CODE_ERROR"}}[5m]))', 1),
-        (f"histogram_quantile(0.95, sum by (service_name, le) (rate({LATENCY}[5m])))", 10),
+        (f"histogram_quantile(0.95, sum by (service_name, le) (rate({LATENCY}[5m])))", 11),
     ],
     ids=["rate", "errors", "p95"],
 )
