@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import statistics
 import time
 import urllib.parse
@@ -69,6 +70,12 @@ SCENARIOS = {
         Query("rate of every bucket, 11h at 1m", f"rate({LATENCY}[5m])", 11 * HOUR, MINUTE),
         LAST_HOUR,
         Query("p99 by service, an hour that is 9h old, at 15s", p99(), HOUR, age=9 * HOUR),
+    ]),
+    "busy": (history.Shape(20, 200, 12 * HOUR, range(20, 21)), [
+        LAST_HOUR,
+        Query("p99 by service, 12h at 1m", p99(), 12 * HOUR, MINUTE),
+        Query("buckets by service, 12h at 1m", f"sum by (le, service_name) (rate({LATENCY}[5m]))", 12 * HOUR, MINUTE),
+        Query("rate by service, 12h at 1m", RATE, 12 * HOUR, MINUTE),
     ]),
     "week": (history.Shape(20, 200, 7 * DAY, range(1, 3)), [panel(7, 15), increase(7)]),
     "month": (history.Shape(20, 200, 28 * DAY, range(1, 3)), [panel(1, 2), panel(7, 15), panel(28, 60), increase(28)]),
@@ -144,9 +151,11 @@ def measure(sides, queries, end, rounds):
         print_comparison(f"{query.what}, ms", *map(statistics.median, zip(*times[1:])))
     print_comparison("CPU for all queries, s", *(processes.cpu_seconds(pid) - cpu for pid, cpu in zip(pids, before)))
     print_comparison("peak memory, MiB", *(processes.memory_mib(pid, "VmHWM") for pid in pids))
+    overview = [milliseconds(sides[0], f"/api/v1/services?start={end - HOUR}&end={end}") for _ in range(rounds)]
+    print_comparison("the web UI's overview of the last hour, ms", statistics.median(overview[1:]))
 
 
 def milliseconds(client, path):
     reply = http_request(client.port(API), "GET", path, timeout=600)
-    assert reply.status == 200 and b'"metric"' in reply.body, f"{path}: {reply}"
+    assert reply.status == 200 and re.search(b'"(metric|service)"', reply.body), f"{path}: {reply}"
     return 1000 * reply.seconds

@@ -34,16 +34,15 @@ def add_arguments(parser):
     parser.add_argument(
         "--encoder", default="pdata", help="pdata (the Collector), go, java, python, javascript or rust"
     )
-    parser.add_argument("--dimensions", nargs="+", default=[], help="span or resource attributes to count by")
+    parser.add_argument("--dimensions", nargs="+", default=[], help="attributes to count by, in place of the defaults")
     parser.add_argument("--alone", action="store_true", help="leaves out the Collector")
 
 
 def main(options, directory, _):
     for name, flags in [(name, SCENARIOS[name]) for name in options.scenarios]:
         with contextlib.ExitStack() as running:
-            sides = [
-                running.enter_context(Server(directory / name, config={"edge": {"dimensions": options.dimensions}}))
-            ]
+            config = {"edge": {"dimensions": options.dimensions}} if options.dimensions else {}
+            sides = [running.enter_context(Server(directory / name, config=config))]
             sides[0].start()
             if not options.alone:
                 sides.append(

@@ -28,6 +28,7 @@ class Span:
     duration_ns: int = 5_000_000
     kind: int = 2  # SERVER
     status: int = 0  # 1 OK, 2 ERROR
+    trace_id: int = 0  # By default the next of `ids`. Only protobuf has this field.
 
 
 def spans(count, service, name, end_ns=None, **rest):
@@ -66,7 +67,7 @@ def as_protobuf(batch):
     def one(span):
         n = next(ids)
         return (
-            field(1, n.to_bytes(16, "big")) + field(2, n.to_bytes(8, "big")) + field(5, span.name)
+            field(1, (span.trace_id or n).to_bytes(16, "big")) + field(2, n.to_bytes(8, "big")) + field(5, span.name)
             + number(6, span.kind) + fixed64(7, span.end_ns - span.duration_ns) + fixed64(8, span.end_ns)
             + field(15, number(3, span.status))
         )  # fmt: skip

@@ -1,4 +1,4 @@
-# An OpenTelemetry Collector that counts spans, exports the counts to Prometheus and passes spans on, and no more.
+# An OpenTelemetry Collector that samples and counts spans, exports the counts to Prometheus and passes spans on, and no more.
 # Built by `builder` of the same version; a later one asks for modules that the module proxy does not have.
 dist:
   name: otelcol-peer
@@ -8,6 +8,7 @@ receivers:
 processors:
   - gomod: go.opentelemetry.io/collector/processor/batchprocessor v0.159.0
   - gomod: go.opentelemetry.io/collector/processor/memorylimiterprocessor v0.159.0
+  - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/processor/probabilisticsamplerprocessor v0.159.0
 connectors:
   - gomod: github.com/open-telemetry/opentelemetry-collector-contrib/connector/spanmetricsconnector v0.159.0
 exporters:

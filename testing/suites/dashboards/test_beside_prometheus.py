@@ -43,6 +43,7 @@ def sides(directory, scale):
     config = {
         "names": "otel",
         "edge": {"dimensions": DIMENSIONS, "window": f"{WINDOW_SECONDS}s"},
+        "query": {"fine_quantiles": False},
         "store": {"shards": 2},
     }
     with Cluster(directory, "a", **config) as cluster, contextlib.ExitStack() as running:

@@ -27,7 +27,7 @@ API_ROUTES = [
     (VALID, "GET POST", "format_query parse_query"),
     (VALID, "GET", "notifications status/buildinfo status/flags status/page status/walreplay"),
     (READ, "GET POST", "query query_range query_exemplars labels series"),
-    (READ, "GET", "label/job/values metadata rules alerts alertmanagers slos services causes /federate"),
+    (READ, "GET", "label/job/values metadata rules alerts alertmanagers slos services causes heatmap /federate"),
     (READ, "GET", "status/tsdb status/regions status/rejections"),
     ({"write"}, "POST", "write"),
     ({"delete"}, "POST PUT", "admin/tsdb/delete_series"),

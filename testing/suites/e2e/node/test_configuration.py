@@ -113,11 +113,11 @@ def test_request_over_the_configured_size_is_refused(server):
     assert otlp.post(server, b'{"resourceSpans":[' + b" " * (64 << 10) + b"]}").status == 413
 
 
-def test_earlier_spans_keep_their_buckets_when_window_and_bounds_change(server, start):
+def test_earlier_spans_get_the_new_buckets_when_window_and_bounds_change(server, start):
     restart(server, quick(edge=EDGE | {"window": "1s", "histogram": {"bounds": ["20ms", "1400ms"]}}))
     send_with_attributes(server, otlp.spans(5, "shop", "buy", duration_ns=1_200_000_000))
     assert len(server.await_total(CALLS + SHOP, 12)) == 1
-    assert by_label(server.query(LATENCY + SHOP), "le") == {"1": 0, "20": 7, "1000": 7, "1400": 12, "+Inf": 12}
+    assert by_label(server.query(LATENCY + SHOP), "le") == {"20": 7, "1400": 12, "+Inf": 12}
 
 
 def test_names_of_tempo_are_those_of_its_metrics_generator_in_seconds(server):

@@ -1,0 +1,90 @@
+"""A tenant's configuration changes what is counted, and the answers stay true."""
+
+import random
+import time
+
+import pytest
+
+from testing.harness import ROOT, otlp, write_file
+from testing.harness.client import CALLS, LATENCY, by_label
+from testing.harness.server import quick
+
+PREFIX = "llm_traces_span_metrics_"
+
+
+@pytest.fixture(scope="module")
+def config():
+    return quick(edge={"window": "10s"})
+
+
+def configure(server, **metrics):
+    server.ctl("tenant", "apply", write_file(server.directory, "tenant.yaml", {"name": "default", "metrics": metrics}))
+
+
+def send(server, batch, attributes=None, resource=None):
+    assert otlp.post(server, otlp.as_json(batch, attributes, resource)).status == 200
+
+
+def test_new_bounds_and_dimensions_move_no_quantile(server):
+    draw, end = random.Random(1), int(time.time()) // 60 * 60 - 60
+    durations = [int(120e6 * draw.lognormvariate(0, 0.5)) for _ in range(200)]
+    selector = '{service_name="steady"}'
+
+    def send_minutes(minutes):
+        for second in range(end - 60 * minutes[0] + 5, end - 60 * minutes[1], 20):
+            send(server, [otlp.Span("steady", "call", second * 10**9, ns) for ns in durations], {"route": "/a"})
+
+    server.ctl_text("slo", "apply", write_file(server.directory, "slo.yaml", {"within": "300ms"}))
+    send_minutes((40, 10))
+    configure(server, dimensions=["route"], histogram={"bounds": ["70ms", "333ms", "3s"]})
+    send_minutes((10, 0))
+    server.await_total(CALLS + selector, 120 * len(durations), end)
+    assert server.query(f'{CALLS}{{route="/a"}}', end)
+
+    for quantile in 0.5, 0.95:
+        query = f"histogram_quantile({quantile}, sum by (le) (rate({LATENCY}{selector}[2m])))"
+        [points] = server.query_range(query, end - 38 * 60, end, 30).values()
+        values = [value for _, value in points]
+        print(f"The quantile {quantile} is between {min(values)} and {max(values)} ms.")
+        assert values == pytest.approx([sorted(durations)[int(200 * quantile) - 1] / 1e6] * 77, rel=0.02)
+    before = server.query(f"sum by (le) ({LATENCY}{selector})", end - 1200)
+    assert set(by_label(before, "le")) == {"70", "333", "3000", "+Inf"}
+    [service] = server.api("services", start=end - 1200, end=end, match=selector)["data"]["services"]
+    assert service["changes"] == []
+    objectives = {
+        found["slo"]: found
+        for found in server.api("slos", time=end)["data"]["objectives"]
+        if found["service"] == "steady"
+    }
+    latency, slow = objectives["latency"], 120 * sum(ns > 300e6 for ns in durations)
+    assert objectives["availability"]["requests"] == latency["requests"] == 120 * len(durations)
+    assert latency["badAtLeast"] <= slow <= latency["badAtMost"]
+
+
+def test_a_tenant_defines_sums_and_sampling_rates(server):
+    uploads = {"name": "upload_bytes", "attribute": "size", "labels": ["bucket"], "filter": {"span_name": "PUT"}}
+    configure(server, sums=[uploads], sampling={"services": {"files": 0.25}})
+    end_ns, own = time.time_ns() - 60 * 10**9, '{service_name="files"}'
+    for name in "PUT", "GET":
+        send(
+            server, otlp.spans(3, "files", name, end_ns), {"size": "1000.5", "bucket": "b"}, {"k8s.pod.name": "files-0"}
+        )
+    assert by_label(server.await_total(f"{PREFIX}upload_bytes_total{own}", 3 * 4 * 1000.5), "bucket").keys() == {"b"}
+    assert by_label(server.await_total(f"{PREFIX}instance_calls_total{own}", 24), "instance").keys() == {"files-0"}
+    server.await_total(CALLS + own, 24)
+    server.await_total(f"{PREFIX}seen_spans_total{own}", 6)
+    names = server.api("label/__name__/values", **{"match[]": own})["data"]
+    assert {f"{PREFIX}upload_bytes_total", f"{PREFIX}instance_latency_bucket"} <= set(names)
+
+
+def test_the_example_rules_turn_tokens_into_cost(server):
+    labels = '{service_name="chat", gen_ai_request_model="large-model"}'
+    each_minute = {"input": 1_000_000, "cached": 400_000, "output": 100_000}
+    inputs = [
+        {"series": f"{PREFIX}{kind}_tokens_total{labels}", "values": f"0+{n}x20"} for kind, n in each_minute.items()
+    ]
+    expected = [{"labels": labels, "value": 60 * (0.6 * 3 + 0.4 * 0.3 + 0.1 * 15)}]
+    check = {"expr": "round(llm:cost:dollars_per_hour, 0.1)", "eval_time": "10m", "exp_samples": expected}
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+    file = {"rule_files": [ROOT / "deploy/rules/llm-cost.yml"], "tests": [test]}
+    server.ctl_text("rule", "test", write_file(server.directory, "cost_test.yml", file))
