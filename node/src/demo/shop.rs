@@ -43,7 +43,7 @@ const OPERATIONS: [Operation; 17] = [
     op("email", "Email/Confirm", 140.0, 0.0003, &[]),
     op("payment", "Payment/ScoreFraud", 60.0, 0.0001, &[]),
     op("catalog", "Catalog/GetProduct", 6.0, 0.0001, &[]),
-    op("assistant", "POST /ask", 8.0, 0.0001, &[15, 16]),
+    op("assistant", BACKGROUND_JOB, 8.0, 0.0001, &[15, 16]),
     op("assistant", "chat small-model", 400.0, 0.0005, &[]),
     op("assistant", "chat large-model", 4000.0, 0.0005, &[]),
 ];
@@ -68,7 +68,10 @@ const BROKEN_ERROR_RATIO: f64 = 0.2;
 const SAMPLED: &str = "catalog";
 const ONE_IN_TWO: &str = "ot=th:8";
 const PODS: u32 = 2;
-/// `SPAN_KIND_SERVER` and `SPAN_KIND_CLIENT` in OTLP.
+/// It serves no request, so the default objective of one second does not apply to it.
+const BACKGROUND_JOB: &str = "summarize reviews";
+/// Span kinds in OTLP.
+const INTERNAL: i32 = 1;
 const SERVER: i32 = 2;
 const CLIENT: i32 = 3;
 /// `STATUS_CODE_ERROR` in OTLP.
@@ -128,7 +131,11 @@ impl Shop {
             span_id: id.to_vec(),
             parent_span_id: parent.to_vec(),
             name: operation.name.into(),
-            kind: if model.is_some() { CLIENT } else { SERVER },
+            kind: match model {
+                Some(_) => CLIENT,
+                None if operation.name == BACKGROUND_JOB => INTERNAL,
+                None => SERVER,
+            },
             start_time_unix_nano: end_ns.saturating_sub(duration_ns),
             end_time_unix_nano: end_ns,
             status,

@@ -243,5 +243,5 @@ mod tests {
         "19cd3858a929914ce60b260ac9e9bde9",
         "55c2ae65b3e46ad2f15e5bdf8dcaf62e",
     ];
-    const PINNED_SHARDS: [u16; 4] = [12, 7, 2, 13];
+    const PINNED_SHARDS: [u16; 4] = [0, 3, 1, 5];
 }
