@@ -107,11 +107,7 @@ mod tests {
                 GroupIndex(slot),
                 GroupNumber(slot),
                 0,
-                tributary_otlp::Observation {
-                    weight: tributary_model::Weight::ONE,
-                    bucket: Some(0),
-                    value: 0,
-                },
+                tributary_otlp::Observation::of_duration(&Layout::default(), 0),
             );
             let ids = SpanIds { trace: [1; 16], span: [1; 8] };
             Exemplar { duration_ns, end_ms, ids }

@@ -24,9 +24,6 @@ pub struct Explanation {
     pub offset: Option<i64>,
     /// All requests in the period.
     pub requests: f64,
-    /// Whether counts are estimated from sampled spans.
-    #[serde(rename = "isEstimated")]
-    pub is_estimated: bool,
     pub causes: Vec<Cause>,
 }
 
@@ -92,7 +89,6 @@ pub async fn explain(
     let mut explanation = Explanation { offset: comparison.offset_ms, ..Explanation::default() };
     let Some(now) = comparison.now.values().next() else { return Ok(explanation) };
     explanation.requests = now.requests.iter().sum();
-    explanation.is_estimated = now.unseen > 0.0;
     let detector = Detector { timeline, now, earlier };
     let question = |kind, slower_than_ms: Option<f64>, start_ms: i64, end_ms: i64| {
         let slow = now.slow.iter().find(|slow| Some(slow.bound_ms()) == slower_than_ms);

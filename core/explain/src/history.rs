@@ -157,7 +157,7 @@ async fn histories(
             counts: steps.iter().map(|(_, slower)| slower[at]).collect(),
         };
         let requests: f64 = steps.iter().map(|(calls, _)| calls).sum();
-        let unseen = 1.0 - series.seen.iter().sum::<f64>() / requests;
+        let unseen = unseen_share(series.seen.iter().sum(), requests);
         let history = History {
             unseen,
             unseen_failures: unseen,
@@ -183,9 +183,13 @@ async fn histories(
             else {
                 continue;
             };
-            history.unseen_failures =
-                (1.0 - seen[0] / history.failures.iter().sum::<f64>()).max(0.0);
+            history.unseen_failures = unseen_share(seen[0], history.failures.iter().sum());
         }
     }
     Ok(all)
+}
+
+/// The share of the requests whose spans a sampler has dropped.
+fn unseen_share(seen: f64, requests: f64) -> f64 {
+    if requests > seen { 1.0 - seen / requests } else { 0.0 }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use tributary_model::{Labels, METRIC_NAME, Naming, Tenant};
+use tributary_model::{Family, Labels, METRIC_NAME, Metric, Naming, Tenant};
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
@@ -81,8 +81,8 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<FineHistograms, SourceError> {
-        let metric = Matcher::new(METRIC_NAME, MatchOp::Equal, self.buckets_metric())
-            .expect("it is no pattern");
+        let name = self.naming.metric(&Family::Spans, Metric::Buckets);
+        let metric = Matcher::new(METRIC_NAME, MatchOp::Equal, name).expect("it is no pattern");
         let request = self.request(vec![metric], grouping, period, step_ms);
         let mut found = self.source.fine_histograms(&request).await?.ok_or_else(has_samples)?;
         self.warnings
@@ -133,10 +133,6 @@ impl Reader<'_> {
         (METRIC_NAME, &self.naming.calls)
     }
 
-    fn buckets_metric(&self) -> String {
-        format!("{}_bucket", self.naming.latency)
-    }
-
     pub(crate) fn service_of(&self, labels: &Labels) -> String {
         labels.get(&self.naming.service).unwrap_or_default().into()
     }
@@ -148,7 +144,7 @@ impl Reader<'_> {
 
     /// The number of calls that took longer than a bound.
     pub(crate) fn slower(&self, histogram: FineHistogram<'_>, bound_ns: u64) -> f64 {
-        histogram.calls() - histogram.calls_up_to(bound_ns as f64 / self.naming.unit_ns as f64)
+        histogram.calls_above(bound_ns as f64 / self.naming.unit_ns as f64)
     }
 }
 

@@ -335,11 +335,7 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
             GroupIndex(u32::MAX),
             number,
             window,
-            tributary_otlp::Observation {
-                weight: tributary_model::Weight::ONE,
-                bucket: Some(0),
-                value: 3000,
-            },
+            tributary_otlp::Observation::of_duration(&layout, 3_000_000),
         );
         definitions.push(GroupDefinition { number, tenant: tenant.clone(), group });
     }

@@ -148,11 +148,7 @@ mod tests {
                     found.slot,
                     found.number,
                     window,
-                    tributary_otlp::Observation {
-                        weight: tributary_model::Weight::ONE,
-                        bucket: Some(0),
-                        value: 1,
-                    },
+                    tributary_otlp::Observation::of_duration(&Layout::default(), 1000),
                 );
             });
         }

@@ -124,11 +124,7 @@ mod tests {
                 GroupIndex(0),
                 GroupNumber(0),
                 window,
-                tributary_otlp::Observation {
-                    weight: tributary_model::Weight::ONE,
-                    bucket: Some(0),
-                    value: 1,
-                },
+                tributary_otlp::Observation::of_duration(&Layout::default(), 1000),
             );
         }
         request

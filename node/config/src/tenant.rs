@@ -10,7 +10,7 @@ use tributary_model::{
 };
 
 use crate::checks::{Checks, InvalidValue};
-use crate::sections::edge::check_attributes;
+use crate::sections::edge::{check_attribute, check_attributes};
 use crate::yaml::quoted;
 use crate::{Error, Histogram, Retention, TenantRetention, parse_checked};
 
@@ -184,9 +184,7 @@ impl Metrics {
 }
 
 fn check_sampling(sampling: &Sampling, checks: &mut Checks) {
-    if sampling.attribute.as_ref().is_some_and(String::is_empty) {
-        checks.invalid("attribute", quoted(""), "the name of an attribute");
-    }
+    sampling.attribute.iter().for_each(|name| check_attribute("attribute", name, checks));
     checks.count("services", sampling.services.len(), 0..=MAX_SAMPLED_SERVICES);
     let services =
         sampling.services.iter().map(|(service, rate)| (format!("services.{service}"), *rate));
@@ -219,9 +217,7 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
                     "a name without _total, which is added to the metric's name",
                 );
             }
-            if sum.attribute.is_empty() {
-                checks.invalid("attribute", quoted(""), "the name of a numeric span attribute");
-            }
+            check_attribute("attribute", &sum.attribute, checks);
             check_attributes("labels", &sum.labels, checks);
             sum.filter.iter().for_each(|filter| check_filter("filter", filter, checks));
             check_filters(&sum.leave_out, checks);
@@ -315,6 +311,22 @@ mod tests {
             "line 5: metrics.sums[0].name",
             "line 6: metrics.sums[1].attribute",
             "line 6: metrics.sums[1].filter.service",
+        ] {
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
+    }
+
+    #[test]
+    fn names_of_sums_and_attributes_are_checked() {
+        let long = "a".repeat(256);
+        let text = format!(
+            "name: shop\nmetrics:\n  sampling: {{attribute: {long}}}\n  sums:\n    - {{name: bytes_total, attribute: {long}}}\n"
+        );
+        let error = parse(&text).unwrap_err();
+        for expected in [
+            "line 3: metrics.sampling.attribute",
+            "line 5: metrics.sums[0].name",
+            "line 5: metrics.sums[0].attribute",
         ] {
             assert!(error.contains(expected), "{expected}: {error}");
         }

@@ -25,9 +25,8 @@ def chat(model, is_streamed):
     request = {"model": model, "messages": [{"role": "user", "content": "Hello"}]}
     if not is_streamed:
         return client.chat.completions.create(**request).usage
-    return list(client.chat.completions.create(**request, stream=True, stream_options={"include_usage": True}))[
-        -1
-    ].usage
+    *_, last = client.chat.completions.create(**request, stream=True, stream_options={"include_usage": True})
+    return last.usage
 
 
 for number in range(int(calls)):

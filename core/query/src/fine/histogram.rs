@@ -37,6 +37,11 @@ impl FineHistogram<'_> {
         calls(self.units)
     }
 
+    /// The number of calls that took longer than this.
+    pub fn calls_above(self, duration: f64) -> f64 {
+        self.calls() - self.calls_up_to(duration)
+    }
+
     /// The number of calls that took at most this long. It is exact at the bound of a bucket.
     pub fn calls_up_to(self, duration: f64) -> f64 {
         if duration == f64::INFINITY {

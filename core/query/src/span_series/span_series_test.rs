@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    Delta, DeltaSet, Exemplar, Exemplars, Group, GroupContent, Layout, SpanIds, Tenant, WindowEnd,
-    encode_exemplars,
+    Delta, DeltaSet, Exemplar, Exemplars, Family, Group, GroupContent, Layout, METRIC_NAME,
+    SpanIds, Tenant, WindowEnd, encode_exemplars,
 };
 use tributary_proto::query::{self as proto, answer};
 use tributary_proto::testing::ManualClock;
@@ -16,7 +16,9 @@ use tributary_proto::{
     Seq, ShardId, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
-use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, SetRetention, TimeRange};
+use tributary_store::{
+    DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, TimeRange,
+};
 
 use super::*;
 use crate::source::SeriesExemplars;

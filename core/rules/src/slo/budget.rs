@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::{GRID_NS, METRIC_NAME, Naming, Tenant};
+use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, Naming, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
@@ -66,7 +66,7 @@ pub async fn budgets(
     let calls =
         source.aggregate(&request(&naming.calls, &naming.status)).await?.ok_or_else(has_samples)?;
     let latencies = source
-        .fine_histograms(&request(&format!("{}_bucket", naming.latency), "le"))
+        .fine_histograms(&request(&naming.metric(&Family::Spans, Metric::Buckets), "le"))
         .await?
         .ok_or_else(has_samples)?;
     let mut services = BTreeMap::<&str, Requests<'_>>::new();
@@ -123,8 +123,7 @@ fn count_slow(
     let exact = GRID_NS.iter().chain(of.bounds_ns.iter().filter(|_| of.has_exact_bounds)).copied();
     let below = exact.clone().filter(|bound| *bound <= within_ns).max();
     let above = exact.filter(|bound| *bound >= within_ns).min();
-    let slower =
-        |ns: u64| histogram.calls() - histogram.calls_up_to(ns as f64 / naming.unit_ns as f64);
+    let slower = |ns: u64| histogram.calls_above(ns as f64 / naming.unit_ns as f64);
     let [least, most] = [above.map_or(0.0, slower), below.map_or(histogram.calls(), slower)];
     (histogram.calls(), slower(within_ns).round().max(least).min(most), [least, most])
 }

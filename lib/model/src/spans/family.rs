@@ -1,7 +1,7 @@
 //! Metric families: the kinds of counts that an edge makes of spans.
 //!
-//! Each group belongs to one family, which decides what labels it has and which metrics are made of its deltas. The journal, the
-//! batches and the store treat all families alike.
+//! Each group belongs to one family, which decides what labels it has and which metrics are made of its deltas. The deltas
+//! of all families are journaled, sent and stored in the same way.
 
 use crate::codec::{DecodeError, Reader, Writer};
 

@@ -178,12 +178,17 @@ pub(crate) fn check_attributes(list: &str, names: &[String], checks: &mut Checks
     let mut seen = BTreeSet::new();
     for (at, name) in names.iter().enumerate() {
         let field = format!("{list}[{at}]");
-        if name.is_empty() || name.len() > MAX_NAME_BYTES {
-            let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
-            checks.invalid(&field, format_args!("{name:?}"), wanted);
-        } else if !seen.insert(name) {
+        check_attribute(&field, name, checks);
+        if !name.is_empty() && !seen.insert(name) {
             checks.invalid(&field, format_args!("{name:?}"), "each attribute once");
         }
+    }
+}
+
+pub(crate) fn check_attribute(field: &str, name: &str, checks: &mut Checks) {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES {
+        let wanted = format!("the name of an attribute, of 1 to {MAX_NAME_BYTES} bytes");
+        checks.invalid(field, format_args!("{name:?}"), wanted);
     }
 }
 

@@ -37,6 +37,21 @@ struct Burst {
     checkpoint_after: bool,
 }
 
+impl Burst {
+    /// Successful spans of the first group, which are not sampled.
+    fn of(spans: Vec<(i64, u64)>) -> Self {
+        Burst {
+            service: 0,
+            operation: 0,
+            has_errors: false,
+            layout: 0,
+            weight: 1024,
+            spans,
+            checkpoint_after: true,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct History {
     bursts: Vec<Burst>,
@@ -271,12 +286,7 @@ async fn long_ranges_are_read_in_portions() {
     const DAY: i64 = 86_400_000 / WIDTH;
     let spans = |service, days: &[i64]| Burst {
         service,
-        operation: 0,
-        has_errors: false,
-        layout: 0,
-        weight: 1024,
-        spans: days.iter().map(|day| (day * DAY + 7, 3)).collect(),
-        checkpoint_after: true,
+        ..Burst::of(days.iter().map(|day| (day * DAY + 7, 3)).collect())
     };
     let bursts = vec![spans(0, &[0, 1, 31, 32, 33, 64, 80]), spans(1, &[33, 34])];
     let complete_to = 100 * DAY;

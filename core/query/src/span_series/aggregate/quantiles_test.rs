@@ -94,15 +94,7 @@ async fn slow_service() -> World {
     let spans = (1..=360)
         .flat_map(|window| (0..100).map(move |span| (window, 20_100 + 200 * span)))
         .collect();
-    let burst = Burst {
-        service: 0,
-        operation: 0,
-        has_errors: false,
-        layout: 0,
-        weight: 1024,
-        spans,
-        checkpoint_after: false,
-    };
+    let burst = Burst { checkpoint_after: false, ..Burst::of(spans) };
     world(&History {
         bursts: vec![burst],
         deleted: None,

@@ -1,6 +1,6 @@
 //! Compares the answers from summaries of blocks with those from series, over more than a day.
 
-use tributary_store::{Precision, Projection};
+use tributary_store::{GroupHistory, Precision, Projection};
 
 use super::*;
 
@@ -117,17 +117,9 @@ impl tributary_store::HistoryVisitor for WindowCounter {
 
 #[tokio::test(start_paused = true)]
 async fn hourly_steps_read_few_windows_with_all_late_spans() {
-    let burst = |spans| Burst {
-        service: 0,
-        operation: 0,
-        has_errors: false,
-        layout: 0,
-        weight: 1024,
-        spans,
-        checkpoint_after: true,
-    };
     let every_window = (1..=24 * HOUR).map(|window| (window, 3)).collect();
-    let bursts = with_ended_partitions(vec![burst(every_window), burst(vec![(HOUR + 100, 3)])]);
+    let bursts =
+        with_ended_partitions(vec![Burst::of(every_window), Burst::of(vec![(HOUR + 100, 3)])]);
     let world = world(&History {
         bursts,
         deleted: None,

@@ -132,6 +132,18 @@ proptest! {
     }
 
     #[test]
+    fn only_windows_before_the_wanted_ones_are_skipped(deltas in proptest::collection::vec(delta(), 3), after in 0..300i64) {
+        let layout = Layout::default();
+        let windows = windows((1..=2 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS).zip(deltas.into_iter().cycle()));
+        let wanted = Wanted { after_ms: after * WIDTH_MS, until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
+        let (value, mut read) = (encode(&windows, &layout, WIDTH_MS), Vec::new());
+        each_window(&value, (&layout, WIDTH_MS), wanted, &mut Delta::default(), |end, delta| read.push((end, delta.clone()))).expect("its own");
+        let skipped = windows.iter().count() - read.len();
+        prop_assert!(skipped <= after as usize && after as usize - skipped < CHUNK_WINDOWS);
+        prop_assert_eq!(read, Vec::from_iter(windows.iter().skip(skipped).map(|(end, delta)| (end, delta.clone()))));
+    }
+
+    #[test]
     fn changed_bytes_are_rejected_or_decoded(deltas in proptest::collection::vec(delta(), 1..4), changes: [(usize, u8); 2]) {
         let (layout, mut w) = (Layout::default(), Writer::new());
         write(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &layout, WIDTH_MS, &mut w);

@@ -1,4 +1,6 @@
-//! Counts the spans of one request: finds the group, the window and the cell of each.
+//! Reads the spans of one request, and finds the groups of each. `counting` then adds them to the request's deltas.
+
+mod counting;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -6,12 +8,10 @@ use std::ops::Range;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use prost::Message;
 use tributary_model::codec::Writer;
-use tributary_model::{
-    Family, Group, GroupId, InvalidWeight, SpanIds, SpanKind, StatusCode, Tenant, Weight, WindowEnd,
-};
+use tributary_model::{Family, Group, GroupId, SpanKind, StatusCode, Tenant, Weight, WindowEnd};
 
+use self::counting::CurrentWindow;
 use super::admission::{AcceptedTimes, Admission};
-use super::attributes::{millionths, number};
 use super::found_values::FoundValues;
 use super::grouping::{Grouping, SpanGroups};
 use super::known::{Derived, KnownGroups, SignatureEntry};
@@ -22,10 +22,10 @@ use super::signature::{READ_BEHIND, Signature};
 use super::slow_path::SpanView;
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
-use super::{Broken, MAX_CELLS, MAX_GROUP_BYTES, Walked, slow_path};
+use super::{Broken, Walked, slow_path};
 use crate::config::Config;
-use crate::group_table::{Generation, GroupIndex, GroupNumber, GroupTable, PastGeneration};
-use crate::request_deltas::{Observation, RequestDeltas};
+use crate::group_table::{Generation, GroupIndex, GroupTable, PastGeneration};
+use crate::request_deltas::RequestDeltas;
 use crate::wire::{each_message, each_message_range};
 
 /// Marks the number of a signature that is made from an encoded group instead of a span's fields.
@@ -73,15 +73,6 @@ struct NewGroup {
     hash: u64,
     id: GroupId,
     encoded: Vec<u8>,
-}
-
-/// The window of the last span. The next span is usually in the same one.
-#[derive(Default)]
-struct CurrentWindow {
-    start_ns: u64,
-    /// The window's width, or zero before the first span.
-    width_ns: u64,
-    at: u32,
 }
 
 impl<'a> Walk<'a> {
@@ -397,28 +388,6 @@ impl Walk<'_> {
         })
     }
 
-    /// Gives a span without a threshold the weight that its decoded attributes state.
-    fn with_rate(&mut self, measured: Measured) -> Measured {
-        let threshold = self.limited(measured.weight);
-        let rate = self.grouping.rate.as_ref().filter(|_| !matches!(threshold, Some(Ok(_))));
-        let Some((_, rate)) = rate.and_then(|rate| rate.find(&self.values)) else {
-            return measured;
-        };
-        self.walked.invalid_numbers += u64::from(threshold.is_some());
-        Measured { weight: Some(Weight::of_rate(number(rate).unwrap_or(f64::NAN))), ..measured }
-    }
-
-    /// Makes a weight invalid if it is greater than the tenant lets a span state.
-    #[inline(always)]
-    fn limited(
-        &self,
-        weight: Option<Result<Weight, InvalidWeight>>,
-    ) -> Option<Result<Weight, InvalidWeight>> {
-        Some(weight?.and_then(|weight| {
-            if weight.0 <= self.grouping.max_weight.0 { Ok(weight) } else { Err(InvalidWeight) }
-        }))
-    }
-
     /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped spans.
     #[inline(always)]
     pub(super) fn admit(&mut self, end_ns: u64) -> bool {
@@ -429,133 +398,6 @@ impl Walk<'_> {
             Admission::Future => self.walked.future += 1,
         }
         matches!(admission, Admission::Admitted)
-    }
-
-    /// Counts a span in a cached group and in those that are derived from it.
-    #[inline(always)]
-    fn count(
-        &mut self,
-        known: u32,
-        measured: Measured,
-        ids: impl FnOnce() -> Option<SpanIds>,
-    ) -> Result<(), Broken> {
-        let group = self.cache.known.get(known);
-        if group.is_left_out {
-            self.walked.left_out += 1;
-            return Ok(());
-        }
-        let derived = group.derived();
-        let (window, duration) = self.count_duration(known, measured, group.weight, ids)?;
-        derived
-            .into_iter()
-            .try_for_each(|at| self.count_derived(self.cache.known.derived[at], window, duration))
-    }
-
-    /// Counts a span in its own group. Returns its window, and what was counted.
-    #[inline(always)]
-    fn count_duration(
-        &mut self,
-        known: u32,
-        Measured { start_ns, end_ns, weight }: Measured,
-        usual_weight: Weight,
-        ids: impl FnOnce() -> Option<SpanIds>,
-    ) -> Result<(u32, Observation), Broken> {
-        // An end before the start means that the clock was set back. The span is counted with a duration of
-        // zero.
-        let duration_ns = end_ns.saturating_sub(start_ns);
-        self.walked.clamped += u64::from(end_ns < start_ns);
-        self.walked.shortened += u64::from(self.cache.known.get(known).shortened);
-        let weight = self.limited(weight);
-        self.walked.invalid_numbers += u64::from(matches!(weight, Some(Err(_))));
-        let weight = weight.and_then(Result::ok).unwrap_or(usual_weight);
-        let duration =
-            Observation { weight, ..Observation::of_duration(&self.config.layout, duration_ns) };
-        let window = self.window(end_ns);
-        let cell = self.observe(known, window, duration)?;
-        self.slowest.see(cell, duration_ns, end_ns, ids);
-        Ok((window, duration))
-    }
-
-    #[inline(always)]
-    fn count_derived(
-        &mut self,
-        Derived { known, attribute }: Derived,
-        window: u32,
-        duration: Observation,
-    ) -> Result<(), Broken> {
-        let observation = match attribute.map(|key| self.values[key].as_ref().and_then(millionths))
-        {
-            None => duration,
-            Some(value) => {
-                // An invalid value adds zero. So its group has a cell, which counts towards the limits of the request.
-                self.walked.invalid_numbers += u64::from(value.is_none());
-                Observation { bucket: None, value: value.unwrap_or(0), ..duration }
-            }
-        };
-        self.observe(known, window, observation).map(drop)
-    }
-
-    /// Adds to a group's cell, and returns the cell's index.
-    #[inline(always)]
-    fn observe(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
-        let (group, partial) = (self.cache.known.get(known), &mut self.walked.partial);
-        if group.request == self.cache.request
-            && partial.cells[group.cell as usize].window == window
-            && partial.observe(group.cell, span)
-        {
-            return Ok(group.cell);
-        }
-        self.other_cell(known, window, span)
-    }
-
-    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight, or full. Returns
-    /// its index.
-    fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
-        let partial = &mut self.walked.partial;
-        let group = self.cache.known.get_mut(known);
-        if group.request == self.cache.request {
-            let last = &partial.cells[group.cell as usize];
-            self.cells.insert((known, last.window, last.weight), group.cell);
-            if let Some(&cell) = self.cells.get(&(known, window, span.weight))
-                && partial.observe(cell, span)
-            {
-                group.cell = cell;
-                return Ok(cell);
-            }
-        }
-        if partial.cells.len() == MAX_CELLS {
-            return Err(Broken::TooMany);
-        }
-        // Each group contains the texts of its resource, so a small request can have large groups.
-        self.group_bytes += group.encoded_len as usize;
-        if self.group_bytes > MAX_GROUP_BYTES {
-            return Err(Broken::TooManyBytes);
-        }
-        group.request = self.cache.request;
-        let unknown = (GroupIndex(u32::MAX), GroupNumber(u32::MAX));
-        group.cell = partial.add_cell(unknown.0, unknown.1, window, span);
-        self.group_of_cell.push(known);
-        self.slowest.add_cell();
-        Ok(group.cell)
-    }
-
-    #[inline(always)]
-    fn window(&mut self, end_ns: u64) -> u32 {
-        let CurrentWindow { start_ns, width_ns, at } = self.window;
-        if end_ns.wrapping_sub(start_ns) < width_ns {
-            return at;
-        }
-        self.other_window(end_ns)
-    }
-
-    fn other_window(&mut self, end_ns: u64) -> u32 {
-        let layout = &self.config.layout;
-        let end = layout.window(end_ns);
-        let partial = &mut self.walked.partial;
-        let at = *self.windows.entry(end).or_insert_with(|| partial.add_window(end));
-        let width_ns = u64::from(layout.window_ms()) * 1_000_000;
-        self.window = CurrentWindow { start_ns: end_ns - end_ns % width_ns, width_ns, at };
-        at
     }
 
     /// Adds new groups to the group table and sets the groups of all cells.

@@ -1,0 +1,246 @@
+//! Reads one shard's part of an answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use tributary_model::{Family, GroupId, Labels, METRIC_NAME, Metadata, SeriesId};
+use tributary_proto::DAY_MS;
+use tributary_store::{GroupHistory, Projection, RetentionCutoffs, Tier, View};
+
+use super::columns::CounterColumns;
+use super::grid::Grid;
+use super::reading::Reading;
+use super::requested_series::{GroupSeries, RequestedSeries};
+use super::{Options, store_error};
+use crate::memory::POINT_BYTES;
+use crate::source::{LabelVisitor, Selection, Series, SourceError, TimeMs};
+
+/// The maximum number of groups whose histories are read together, for each shard.
+const MAX_GROUPS_AT_ONCE: usize = 256;
+/// The maximum number of windows that are read together. Each takes up to 200 bytes.
+const MAX_WINDOWS_AT_ONCE: usize = 1 << 19;
+/// The longest time range, in milliseconds, for which label requests check every window. For longer ranges
+/// whole days are searched, without reading windows.
+const MAX_EXACT_LABELS_MS: TimeMs = 6 * 3600 * 1000;
+
+pub(super) struct ShardReader<'a> {
+    pub(super) view: &'a View,
+    pub(super) cutoffs: RetentionCutoffs,
+    pub(super) selection: &'a Selection,
+    pub(super) requested: &'a RequestedSeries<'a>,
+    pub(super) options: &'a Options,
+    pub(super) reading: &'a Reading,
+    /// Receives the labels if only labels are requested. The answer then contains no series.
+    pub(super) visit: Option<LabelVisitor<'a>>,
+    /// The number of points in the answer so far, over all shards.
+    pub(super) points: &'a AtomicUsize,
+    /// Whether any shard returned a span metric.
+    pub(super) has_span_metrics: &'a AtomicBool,
+}
+
+impl ShardReader<'_> {
+    pub(super) async fn run(&self) -> Result<Vec<Series>, SourceError> {
+        let mut answer = Vec::new();
+        if self.requested.any_span_metric() {
+            let range = self.delta_range();
+            for (family, groups) in self.groups(range).await? {
+                self.read_family(
+                    &self.requested.series(&family, self.reading),
+                    groups,
+                    range,
+                    &mut answer,
+                )
+                .await?;
+            }
+        }
+        let Selection { tenant, start, end, .. } = self.selection;
+        let series =
+            self.view.find_series(tenant, &self.requested.series_matchers(), *start, *end).await;
+        let mut series: Vec<_> = series.map_err(store_error)?.into_iter().collect();
+        if !self.requested.is_metadata() {
+            series.retain(|(_, labels)| labels.get(METRIC_NAME) != Some(Metadata::SERIES));
+        }
+        for series in series.chunks(MAX_GROUPS_AT_ONCE) {
+            self.read_samples(series, &mut answer).await?;
+        }
+        Ok(answer)
+    }
+
+    /// Adds these series of each group.
+    async fn read_family(
+        &self,
+        metrics: &[GroupSeries],
+        groups: Vec<(GroupId, Labels)>,
+        range: (TimeMs, TimeMs),
+        answer: &mut Vec<Series>,
+    ) -> Result<(), SourceError> {
+        let Selection { tenant, start, end, .. } = self.selection;
+        let by_day = self.visit.filter(|_| end.saturating_sub(*start) > MAX_EXACT_LABELS_MS);
+        let is_visible =
+            |(id, _): &(GroupId, _)| by_day.is_some() && !self.view.has_deleted(tenant, *id);
+        let (by_labels, by_history): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_visible);
+        for groups in by_labels.chunks(MAX_GROUPS_AT_ONCE) {
+            self.add_groups_without_history(metrics, groups, answer);
+            tokio::task::yield_now().await;
+        }
+        for groups in
+            by_history.chunks(self.groups_at_once(range, MAX_GROUPS_AT_ONCE, MAX_WINDOWS_AT_ONCE))
+        {
+            self.read_groups(metrics, groups, range, answer).await?;
+        }
+        Ok(())
+    }
+
+    /// The time range of the deltas that affect samples in the selection. Earlier deltas have no samples
+    /// after `start`, not even repeated ones; a delta right after the end still produces a sample one window
+    /// before it.
+    pub(super) fn delta_range(&self) -> (TimeMs, TimeMs) {
+        let Selection { tenant, start, end, .. } = self.selection;
+        let widest = |tier: Tier| {
+            let widths = self.view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
+            widths.max().unwrap_or_default()
+        };
+        let idle = self.reading.idle_ms;
+        let hour = widest(Tier::Hours);
+        let is_full_resolution =
+            start.saturating_sub(idle).saturating_sub(hour) > self.cutoffs.raw_ms;
+        let width = if is_full_resolution { widest(Tier::Raw) } else { hour };
+        let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
+        // Groups whose data has expired have no series.
+        (from.max(self.cutoffs.hours_ms), end.saturating_add(width))
+    }
+
+    /// The number of groups to read together, so that they have at most `max_windows` even if each group has data in
+    /// every window.
+    pub(super) fn groups_at_once(
+        &self,
+        (from, to): (TimeMs, TimeMs),
+        max_groups: usize,
+        max_windows: usize,
+    ) -> usize {
+        let tenant = &self.selection.tenant;
+        let widths = self.view.layouts(tenant).map(|(_, layout)| layout.window_ms());
+        let a_day = (DAY_MS / widths.min().map_or(DAY_MS, i64::from)) as usize;
+        let windows = a_day * self.view.days(tenant, from, to).max(1);
+        (max_windows / windows).clamp(1, max_groups)
+    }
+
+    /// The groups that match by family, each with the labels that all its series share.
+    pub(super) async fn groups(
+        &self,
+        (from, to): (TimeMs, TimeMs),
+    ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
+        let (tenant, matchers, naming) =
+            (&self.selection.tenant, self.requested.store_matchers(), &self.reading.naming);
+        let mut by_family = BTreeMap::<_, Vec<_>>::new();
+        for (id, group) in
+            self.view.find_groups(tenant, &matchers, naming, from, to).await.map_err(store_error)?
+        {
+            let base = naming.labels(&group);
+            if self.requested.matches_group(&base) {
+                by_family.entry(group.family).or_default().push((id, base));
+            }
+        }
+        Ok(by_family)
+    }
+
+    /// Adds the series of groups without reading their histories. Each group has data in the selected days,
+    /// unless some of it was deleted.
+    fn add_groups_without_history(
+        &self,
+        metrics: &[GroupSeries],
+        groups: &[(GroupId, Labels)],
+        answer: &mut Vec<Series>,
+    ) {
+        let history = GroupHistory::default();
+        for (_, base) in groups {
+            let columns =
+                CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
+            self.add_series(columns.series(&Arc::from([]), self.reading.complete_to, true), answer);
+        }
+    }
+
+    fn add_series(&self, series: impl IntoIterator<Item = Series>, answer: &mut Vec<Series>) {
+        for series in series {
+            if series.complete_to.is_some() {
+                self.has_span_metrics.store(true, Ordering::Relaxed);
+            }
+            match self.visit {
+                Some(visit) => visit(&series.labels),
+                None => answer.push(series),
+            }
+        }
+    }
+
+    async fn read_groups(
+        &self,
+        metrics: &[GroupSeries],
+        groups: &[(GroupId, Labels)],
+        (from, to): (TimeMs, TimeMs),
+        answer: &mut Vec<Series>,
+    ) -> Result<(), SourceError> {
+        let (start, end) = (self.selection.start, self.selection.end);
+        let idle = self.reading.idle_ms;
+        let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
+        let projection = if self.visit.is_some() {
+            Projection::default()
+        } else {
+            self.requested.projection(self.reading)
+        };
+        let histories = self
+            .view
+            .group_histories(&self.selection.tenant, &ids, (from, to), &projection)
+            .await
+            .map_err(store_error)?;
+        for ((_, base), history) in groups.iter().zip(histories) {
+            let grid = Grid {
+                start,
+                end,
+                idle,
+                complete_to: self.reading.complete_to,
+                cutoffs: self.cutoffs,
+            };
+            let times: Arc<[TimeMs]> = grid.times(&history).into();
+            if times.is_empty() {
+                continue;
+            }
+            let columns =
+                CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
+            let points = if self.visit.is_some() { 1 } else { times.len() };
+            self.count(metrics.len() * (points + base.bytes() / POINT_BYTES))?;
+            let series = columns.series(&times, self.reading.complete_to, self.visit.is_some());
+            self.add_series(series, answer);
+        }
+        // The loop above never waits, so let other tasks run here.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    async fn read_samples(
+        &self,
+        series: &[(SeriesId, Labels)],
+        answer: &mut Vec<Series>,
+    ) -> Result<(), SourceError> {
+        let ids: Vec<_> = series.iter().map(|(id, _)| *id).collect();
+        let Selection { tenant, start, end, .. } = self.selection;
+        let points = self.view.samples(tenant, &ids, *start, *end).await.map_err(store_error)?;
+        for ((_, labels), points) in series.iter().zip(points) {
+            if points.is_empty() {
+                continue;
+            }
+            self.count(points.len() + labels.bytes() / POINT_BYTES)?;
+            let (times, values): (Vec<_>, _) =
+                points.into_iter().map(|(time, value)| (time, f64::from(value))).unzip();
+            let (labels, times) = (labels.clone(), times.into());
+            self.add_series([Series { labels, times, values, complete_to: None }], answer);
+        }
+        Ok(())
+    }
+
+    /// Counts points before they are allocated. The limit applies to all shards together.
+    pub(super) fn count(&self, points: usize) -> Result<(), SourceError> {
+        self.options
+            .check_points(self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points))
+    }
+}

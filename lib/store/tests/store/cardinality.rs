@@ -1,0 +1,35 @@
+//! The number of groups that counts towards a tenant's limit.
+
+use std::collections::BTreeMap;
+
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Delta, DeltaSet, Family, Group, GroupContent, Layout, Tenant, WindowEnd};
+use tributary_proto::{Ack, DAY_MS, ShardId};
+use tributary_store::Options;
+
+use crate::support::{RunningStore, batch_of};
+
+#[tokio::test]
+async fn the_groups_of_today_include_sums_but_no_instances() {
+    let (tenant, layout, now_ms) = (Tenant::default(), Layout::default(), DAY_MS + 10_000);
+    let mut content = DeltaSet::default();
+    for family in [Family::Spans, Family::Instances, Family::Sum("tokens".into())] {
+        let mut delta = Delta::default();
+        delta.observe(&layout, 1_000_000);
+        if !family.has_histogram() {
+            delta.buckets.clear();
+        }
+        let group = Group { family, service: "cart".into(), ..Group::default() };
+        let windows = BTreeMap::from([(WindowEnd(now_ms), delta)]);
+        let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
+        groups.insert(group.id(&tenant), GroupContent { group, windows });
+    }
+    let options = Options { shards: 1, ..Options::default() };
+    let store = RunningStore::start(&MemoryDisk::new(), options).await.unwrap();
+    let batch = batch_of(ShardId(0), 1, now_ms, &content);
+    assert_eq!(store.propose(ShardId(0), batch).await, Ok(Ack::Applied));
+
+    let view = store.views().remove(0);
+    assert_eq!(view.cardinality(&tenant, 0).await.unwrap().groups.count, 3);
+    assert_eq!(view.groups_today(&tenant, now_ms).await.unwrap(), 2);
+}
