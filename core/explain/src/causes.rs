@@ -100,7 +100,9 @@ pub async fn explain(
                 if comparison.offset_ms.is_some() { later.length_ms() } else { known_ms };
             later.end_ms = later.end_ms.min(reader.complete_to_ms).min(later.start_ms + known_ms);
         }
-        let earlier = later.earlier_by(comparison.offset_ms.unwrap_or(later.length_ms()));
+        // The change may have begun in the step before its first one.
+        let gap_ms = if kind == ChangeKind::Traffic { 0 } else { timeline.step_ms };
+        let earlier = later.earlier_by(comparison.offset_ms.unwrap_or(later.length_ms() + gap_ms));
         (
             Question {
                 kind,
@@ -434,6 +436,27 @@ mod tests {
             earlier: period,
         };
         assert!(question.answer(&usual, &usual, &Naming::default()).is_none());
+    }
+
+    #[test]
+    fn a_version_that_began_at_the_end_of_the_earlier_period_is_a_cause() {
+        let broken = |requests| {
+            table("2", move |operation, region| {
+                (requests, if (operation, region) == ("Charge", "eu") { requests / 2 } else { 0 })
+            })
+        };
+        let mut earlier = broken(20);
+        earlier.extend(table("1", |_, _| (3000, 6)));
+        let period = Period { start_ms: 0, end_ms: 1 };
+        let question = Question {
+            kind: ChangeKind::Failures,
+            seen_share: 1.0,
+            slower_than_ms: None,
+            now: period,
+            earlier: period,
+        };
+        let cause = question.answer(&broken(3000), &earlier, &Naming::default()).unwrap();
+        assert_eq!((cause.count, cause.requests), (1500.0, 3000.0));
     }
 
     #[test]

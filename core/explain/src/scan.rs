@@ -22,6 +22,8 @@ const LEAST_SCORE: f64 = 4.0;
 const SCORE_PER_LABEL: f64 = 2.0;
 /// The number of requests with the usual share that are added to the earlier ones of a row.
 const PRIOR_REQUESTS: f64 = 2000.0;
+/// A part of the requests is new if it had less than this fraction of its present share in the earlier period.
+const ESTABLISHED: f64 = 0.25;
 
 pub(crate) type Label<'a> = (&'a str, &'a str);
 
@@ -73,7 +75,9 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
         count: members().map(|row| row.earlier.count).sum(),
         of: members().map(|row| row.earlier.of).sum(),
     };
-    let expected = expected.max(own.value() * members().map(|row| row.now.of).sum::<f64>());
+    let requests: f64 = members().map(|row| row.now.of).sum();
+    let is_established = own.of / earlier >= ESTABLISHED * requests / now;
+    let expected = if is_established { expected.max(own.value() * requests) } else { expected };
     let score = Share { count, of: 1.0 }.exceeds(Share { count: DRIFT * expected * of, of }, 1.0);
     (score >= LEAST_SCORE + SCORE_PER_LABEL * best.labels.len() as f64).then(|| found(rows, best))
 }

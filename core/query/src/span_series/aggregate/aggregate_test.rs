@@ -267,7 +267,8 @@ fn difference(fast: &QueryAnswer, general: &QueryAnswer) -> Option<String> {
             let _ = write!(differences, "{}: {:?} {:?}", fast.labels, times(fast), times(general));
         }
         for ((time, fast_value), (_, value)) in fast.points.iter().zip(&general.points) {
-            let is_close = (fast_value - value).abs() <= 1e-12 * value.abs().max(fast_value.abs());
+            // The general way subtracts counters as floats, which loses digits where they are much larger than their increase.
+            let is_close = (fast_value - value).abs() <= 1e-9 * value.abs().max(fast_value.abs());
             if !is_close {
                 let time = time - MIDNIGHT;
                 let _ = write!(differences, "{} at {time}: {fast_value} {value}; ", fast.labels);
