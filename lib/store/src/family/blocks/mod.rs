@@ -90,8 +90,20 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
+    pub(crate) fn is_only_counts(self) -> bool {
+        !self.sums && self.buckets_after_ms == i64::MAX
+    }
+
     pub(crate) const ALL: Wanted =
         Wanted { after_ms: i64::MIN, until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
+}
+
+/// The columns of a block that have no part of its histograms. All have the same length.
+pub(crate) struct Counts {
+    /// In ascending order.
+    pub(crate) ends: Vec<WindowEnd>,
+    pub(crate) count: Vec<u64>,
+    pub(crate) spans: Vec<u64>,
 }
 
 /// Encodes windows. There must be some, and their ends must be multiples of `width_ms` apart.
@@ -114,6 +126,14 @@ pub(crate) fn each_window(
     take: impl FnMut(WindowEnd, &Delta),
 ) -> Result<(), Damaged> {
     super::open(BLOCK_V4, value, |r| read(r, (layout, width_ms), MAX_WINDOWS, wanted, delta, take))
+}
+
+/// Reads the counts of a block that [is plain](is_plain). This is several times as fast as [`each_window`].
+pub(crate) fn counts(value: &[u8], width_ms: i64) -> Result<Counts, Damaged> {
+    super::open(BLOCK_V4, value, |r| {
+        let (counts, _) = read_counts(r, width_ms, MAX_WINDOWS)?;
+        r.raw(r.left()).map(|_| counts)
+    })
 }
 
 /// Number of windows in a block, read from its first bytes only.
@@ -145,11 +165,9 @@ fn read(
     delta: &mut Delta,
     mut take: impl FnMut(WindowEnd, &Delta),
 ) -> Result<(), DecodeError> {
-    let rows = rows(r, max_rows)?;
-    let ends = read_ends(r, rows, width_ms)?;
-    let columns = [column::read(r, rows)?, column::read(r, rows)?, column::read(r, rows)?];
+    let (Counts { ends, count, spans }, weights) = read_counts(r, width_ms, max_rows)?;
     let sums = r.bytes()?;
-    let sums = wanted.sums.then(|| Sums::decode(sums, rows, layout)).transpose()?;
+    let sums = wanted.sums.then(|| Sums::decode(sums, ends.len(), layout)).transpose()?;
     for (first, ends) in (0..).step_by(CHUNK_WINDOWS).zip(ends.chunks(CHUNK_WINDOWS)) {
         let (chunk, until) = (r.bytes()?, ends.partition_point(|end| end.0 <= wanted.until_ms));
         if ends.last().is_some_and(|last| last.0 <= wanted.after_ms) {
@@ -162,12 +180,9 @@ fn read(
             if needs_buckets { ChunkReader::new(chunk, layout.buckets())? } else { None };
         delta.clear();
         for (row, end) in (first..).zip(&ends[..until]) {
-            let [spans, weight, remainder] =
-                columns.each_ref().map(|column| column.get(row).copied().unwrap_or(0));
-            (delta.spans, delta.count) =
-                (spans, spans.wrapping_mul(weight).wrapping_add(remainder));
+            (delta.spans, delta.count) = (spans[row], count[row]);
             if let Some(buckets) = &mut buckets {
-                buckets.read(spans, weight, &mut delta.buckets)?;
+                buckets.read(spans[row], weights[row], &mut delta.buckets)?;
             }
             if let Some(sums) = &sums {
                 delta.sum = sums.of(row, &delta.buckets);
@@ -177,6 +192,26 @@ fn read(
         buckets.filter(|_| until == ends.len()).map_or(Ok(()), ChunkReader::finish)?;
     }
     Ok(())
+}
+
+/// Also returns the mean weight of each window's spans.
+fn read_counts(
+    r: &mut Reader<'_>,
+    width_ms: i64,
+    max_rows: u64,
+) -> Result<(Counts, Vec<u64>), DecodeError> {
+    let rows = rows(r, max_rows)?;
+    let ends = read_ends(r, rows, width_ms)?;
+    let mut whole_column = || {
+        let mut values = column::read(r, rows)?;
+        values.resize(rows, 0);
+        Ok::<_, DecodeError>(values)
+    };
+    let (spans, weights, mut count) = (whole_column()?, whole_column()?, whole_column()?);
+    for ((count, spans), weight) in count.iter_mut().zip(&spans).zip(&weights) {
+        *count = count.wrapping_add(spans.wrapping_mul(*weight));
+    }
+    Ok((Counts { ends, count, spans }, weights))
 }
 
 fn rows(r: &mut Reader<'_>, most: u64) -> Result<usize, DecodeError> {

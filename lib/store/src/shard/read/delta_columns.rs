@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use tributary_model::{Delta, WindowEnd};
 
+use crate::family::blocks::Counts;
 use crate::family::totals::CounterSum;
 
 #[derive(Clone, Debug, Default)]
@@ -130,6 +131,15 @@ impl DeltaColumns {
             let sum = &mut self.buckets[bucket(fine)][row];
             *sum = sum.wrapping_add(units);
         }
+    }
+
+    /// Adds some rows of counts. [`DeltaColumns::sort`] has to follow.
+    pub(super) fn extend(&mut self, counts: &Counts, rows: Range<usize>) {
+        let ends = &counts.ends[rows.clone()];
+        self.is_unsorted |= ends.first().is_some_and(|first| self.ends.last() >= Some(first));
+        self.ends.extend_from_slice(ends);
+        self.count.extend_from_slice(&counts.count[rows.clone()]);
+        self.spans.extend_from_slice(&counts.spans[rows]);
     }
 
     /// Sorts the rows, and adds up those of the same window.

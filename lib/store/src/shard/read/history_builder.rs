@@ -12,6 +12,7 @@ use super::delta_columns::DeltaColumns;
 use super::precision::Thinning;
 use crate::delete::TimeRange;
 use crate::family::RetentionCutoffs;
+use crate::family::blocks::Counts;
 use crate::family::totals::CounterSum;
 
 /// A group's deltas in a range of time.
@@ -100,6 +101,21 @@ impl<V: HistoryVisitor> HistoryBuilder<'_, V> {
             }
             if is_hidden { hidden } else { windows }.add(end, delta, bucket);
         }
+    }
+
+    /// Adds whole columns, which is faster than thinning them.
+    pub(super) fn add_counts(&mut self, counts: &Counts) {
+        let until = |time_ms: i64| counts.ends.partition_point(|end| end.0 <= time_ms);
+        // Old windows are merged into wider ones.
+        let old = until(self.cutoffs.raw_ms);
+        for row in 0..old {
+            let (count, spans) = (counts.count[row], counts.spans[row]);
+            self.add(counts.ends[row], &Delta { count, spans, ..Delta::default() }, false);
+        }
+        let first = until(self.range_ms.0).max(old);
+        let sum = |column: &[u64]| column[old..first].iter().copied().map(u128::from).sum();
+        self.history.opening.add_totals([sum(&counts.count), sum(&counts.spans), 0]);
+        self.history.windows.extend(counts, first..until(self.range_ms.1).max(first));
     }
 }
 

@@ -180,6 +180,9 @@ impl<'a, V: HistoryVisitor> Decoder<'a, V> {
         let (mut builder, layout, delta) = self.builder(id)?;
         let width_ms = tier.width_ms(layout);
         if tombstones.is_empty() && blocks::is_plain(value) {
+            if wanted.is_only_counts() {
+                return blocks::counts(value, width_ms).map(|counts| builder.add_counts(&counts));
+            }
             return blocks::each_window(value, (layout, width_ms), wanted, delta, |end, delta| {
                 builder.add(end, delta, false);
             });
