@@ -128,7 +128,7 @@ pub(crate) fn each_window(
     super::open(BLOCK_V4, value, |r| read(r, (layout, width_ms), MAX_WINDOWS, wanted, delta, take))
 }
 
-/// Reads the counts of a block that [is plain](is_plain). This is several times as fast as [`each_window`].
+/// Reads the counts of a block that [is plain](is_plain).
 pub(crate) fn counts(value: &[u8], width_ms: i64) -> Result<Counts, Damaged> {
     super::open(BLOCK_V4, value, |r| {
         let (counts, _) = read_counts(r, width_ms, MAX_WINDOWS)?;
