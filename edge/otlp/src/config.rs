@@ -20,6 +20,8 @@ pub struct Config {
     pub sampling: Sampling,
     /// Whether spans are also counted by instance.
     pub instances: bool,
+    /// Whether the calls between services and their dependencies are counted.
+    pub dependencies: bool,
     pub sums: Vec<AttributeSum>,
     /// Labels that the edge adds to all of its groups, such as its region.
     pub external: Labels,
@@ -42,6 +44,7 @@ impl Default for Config {
             rules: SpanProcessing::default(),
             sampling: Sampling::default(),
             instances: true,
+            dependencies: true,
             sums: AttributeSum::tokens().into(),
             external: Labels::default(),
             max_span_age: Duration::from_secs(30 * 24 * 3600),

@@ -6,7 +6,7 @@
 //!
 //! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which keep the service, the kind
 //! and the status. So the rate, errors and durations of each service stay exact, and only names and dimensions are lost.
-//! Instances come and go in any number, so their groups get at most a quarter of the room.
+//! Instances and the addresses of dependencies come and go in any number, so each of these gets at most a quarter of the room.
 //! Groups that are no longer used are retired, which makes room again.
 //!
 //! **Retiring while requests are in progress.** A request that was read before a group was retired may still
@@ -22,7 +22,7 @@ use std::sync::{
 
 use hashbrown::HashTable;
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{Family, Group, GroupId, Labels, Tenant};
+use tributary_model::{Family, Group, GroupId, Labels, NESTED, Tenant};
 
 /// A group's index in this process's tables. It may be reused once the group is retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,8 +77,8 @@ const MAX_OVERFLOW_GROUPS: usize = 5_000;
 const RESERVE_FRACTION: usize = 16;
 /// The memory of a group beside its encoding, with two open windows.
 const USUAL_GROUP_BYTES: usize = 512;
-/// The groups of instances get at most this fraction of the table. A tenant may have the same fraction of its limit in addition to it.
-const INSTANCE_FRACTION: usize = 4;
+/// Each volatile family gets at most this fraction of the table. A tenant may have the same fraction of its limit in addition to it.
+const VOLATILE_FRACTION: usize = 4;
 
 /// How many groups single tenants may have in the table.
 #[derive(Clone, Debug, Default)]
@@ -119,8 +119,8 @@ struct Table {
 struct TenantUsage {
     groups: usize,
     overflow_groups: usize,
-    /// Those of `groups` that belong to instances.
-    instance_groups: usize,
+    /// Those of `groups` that belong to each volatile family, by its index among the built-in ones.
+    volatile_groups: [usize; Family::BUILT_IN.len()],
     encoded_bytes: usize,
 }
 
@@ -351,7 +351,7 @@ impl Table {
     fn intern(&mut self, tenant: u32, id: GroupId, encoded: &[u8], capacity: Capacity) -> Interned {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
-            None if self.has_room(tenant, is_of_instance(encoded), capacity) => {
+            None if self.has_room(tenant, volatile_family(encoded), capacity) => {
                 let slot = self.add(tenant, id, encoded, false);
                 self.interned(slot, false)
             }
@@ -362,7 +362,7 @@ impl Table {
         }
     }
 
-    fn has_room(&self, tenant: u32, is_of_instance: bool, capacity: Capacity) -> bool {
+    fn has_room(&self, tenant: u32, volatile: Option<usize>, capacity: Capacity) -> bool {
         let own = self.usage[tenant as usize];
         let TenantLimits { by_tenant, is_shared } = &self.tenant_limits;
         let used_bytes = self.bytes() + capacity.other_bytes;
@@ -380,19 +380,23 @@ impl Table {
             free > 0 && free_bytes > 0
         };
         let limit = by_tenant.get(&self.tenants[tenant as usize]).copied().unwrap_or(usize::MAX);
-        if !is_of_instance {
-            return fits && own.groups - own.instance_groups < limit;
-        }
-        let room = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / INSTANCE_FRACTION;
-        let free = room.saturating_sub(self.usage.iter().map(|usage| usage.instance_groups).sum());
-        fits && own.instance_groups < limit / INSTANCE_FRACTION
-            && free > if *is_shared { own.instance_groups } else { 0 }
+        let Some(family) = volatile else {
+            return fits && own.groups - own.volatile_groups.iter().sum::<usize>() < limit;
+        };
+        let room = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / VOLATILE_FRACTION;
+        let used = self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
+        let own = own.volatile_groups[family];
+        fits && own < limit / VOLATILE_FRACTION
+            && room.saturating_sub(used) > if *is_shared { own } else { 0 }
     }
 
     /// Finds or adds the overflow group that stands for an encoded group.
     fn overflow_slot(&mut self, tenant: u32, encoded: &[u8]) -> u32 {
         let group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
-        let dimensions = Labels::from_pairs([(OVERFLOW, "true")]);
+        let dimensions = Labels::from_pairs([
+            (OVERFLOW, "true"),
+            (NESTED, group.dimensions.get(NESTED).unwrap_or_default()),
+        ]);
         let mut overflow = Group { span_name: String::new(), dimensions, ..group };
         let name = &self.tenants[tenant as usize];
         let TenantUsage { overflow_groups, .. } = self.usage[tenant as usize];
@@ -444,7 +448,9 @@ impl Table {
         let GroupEntry { id, tenant, is_overflow, ref encoded, .. } = entries[slot as usize];
         let usage = &mut self.usage[tenant as usize];
         *usage.count(is_overflow) += 1;
-        usage.instance_groups += usize::from(!is_overflow && is_of_instance(encoded));
+        if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
+            usage.volatile_groups[family] += 1;
+        }
         usage.encoded_bytes += encoded.len();
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
@@ -475,7 +481,9 @@ impl Table {
                     entries[slot as usize];
                 let usage = &mut self.usage[tenant as usize];
                 *usage.count(is_overflow) -= 1;
-                usage.instance_groups -= usize::from(!is_overflow && is_of_instance(encoded));
+                if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
+                    usage.volatile_groups[family] -= 1;
+                }
                 usage.encoded_bytes -= encoded.len();
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
@@ -513,8 +521,10 @@ impl TenantUsage {
     }
 }
 
-fn is_of_instance(encoded: &[u8]) -> bool {
-    Family::of_encoded(encoded) == Some(Family::Instances)
+/// The index of a group's family among the built-in ones, if it is volatile.
+fn volatile_family(encoded: &[u8]) -> Option<usize> {
+    let family = Family::of_encoded(encoded).filter(Family::is_volatile)?;
+    Family::BUILT_IN.iter().position(|built_in| *built_in == family)
 }
 
 /// The id is already a hash.

@@ -208,6 +208,7 @@ fn with_rules(usual: &Config, own: &MetricRules) -> Config {
         rules: own.spans.clone(),
         sampling: own.sampling.clone(),
         instances: own.instances.unwrap_or(usual.instances),
+        dependencies: own.dependencies.unwrap_or(usual.dependencies),
         sums: built_in.chain(&own.sums).cloned().collect(),
         ..usual.clone()
     }

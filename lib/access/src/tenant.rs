@@ -118,8 +118,9 @@ pub struct MetricRules {
     pub bounds_ns: Option<Vec<u64>>,
     pub spans: SpanProcessing,
     pub sampling: Sampling,
-    /// Whether spans are also counted by instance, and whether tokens are counted. Both are unless this says otherwise.
+    /// Whether spans are also counted by instance and by dependency, and whether tokens are counted. All are unless this says otherwise.
     pub instances: Option<bool>,
+    pub dependencies: Option<bool>,
     pub tokens: Option<bool>,
     /// The tenant's own sums. They replace built-in ones of the same name.
     pub sums: Vec<AttributeSum>,

@@ -34,7 +34,7 @@ pub use spans::delta::{Delta, SPAN_WEIGHT};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };
-pub use spans::family::{Family, Metric};
+pub use spans::family::{Family, INSTANCE, Metric, NESTED, PEER, PEER_KIND, PeerKind};
 pub use spans::field::Field;
 pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};

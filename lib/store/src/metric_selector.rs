@@ -8,29 +8,24 @@ use crate::matcher::{MatchOp, Matcher, ValuePrefix};
 pub struct MetricSelector<'a> {
     names: Vec<&'a Matcher>,
     naming: &'a Naming,
-    of_spans: Vec<Metric>,
-    of_instances: Vec<Metric>,
+    /// The selected metrics of the built-in families, in their order.
+    built_in: [Vec<Metric>; Family::BUILT_IN.len()],
 }
 
 impl<'a> MetricSelector<'a> {
     /// Matchers on other labels are ignored.
     pub fn new(matchers: impl IntoIterator<Item = &'a Matcher>, naming: &'a Naming) -> Self {
         let names = matchers.into_iter().filter(|matcher| matcher.name() == METRIC_NAME).collect();
-        let none = MetricSelector { names, naming, of_spans: Vec::new(), of_instances: Vec::new() };
-        MetricSelector {
-            of_spans: none.search(&Family::Spans),
-            of_instances: none.search(&Family::Instances),
-            ..none
-        }
+        let none = MetricSelector { names, naming, built_in: Default::default() };
+        MetricSelector { built_in: Family::BUILT_IN.map(|family| none.search(&family)), ..none }
     }
 
     /// The selected metrics of a family.
     pub fn metrics(&self, family: &Family) -> &[Metric] {
-        match family {
-            Family::Spans => &self.of_spans,
-            Family::Instances => &self.of_instances,
-            Family::Sum(_) if self.matches(family, Metric::Total) => family.metrics(),
-            Family::Sum(_) => &[],
+        match Family::BUILT_IN.iter().position(|built_in| built_in == family) {
+            Some(at) => &self.built_in[at],
+            None if self.matches(family, Metric::Total) => family.metrics(),
+            None => &[],
         }
     }
 
@@ -68,11 +63,10 @@ impl<'a> MetricSelector<'a> {
         if let Some((family, _)) = self.named() {
             return Some(vec![matcher(MatchOp::Equal, &family)]);
         }
-        let unselected = [Family::Spans, Family::Instances]
-            .into_iter()
-            .filter(|family| self.metrics(family).is_empty());
+        let unselected =
+            Family::BUILT_IN.into_iter().filter(|family| self.metrics(family).is_empty());
         let matchers = Vec::from_iter(unselected.map(|family| matcher(MatchOp::NotEqual, &family)));
-        (matchers.len() < 2 || self.may_select_sums()).then_some(matchers)
+        (matchers.len() < Family::BUILT_IN.len() || self.may_select_sums()).then_some(matchers)
     }
 
     fn search(&self, family: &Family) -> Vec<Metric> {

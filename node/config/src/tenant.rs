@@ -57,6 +57,8 @@ struct Metrics {
     #[serde(skip_serializing_if = "is_default")]
     instances: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
+    dependencies: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
     tokens: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
     sums: Vec<AttributeSum>,
@@ -80,8 +82,16 @@ impl TenantFile {
     }
 
     pub fn new(name: &Tenant, spec: TenantSpec) -> Self {
-        let MetricRules { dimensions, bounds_ns, spans, sampling, instances, tokens, sums } =
-            spec.metrics;
+        let MetricRules {
+            dimensions,
+            bounds_ns,
+            spans,
+            sampling,
+            instances,
+            dependencies,
+            tokens,
+            sums,
+        } = spec.metrics;
         let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
         let histogram = bounds_ns
             .map(|bounds| Buckets { bounds: bounds.into_iter().map(Duration::ns).collect() });
@@ -98,6 +108,7 @@ impl TenantFile {
                 leave_out,
                 sampling,
                 instances,
+                dependencies,
                 tokens,
                 sums,
             },
@@ -118,6 +129,7 @@ impl TenantFile {
             leave_out,
             sampling,
             instances,
+            dependencies,
             tokens,
             sums,
         } = self.metrics;
@@ -131,6 +143,7 @@ impl TenantFile {
                 bounds_ns,
                 sampling,
                 instances,
+                dependencies,
                 tokens,
                 sums,
                 spans: SpanProcessing { name_by_conventions, rename, leave_out },

@@ -13,10 +13,10 @@ use tributary_query::{Engine, Params, Value};
 
 use super::{Violation, violated};
 use crate::cluster::CoreLife;
-use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally};
+use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally, of_call};
 
 const NAME: &str = "PromQL agrees with the clients";
-const LABELS: &str = "service_name, span_name, instance, span_kind, status_code, region";
+const LABELS: &str = "service_name, span_name, instance, peer, span_kind, status_code, region";
 const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"+Inf\"}"];
 
 /// `time_ms`: when every window of `exact` is over and complete.
@@ -48,8 +48,14 @@ pub(crate) async fn promql_agrees(
         for metric in COUNTS {
             let sum =
                 |metric: &str| format!("sum by ({LABELS}) (llm_traces_span_metrics_{metric})");
-            let query =
-                [metric, &format!("instance_{metric}"), "input_tokens_total"].map(sum).join(" or ");
+            let query = [
+                metric,
+                &format!("instance_{metric}"),
+                &format!("dependency_{metric}"),
+                "input_tokens_total",
+            ]
+            .map(sum)
+            .join(" or ");
             let answered = answer(&source, tenant, &query, time_ms).await?;
             if let Some(what) = difference(&sent, &answered) {
                 return violated(NAME, format!("tenant {tenant}, {query}: {what}"));
@@ -82,7 +88,9 @@ async fn answer(
             tenant: tenant.into(),
             service: label("service_name"),
             span_name: match (sample.labels.get("span_name"), sample.labels.get("instance")) {
-                (Some(name), _) => name.into(),
+                (Some(name), _) => {
+                    sample.labels.get("peer").map_or(name.into(), |peer| of_call(name, peer))
+                }
                 (None, Some(instance)) => format!("{OF_INSTANCE}{instance}"),
                 (None, None) => OF_TOKENS.into(),
             },

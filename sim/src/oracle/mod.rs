@@ -18,7 +18,7 @@ mod tally;
 use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
-pub(crate) use tally::{OF_INSTANCE, OF_TOKENS, Tally, tally_of};
+pub(crate) use tally::{OF_INSTANCE, OF_TOKENS, Tally, of_call, tally_of};
 
 use crate::traffic::Sent;
 

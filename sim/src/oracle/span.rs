@@ -75,7 +75,18 @@ impl SentSpan {
                 tokens * 1_000_000_000,
             )
         });
-        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_tokens).collect()
+        let of_call = matches!(own.kind, SpanKind::Client | SpanKind::Producer).then(|| {
+            let mut group = Group { family: Family::Dependencies, ..own.clone() };
+            let unnamed = format!("{}/{}", self.service, self.name);
+            let (peer, kind) = match self.tokens {
+                Some(_) => (MODEL, "model"),
+                None => (&unnamed[..unnamed.floor_char_boundary(1024)], ""),
+            };
+            group.dimensions.set("peer", peer);
+            group.dimensions.set("peer_kind", kind);
+            (group, duration_ns)
+        });
+        [(own, duration_ns)].into_iter().chain(of_pod).chain(of_tokens).chain(of_call).collect()
     }
 }
 

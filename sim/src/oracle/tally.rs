@@ -35,6 +35,11 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     tally
 }
 
+/// What stands for the span name in the series of a dependency.
+pub(crate) fn of_call(span_name: &str, peer: &str) -> String {
+    format!("(call) {span_name} to {peer}")
+}
+
 pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
     Arc::new(Series {
         tenant: tenant.as_str().into(),
@@ -44,7 +49,10 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
             Family::Instances => {
                 format!("{OF_INSTANCE}{}", group.dimensions.get("instance").unwrap_or_default())
             }
-            Family::Sum(_) => OF_TOKENS.into(),
+            Family::Dependencies => {
+                of_call(&group.span_name, group.dimensions.get("peer").unwrap_or_default())
+            }
+            Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
         },
         kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),
         status: if group.family.has_histogram() { group.status.name() } else { "" }.into(),

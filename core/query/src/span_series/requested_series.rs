@@ -56,8 +56,6 @@ impl GroupSeries {
     }
 }
 
-const BUILT_IN: [Family; 2] = [Family::Spans, Family::Instances];
-
 impl<'a> RequestedSeries<'a> {
     pub(super) fn of(matchers: &'a [Matcher], naming: &'a Naming) -> Self {
         let named = |label: &str| matchers.iter().filter(|m| m.name() == label).collect();
@@ -78,7 +76,8 @@ impl<'a> RequestedSeries<'a> {
     }
 
     pub(super) fn any_span_metric(&self) -> bool {
-        self.may_have_sums() || BUILT_IN.iter().any(|family| self.metrics(family).next().is_some())
+        self.may_have_sums()
+            || Family::BUILT_IN.iter().any(|family| self.metrics(family).next().is_some())
     }
 
     /// The requested metric, if there is only one. Stored series may match nevertheless.
@@ -87,7 +86,7 @@ impl<'a> RequestedSeries<'a> {
         if named.is_none() && self.may_have_sums() {
             return None;
         }
-        let families = named.map_or(BUILT_IN.into(), |family| vec![family]);
+        let families = named.map_or(Family::BUILT_IN.into(), |family| vec![family]);
         let mut all = families
             .iter()
             .flat_map(|family| self.metrics(family).map(|metric| (family.clone(), metric)));
@@ -97,7 +96,9 @@ impl<'a> RequestedSeries<'a> {
     /// The columns that are needed to compute the requested series.
     pub(super) fn projection(&self, reading: &Reading) -> Projection {
         let has = |metric| {
-            BUILT_IN.iter().any(|family| self.metrics(family).any(|requested| requested == metric))
+            Family::BUILT_IN
+                .iter()
+                .any(|family| self.metrics(family).any(|requested| requested == metric))
         };
         let bounds_ns = has(Metric::Buckets).then(|| reading.bounds_ns.clone());
         Projection {
@@ -117,7 +118,9 @@ impl<'a> RequestedSeries<'a> {
         let is_whole = |family: &Family| {
             self.le.is_empty() && self.metrics(family).eq(family.metrics().iter().copied())
         };
-        BUILT_IN.iter().all(|family| is_whole(family) || self.selector.metrics(family).is_empty())
+        Family::BUILT_IN
+            .iter()
+            .all(|family| is_whole(family) || self.selector.metrics(family).is_empty())
     }
 
     /// The matchers by which the store finds groups.

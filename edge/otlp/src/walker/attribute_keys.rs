@@ -25,7 +25,7 @@ const WORDS: usize = 4;
 /// Keys below this length are found by the fast lookup. Their length takes one byte.
 const LENGTHS: usize = 128;
 /// The maximum number of attributes that are read, including the service name.
-pub const MAX_ATTRIBUTE_KEYS: usize = 128;
+pub const MAX_ATTRIBUTE_KEYS: usize = 192;
 const FILTER_BITS: u32 = 12;
 /// The size of a key's end that the filter looks at, in bytes.
 const END_BYTES: usize = 4;

@@ -1,30 +1,41 @@
-//! Makes the groups of a span from its decoded fields: its own, that of its instance, and one for each sum that it adds to.
+//! Makes the groups of a span from its decoded fields: its own, that of its instance, that of its end of a call, and one for each sum
+//! that it adds to.
 
 use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
-use tributary_model::{AttributeSum, Family, Group, Labels, SpanKind, StatusCode, Weight};
+use tributary_model::{
+    AttributeSum, Family, Group, INSTANCE, Labels, NESTED, PEER, PEER_KIND, PeerKind, SpanKind,
+    StatusCode, Weight,
+};
 
-use super::Broken;
 use super::attribute_keys::AttributeKeys;
 use super::attributes::{Attribute, KeyList};
+use super::known::Contribution;
+use super::padded::PaddedBytes;
+use super::peer::{PeerKeys, has_peer, origin_len};
 use super::processing::{self, CompiledFilter, CompiledProcessing};
 use super::resources::{Resource, SERVICE_NAME};
 use super::text_limit::TextLimit;
+use super::{Broken, span};
 use crate::config::Config;
 use crate::text::text;
 
 /// The first of these resource attributes names the instance.
 const INSTANCE_ATTRIBUTES: [&str; 3] = ["k8s.pod.name", "service.instance.id", HOST];
 const HOST: &str = "host.name";
-const INSTANCE: &str = "instance";
 
 #[derive(Debug)]
 pub(super) struct Grouping {
-    /// The keys that are read: those on which groups depend, then those that are only numbers, then those that only resources have.
+    /// The keys that are read: those on which groups depend, then those that are only numbers, then those that only name peers, then
+    /// those that only resources have.
     pub(super) names: Vec<String>,
     /// The number of keys on which groups depend.
-    pub(super) grouping_keys: usize,
+    grouping_keys: usize,
+    /// The number of keys that are read of a span without a peer.
+    keys_without_peer: usize,
+    /// `None` if calls are not counted.
+    peer: Option<PeerKeys>,
     pub(super) span_keys: AttributeKeys,
     pub(super) resource_keys: AttributeKeys,
     /// The attributes on which groups depend. The dimensions are the first ones.
@@ -59,8 +70,17 @@ pub(super) struct SpanGroups {
     pub(super) shortened: bool,
     /// The weight of the span, unless it states its own.
     pub(super) weight: Weight,
-    /// The groups of other families, each with the key whose value it adds. `None` stands for the duration.
-    pub(super) derived: Vec<(Group, Option<usize>)>,
+    /// The groups of other families.
+    pub(super) derived: Vec<(Group, Contribution)>,
+}
+
+/// The fields of a span on which its groups depend, beside its attributes.
+#[derive(Clone, Copy)]
+pub(super) struct SpanFields<'a> {
+    pub(super) name: &'a [u8],
+    pub(super) kind: i32,
+    pub(super) status: i32,
+    pub(super) has_parent: bool,
 }
 
 impl Grouping {
@@ -90,6 +110,9 @@ impl Grouping {
         };
         let sums = config.sums.iter().filter_map(sum).collect();
         let rate = config.sampling.attribute.as_ref().map(|name| keys.attribute(name));
+        let keys_without_peer = keys.names.len();
+        let is_signed = |key| !(grouping_keys..keys_without_peer).contains(&key);
+        let peer = config.dependencies.then(|| PeerKeys::new(&mut keys, is_signed));
         let span_keys = AttributeKeys::new(keys.names.iter().map(String::as_str));
         let weight = |(service, rate): (&String, &f64)| {
             Some((service.clone(), Weight::of_rate(*rate).ok()?))
@@ -104,6 +127,8 @@ impl Grouping {
             resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             names: keys.names,
             grouping_keys,
+            keys_without_peer,
+            peer,
             span_keys,
             dimensions: attributes
                 .iter()
@@ -128,13 +153,33 @@ impl Grouping {
             .any(|attribute| attribute.keys.contains(&key))
     }
 
+    /// The number of keys that are read of a span of this kind.
+    #[inline(always)]
+    pub(super) fn keys_of(&self, kind: i32) -> usize {
+        let has_peer = SpanKind::from_number(kind).is_some_and(has_peer);
+        if has_peer { self.span_keys.len() } else { self.keys_without_peer }
+    }
+
+    /// The part of an encoded value on which the groups depend. `None` if it can only be told by decoding the value.
+    #[inline(always)]
+    pub(super) fn signed<'a>(&self, key: usize, value: PaddedBytes<'a>) -> Option<PaddedBytes<'a>> {
+        if key < self.grouping_keys {
+            Some(value)
+        } else if key < self.keys_without_peer {
+            Some(PaddedBytes { len: 0, ..value })
+        } else if self.peer.as_ref().is_some_and(|peer| peer.url.contains(&key)) {
+            let url = span::text_of(value)?;
+            Some(PaddedBytes { len: origin_len(url.bytes()), ..url })
+        } else {
+            Some(value)
+        }
+    }
+
     /// `values` are the span's values of `span_keys`. Returns `None` if span processing drops the span.
     pub(super) fn groups(
         &self,
         resource: &Resource,
-        name: &[u8],
-        kind: i32,
-        status: i32,
+        SpanFields { name, kind, status, has_parent }: SpanFields<'_>,
         values: &[Option<AnyValue>],
     ) -> Result<Option<SpanGroups>, Broken> {
         let (service, any_shortened) = resource.get(self.service).unwrap_or_default();
@@ -165,15 +210,18 @@ impl Grouping {
         if self.rules.leaves_out(&group) {
             return Ok(None);
         }
-        let instance = self.instance_group(resource, &group).map(|group| (group, None));
-        let derived = instance
-            .into_iter()
-            .chain(self.sums.iter().filter_map(|sum| sum.group(&group, values)))
-            .collect();
+        let mut derived =
+            Vec::from_iter(self.sums.iter().filter_map(|sum| sum.group(&group, values)));
         group.span_name = limit.shorten(group.span_name);
         group.dimensions.retain(|name| {
             self.attributes[..self.dimensions].iter().any(|dimension| dimension.name == name)
         });
+        derived.extend(self.call_group(&group, has_parent, values));
+        let is_nested = has_parent && !matches!(group.kind, SpanKind::Server | SpanKind::Consumer);
+        group.dimensions.set(NESTED, if is_nested { "true" } else { "" });
+        derived.extend(
+            self.instance_group(resource, &group).map(|group| (group, Contribution::Duration)),
+        );
         let rate = self
             .rate
             .as_ref()
@@ -181,6 +229,33 @@ impl Grouping {
         let weight =
             rate.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
         Ok(Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived }))
+    }
+
+    /// The group of a span that is one end of a call.
+    fn call_group(
+        &self,
+        of_span: &Group,
+        has_parent: bool,
+        values: &[Option<AnyValue>],
+    ) -> Option<(Group, Contribution)> {
+        let keys = self.peer.as_ref()?;
+        if of_span.kind == SpanKind::Server && has_parent {
+            let (service, external) = (of_span.service.clone(), of_span.external.clone());
+            let group = Group { family: Family::Inbound, service, external, ..Group::default() };
+            return Some((group, Contribution::InboundCall));
+        }
+        let unnamed = || (PeerKind::Host, format!("{}/{}", of_span.service, of_span.span_name));
+        let (kind, peer) =
+            has_peer(of_span.kind).then(|| keys.peer(values).unwrap_or_else(unnamed))?;
+        // A consumer's peer is its caller. Without a queue's name, nothing would join it to the producer.
+        if of_span.kind == SpanKind::Consumer && kind != PeerKind::Queue {
+            return None;
+        }
+        let mut group = Group { family: Family::Dependencies, ..of_span.clone() };
+        group.dimensions.set(PEER, TextLimit::default().shorten(peer));
+        group.dimensions.set(PEER_KIND, kind.name());
+        let is_address = kind == PeerKind::Host;
+        Some((group, if is_address { Contribution::OutboundCall } else { Contribution::Duration }))
     }
 
     /// An instance also has the dimensions of its resource, such as the version. They do not multiply its groups.
@@ -192,11 +267,14 @@ impl Grouping {
         let dimensions = dimensions
             .filter_map(|attribute| Some((&*attribute.name, of_resource(attribute, resource)?.0)));
         let host = self.instance.last().and_then(value).map(|host| (HOST, host));
+        let nested = of_span.dimensions.get(NESTED).unwrap_or_default();
         Some(Group {
             family: Family::Instances,
             service: of_span.service.clone(),
             span_name: String::new(),
-            dimensions: Labels::from_pairs(dimensions.chain(host).chain([(INSTANCE, name)])),
+            dimensions: Labels::from_pairs(
+                dimensions.chain(host).chain([(INSTANCE, name), (NESTED, nested)]),
+            ),
             external: self.external.clone(),
             ..*of_span
         })
@@ -205,11 +283,7 @@ impl Grouping {
 
 impl Sum {
     /// `of_span` has all attributes on which groups depend as its dimensions.
-    fn group(
-        &self,
-        of_span: &Group,
-        values: &[Option<AnyValue>],
-    ) -> Option<(Group, Option<usize>)> {
+    fn group(&self, of_span: &Group, values: &[Option<AnyValue>]) -> Option<(Group, Contribution)> {
         let (key, _) = self.value.find(values)?;
         let is_counted = self.filter.iter().all(|filter| filter.matches(of_span))
             && !self.leave_out.iter().any(|filter| filter.matches(of_span));
@@ -228,7 +302,7 @@ impl Sum {
                     external,
                     ..Group::default()
                 },
-                Some(key),
+                Contribution::Attribute(key),
             )
         })
     }

@@ -39,8 +39,19 @@ pub(super) struct KnownGroup {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Derived {
     pub(super) known: u32,
-    /// The index of the attribute that is added. `None` for the duration.
-    pub(super) attribute: Option<usize>,
+    pub(super) contribution: Contribution,
+}
+
+/// What a span adds to a derived group.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Contribution {
+    Duration,
+    /// The value of the key with this index.
+    Attribute(usize),
+    /// Its duration, and its id as an exemplar.
+    OutboundCall,
+    /// Only its count, and its parent's id as an exemplar.
+    InboundCall,
 }
 
 impl KnownGroup {

@@ -28,6 +28,7 @@ mod json;
 mod known;
 mod outcome;
 mod padded;
+mod peer;
 mod pending;
 mod processing;
 mod resources;

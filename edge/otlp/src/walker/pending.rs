@@ -33,16 +33,19 @@ pub(super) struct PendingSpan {
 pub(super) struct Measured {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
+    /// Its parent's id, or zeros.
+    pub(super) parent: [u8; 8],
     /// The weight that its trace state gives it.
     pub(super) weight: Option<Result<Weight, InvalidWeight>>,
 }
 
 impl Measured {
     #[inline(always)]
-    pub(super) fn new(start_ns: u64, end_ns: u64, trace_state: &[u8]) -> Self {
+    pub(super) fn new(start_ns: u64, end_ns: u64, parent: [u8; 8], trace_state: &[u8]) -> Self {
         Measured {
             start_ns,
             end_ns,
+            parent,
             weight: if trace_state.is_empty() { None } else { Weight::of_trace_state(trace_state) },
         }
     }

@@ -10,6 +10,7 @@ use prost::Message;
 use tributary_model::SpanIds;
 
 use super::attribute_keys::AttributeKeys;
+use super::grouping::SpanFields;
 use super::{Broken, span};
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 
@@ -33,11 +34,20 @@ pub(super) struct SpanView<'a> {
     pub(super) status: i32,
     pub(super) trace_state: &'a [u8],
     pub(super) ids: Option<SpanIds>,
+    pub(super) parent: [u8; 8],
+}
+
+impl<'a> SpanView<'a> {
+    pub(super) fn fields(&self) -> SpanFields<'a> {
+        let SpanView { name, kind, status, parent, .. } = *self;
+        SpanFields { name, kind, status, has_parent: parent != [0; 8] }
+    }
 }
 
 /// Reads the fields of a span that are needed, except its attributes. The name is not checked for UTF-8 yet.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
     const TRACE_STATE: Key = Key::of(3, LENGTH);
+    const PARENT: Key = Key::of(4, LENGTH);
     const NAME: Key = Key::of(5, LENGTH);
     const KIND: Key = Key::of(6, VARINT);
     const START: Key = Key::of(7, FIXED64);
@@ -48,6 +58,7 @@ pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
     while !fields.is_empty() {
         match fields.key()? {
             TRACE_STATE => span.trace_state = fields.bytes()?,
+            PARENT => span.parent = fields.bytes()?.try_into().unwrap_or_default(),
             NAME => span.name = fields.bytes()?,
             KIND => span.kind = fields.varint()? as i32,
             START => span.start_ns = fields.fixed64()?,
@@ -76,17 +87,18 @@ fn attribute_key(attribute: &[u8]) -> Result<&[u8], BrokenWire> {
     Ok(found)
 }
 
-/// The values of the attributes in `keys`. If a key occurs several times, the first attribute counts; one
+/// The values of the first `wanted` of `keys`. If a key occurs several times, the first attribute counts; one
 /// without a value counts as absent.
 pub(super) fn attributes(
     message: &[u8],
     field: u32,
     keys: &AttributeKeys,
+    wanted: usize,
 ) -> Result<Vec<Option<AnyValue>>, Broken> {
     let mut found: Vec<Option<KeyValue>> = vec![None; keys.len()];
     each_message::<Broken>(message, field, |attribute| {
         let key = attribute_key(attribute)?;
-        if let Some(at) = keys.find(key)
+        if let Some(at) = keys.find(key).filter(|at| *at < wanted)
             && found[at].is_none()
         {
             found[at] = Some(match large_text(attribute)? {

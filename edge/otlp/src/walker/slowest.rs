@@ -42,6 +42,17 @@ impl Slowest {
         }
     }
 
+    /// Records one end of a call. `ids` are those of the client span.
+    #[inline(always)]
+    pub(super) fn see_call(&mut self, cell: u32, end_ns: u64, ids: Option<SpanIds>) {
+        if let Some((kept, ids)) = self.by_cell.get_mut(cell as usize).zip(ids) {
+            let call = Exemplar::of_call(ids, (end_ns / 1_000_000) as i64);
+            if call.duration_ns > kept.duration_ns {
+                *kept = call;
+            }
+        }
+    }
+
     pub(super) fn finish(self) -> Vec<Exemplar> {
         self.by_cell
     }

@@ -25,6 +25,8 @@ pub(super) struct RawSpan<'a> {
     pub(super) end_ns: u64,
     pub(super) status: i32,
     pub(super) trace_state: &'a [u8],
+    /// Zeros if there is none, or if it has another length.
+    pub(super) parent: [u8; 8],
     /// Whether the span ends with its span id and trace id, as the Collector writes them.
     pub(super) ends_with_ids: bool,
 }
@@ -68,7 +70,7 @@ pub(super) fn read<'a>(
     values: &mut FoundValues<'a>,
 ) -> Option<RawSpan<'a>> {
     let mut raw = RawSpan::default();
-    let mut left = behind_ids(span)?;
+    let mut left = behind_ids(span, &mut raw.parent)?;
     while left.len() > behind {
         let window = left.first_chunk::<WINDOW_BYTES>()?;
         let head = u32::from_le_bytes(*window.first_chunk()?);
@@ -173,13 +175,16 @@ fn unusual_ids(span: &[u8]) -> Option<SpanIds> {
 
 /// Skips the ids that most spans begin with.
 #[inline(always)]
-fn behind_ids(span: &[u8]) -> Option<&[u8]> {
+fn behind_ids<'a>(span: &'a [u8], parent: &mut [u8; 8]) -> Option<&'a [u8]> {
     let window = span.first_chunk::<WINDOW_BYTES>()?;
     if window[..2] != [TRACE_ID, 16] || window[18..20] != [SPAN_ID, 8] {
         return Some(span);
     }
-    let has_parent = window[IDS_BYTES..][..2] == [PARENT_SPAN_ID, 8];
-    Some(&span[if has_parent { IDS_BYTES + PARENT_BYTES } else { IDS_BYTES }..])
+    if window[IDS_BYTES..][..2] != [PARENT_SPAN_ID, 8] {
+        return Some(&span[IDS_BYTES..]);
+    }
+    *parent = *window[IDS_BYTES + 2..].first_chunk()?;
+    Some(&span[IDS_BYTES + PARENT_BYTES..])
 }
 
 /// Reads a field that is not a short attribute, and returns the bytes after it.
@@ -204,7 +209,12 @@ fn field<'a>(
             raw.trace_state = state.bytes();
             Some(rest)
         }
-        PARENT_SPAN_ID | EVENT | LINK => Some(split(rest)?.1),
+        PARENT_SPAN_ID => {
+            let (parent, rest) = split(rest)?;
+            raw.parent = parent.bytes().try_into().unwrap_or_default();
+            Some(rest)
+        }
+        EVENT | LINK => Some(split(rest)?.1),
         SPAN_ID if field.len() == behind + IDS_BYTES => {
             raw.ends_with_ids = field[1] == 8 && field[10..12] == [TRACE_ID, 16];
             raw.ends_with_ids.then_some(&field[IDS_BYTES..])
@@ -280,7 +290,7 @@ fn times<'a>(left: &'a [u8], raw: &mut RawSpan<'a>) -> &'a [u8] {
 fn other(field: &[u8]) -> Option<&[u8]> {
     let mut fields = Cursor::new(field);
     let key = fields.key().ok()?;
-    if matches!(key.field(), 3 | 5..=9 | 15) {
+    if matches!(key.field(), 3..=9 | 15) {
         return None;
     }
     fields.skip(key).ok()?;
@@ -355,6 +365,15 @@ pub(super) fn is_scalar(value: &[u8]) -> bool {
         0x21 => rest.len() == 8,
         _ => false,
     }
+}
+
+/// The text of an `AnyValue` that has nothing but one valid text.
+#[inline(always)]
+pub(super) fn text_of(value: PaddedBytes<'_>) -> Option<PaddedBytes<'_>> {
+    let [0x0a, rest @ ..] = value.from else { return None };
+    let (text, behind) = split(rest)?;
+    let is_whole = value.from.len() - behind.len() == value.len;
+    (is_whole && str::from_utf8(text.bytes()).is_ok()).then_some(text)
 }
 
 /// The code of an encoded status, or `code` if it has none. If there are several, the last one counts.

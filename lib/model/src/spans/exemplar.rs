@@ -2,6 +2,8 @@
 //!
 //! Merging keeps the slower of two spans, so the result does not depend on order or repetition: edges and
 //! shards can merge exemplars at any time and send them again. Exemplars add nothing to the counters.
+//!
+//! The families of dependencies and of inbound calls keep the call with the lowest id instead: see [`Exemplar::of_call`].
 
 use std::collections::BTreeMap;
 
@@ -41,6 +43,12 @@ impl SpanIds {
 }
 
 impl Exemplar {
+    /// An exemplar that is the greater the lower the id of a call is. `ids` are those of the client span, which the server span has as
+    /// its parent. So the edges of caller and callee choose the same call without talking to each other. Its duration means nothing.
+    pub fn of_call(ids: SpanIds, end_ms: i64) -> Self {
+        Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end_ms, ids }
+    }
+
     /// The end of the minute in which the span ended.
     pub fn minute_ms(&self) -> i64 {
         let minute = self.end_ms.div_euclid(MINUTE_MS).saturating_add(1);

@@ -3,6 +3,8 @@
 //! Each group belongs to one family, which decides what labels it has and which metrics are made of its deltas. The deltas
 //! of all families are journaled, sent and stored in the same way.
 
+use serde::Serialize;
+
 use crate::codec::{DecodeError, Reader, Writer};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,6 +14,10 @@ pub enum Family {
     Spans,
     /// The same by service, instance, kind and status.
     Instances,
+    /// Client, producer and consumer spans, with the fields of their span metrics and the [`PEER`] at their other end.
+    Dependencies,
+    /// The number of server spans that have a parent, by service. Its exemplars tell which service has an address.
+    Inbound,
     /// The sum of a numeric attribute by service and labels of its own. It has a name, such as `input_tokens`, and no buckets.
     Sum(String),
 }
@@ -30,22 +36,67 @@ pub enum Metric {
     Total,
 }
 
+/// The label that has the value `true` for spans that are no requests: they have a parent, and are neither server nor consumer spans.
+pub const NESTED: &str = "span_nested";
+/// The label of an instance's name.
+pub const INSTANCE: &str = "instance";
+/// The label that names the other end of a call, as far as the span's attributes tell: a database, a queue, a model or an address.
+pub const PEER: &str = "peer";
+/// The label that has the [name of a peer's kind](PeerKind::name). Addresses do not have it.
+pub const PEER_KIND: &str = "peer_kind";
+
+/// What is at one end of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PeerKind {
+    Service,
+    Database,
+    Queue,
+    Model,
+    /// An address that is not known to belong to a service.
+    Host,
+}
+
+impl PeerKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            PeerKind::Service => "service",
+            PeerKind::Database => "database",
+            PeerKind::Queue => "queue",
+            PeerKind::Model => "model",
+            PeerKind::Host => "",
+        }
+    }
+
+    pub fn of_name(name: &str) -> Self {
+        use PeerKind::{Database, Host, Model, Queue, Service};
+        [Service, Database, Queue, Model]
+            .into_iter()
+            .find(|kind| kind.name() == name)
+            .unwrap_or(Host)
+    }
+}
+
 const SPANS: u8 = 0;
 const INSTANCES: u8 = 1;
 const SUM: u8 = 2;
-/// No sum has this name, because of its capital letter.
-const INSTANCES_KEY: &str = "Instances";
+const DEPENDENCIES: u8 = 3;
+const INBOUND: u8 = 4;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;
+    /// All families but the sums, whose names tenants choose.
+    pub const BUILT_IN: [Family; 4] =
+        [Family::Spans, Family::Instances, Family::Dependencies, Family::Inbound];
 
     /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no other family has.
     pub fn sum(name: &str) -> Option<Self> {
         let is_word = name
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
-        let is_taken =
-            matches!(name.strip_prefix("instance_").unwrap_or(name), "calls" | "seen_spans");
+        let is_taken = Self::BUILT_IN.iter().any(|family| {
+            matches!(name.strip_prefix(family.infix()), Some("calls" | "seen_spans"))
+        });
         (is_word && (1..=Self::MAX_NAME_BYTES).contains(&name.len()) && !is_taken)
             .then(|| Family::Sum(name.into()))
     }
@@ -53,32 +104,52 @@ impl Family {
     /// The metrics that are listed for the family's groups.
     pub fn metrics(&self) -> &'static [Metric] {
         match self {
-            Family::Spans | Family::Instances => {
+            Family::Spans | Family::Instances | Family::Dependencies => {
                 &[Metric::Calls, Metric::Count, Metric::Sum, Metric::Buckets]
             }
+            Family::Inbound => &[Metric::Calls],
             Family::Sum(_) => &[Metric::Total],
         }
     }
 
     pub fn has_histogram(&self) -> bool {
-        !matches!(self, Family::Sum(_))
+        !matches!(self, Family::Sum(_) | Family::Inbound)
+    }
+
+    pub fn has_span_name(&self) -> bool {
+        matches!(self, Family::Spans | Family::Dependencies)
+    }
+
+    /// Whether its labels come and go in any number, as pods and their addresses do. The groups of such a family do not count towards
+    /// a tenant's daily limit. Each edge limits how many it has at one time.
+    pub fn is_volatile(&self) -> bool {
+        matches!(self, Family::Instances | Family::Dependencies | Family::Inbound)
+    }
+
+    /// What the names of its metrics have after the prefix of all families.
+    pub(crate) fn infix(&self) -> &'static str {
+        match self {
+            Family::Spans | Family::Sum(_) => "",
+            Family::Instances => "instance_",
+            Family::Dependencies => "dependency_",
+            Family::Inbound => "inbound_",
+        }
     }
 
     /// The value of [`Field::Family`](crate::Field::Family), by which groups are indexed.
     pub fn key(&self) -> &str {
         match self {
             Family::Spans => "",
-            Family::Instances => INSTANCES_KEY,
+            // No sum has these names, because of their capital letters.
+            Family::Instances => "Instances",
+            Family::Dependencies => "Dependencies",
+            Family::Inbound => "Inbound",
             Family::Sum(name) => name,
         }
     }
 
     pub fn of_key(key: &str) -> Option<Self> {
-        match key {
-            "" => Some(Family::Spans),
-            INSTANCES_KEY => Some(Family::Instances),
-            name => Family::sum(name),
-        }
+        Self::BUILT_IN.into_iter().find(|family| family.key() == key).or_else(|| Family::sum(key))
     }
 
     /// The family of an encoded group.
@@ -90,6 +161,8 @@ impl Family {
         match self {
             Family::Spans => w.u8(SPANS),
             Family::Instances => w.u8(INSTANCES),
+            Family::Dependencies => w.u8(DEPENDENCIES),
+            Family::Inbound => w.u8(INBOUND),
             Family::Sum(name) => {
                 w.u8(SUM);
                 w.str(name);
@@ -101,6 +174,8 @@ impl Family {
         match r.u8()? {
             SPANS => Ok(Family::Spans),
             INSTANCES => Ok(Family::Instances),
+            DEPENDENCIES => Ok(Family::Dependencies),
+            INBOUND => Ok(Family::Inbound),
             SUM => Family::sum(r.str()?).ok_or(DecodeError::Bad("the name of a sum")),
             _ => Err(DecodeError::Bad("metric family")),
         }

@@ -59,7 +59,7 @@ impl Group {
         let own = [
             (!is_of_spans).then_some((Field::Family, self.family.key())),
             Some((Field::Service, self.service.as_str())),
-            is_of_spans.then_some((Field::SpanName, &self.span_name)),
+            self.family.has_span_name().then_some((Field::SpanName, &self.span_name)),
             has_histogram.then_some((Field::Kind, self.kind.name())),
             has_histogram.then_some((Field::Status, self.status.name())),
         ];

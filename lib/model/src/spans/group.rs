@@ -21,7 +21,7 @@ pub struct GroupId(pub u128);
 pub struct Group {
     pub family: Family,
     pub service: String,
-    /// Only the family of spans has a span name, and only families with a histogram have a kind and a status.
+    /// Only the families of spans and of dependencies have a span name, and only families with a histogram have a kind and a status.
     pub span_name: String,
     pub kind: SpanKind,
     pub status: StatusCode,
@@ -65,7 +65,7 @@ impl Group {
     pub fn encode(&self, w: &mut Writer) {
         self.family.encode(w);
         w.str(&self.service);
-        if self.family == Family::Spans {
+        if self.family.has_span_name() {
             w.str(&self.span_name);
         }
         if self.family.has_histogram() {
@@ -95,7 +95,7 @@ impl Group {
         r: &mut Reader<'a>,
     ) -> Result<(Family, [&'a str; 2], SpanKind, StatusCode), DecodeError> {
         let family = Family::decode(r)?;
-        let texts = [r.str()?, if family == Family::Spans { r.str()? } else { "" }];
+        let texts = [r.str()?, if family.has_span_name() { r.str()? } else { "" }];
         let (kind, status) = if family.has_histogram() {
             (SpanKind::decode(r)?, StatusCode::decode(r)?)
         } else {

@@ -116,7 +116,11 @@ impl Naming {
             ns => format!("units of {ns} ns"),
         };
         let mut all = Vec::new();
-        for (family, by) in [(Family::Spans, ""), (Family::Instances, " by instance")] {
+        for (family, by) in [
+            (Family::Spans, ""),
+            (Family::Instances, " by instance"),
+            (Family::Dependencies, " by dependency"),
+        ] {
             let latency = self.metric(&family, Metric::Sum).trim_end_matches("_sum").to_owned();
             all.push(of(
                 &self.metric(&family, Metric::Calls),
@@ -125,6 +129,11 @@ impl Naming {
             ));
             all.push(of(&latency, "histogram", format!("Duration of calls{by} in {unit}.")));
         }
+        all.push(of(
+            &self.metric(&Family::Inbound, Metric::Calls),
+            "counter",
+            "Number of server spans that have a parent.".into(),
+        ));
         for AttributeSum { name, attribute, .. } in AttributeSum::tokens() {
             all.push(of(
                 &self.metric(&Family::Sum(name), Metric::Total),
@@ -180,13 +189,17 @@ impl Naming {
         if *family == Family::Spans {
             of_spans
         } else {
-            format!("{prefix}instance_{}", of_spans.strip_prefix(prefix).unwrap_or(&of_spans))
+            format!(
+                "{prefix}{}{}",
+                family.infix(),
+                of_spans.strip_prefix(prefix).unwrap_or(&of_spans)
+            )
         }
     }
 
     /// The family and the metric that have this name.
     pub fn parse(&self, name: &str) -> Option<(Family, Metric)> {
-        let built_in = [Family::Spans, Family::Instances].into_iter().find_map(|family| {
+        let built_in = Family::BUILT_IN.into_iter().find_map(|family| {
             let metric = family
                 .metrics()
                 .iter()
@@ -359,6 +372,8 @@ mod tests {
             ("seen_spans_total", Family::Spans, Metric::Seen),
             ("instance_calls_total", Family::Instances, Metric::Calls),
             ("instance_latency_sum", Family::Instances, Metric::Sum),
+            ("dependency_latency_bucket", Family::Dependencies, Metric::Buckets),
+            ("inbound_calls_total", Family::Inbound, Metric::Calls),
             ("input_tokens_total", Family::Sum("input_tokens".into()), Metric::Total),
         ] {
             let name = format!("llm_traces_span_metrics_{name}");

@@ -14,7 +14,7 @@ mod reader;
 mod scalar;
 mod value;
 
-use object::AttributeValue;
+use object::{AttributeValue, Piece};
 use reader::{JsonSpan, JsonTraceReader, decoded};
 use tributary_model::SpanIds;
 
@@ -57,17 +57,23 @@ impl Walk<'_> {
             end_ns,
             status: scalar::read(text, span.status.code, scalar::integer)?.unwrap_or(0),
             ids: ids(span),
+            parent: id(span.parent_id).unwrap_or_default(),
         };
-        let values = decoded(text, values, |at| &self.grouping.names[at])?;
-        let groups = self.grouping.groups(resource, view.name, view.kind, view.status, &values)?;
+        let values = decoded(text, &values[..self.grouping.keys_of(view.kind)], |at| {
+            &self.grouping.names[at]
+        })?;
+        let groups = self.grouping.groups(resource, view.fields(), &values)?;
         self.count_in(groups, &view, values)
     }
 }
 
-/// The span's ids, which are only used for exemplars. Invalid ids are ignored.
 fn ids(span: &JsonSpan<'_>) -> Option<SpanIds> {
-    let [trace, id] = [span.trace_id, span.span_id].map(|id| scalar::text(id?.get()));
-    SpanIds::new(scalar::hexadecimal(&trace?)?, scalar::hexadecimal(&id?)?)
+    SpanIds::new(id(span.trace_id)?, id(span.span_id)?)
+}
+
+/// An invalid id counts as absent.
+fn id<const N: usize>(piece: Option<Piece<'_>>) -> Option<[u8; N]> {
+    scalar::hexadecimal(&scalar::text(piece?.get())?)
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ pub(super) struct JsonTraceReader<'de, F> {
 pub(super) struct JsonSpan<'de> {
     pub(super) trace_id: Option<Piece<'de>>,
     pub(super) span_id: Option<Piece<'de>>,
+    pub(super) parent_id: Option<Piece<'de>>,
     pub(super) trace_state: Option<Piece<'de>>,
     pub(super) name: Option<Piece<'de>>,
     pub(super) kind: Option<Piece<'de>>,
@@ -219,6 +220,7 @@ impl<'de> Fields<'de> for SpanFields<'_, 'de> {
     const NAMES: &'static [&'static str] = &[
         "traceId",
         "spanId",
+        "parentSpanId",
         "traceState",
         "name",
         "kind",
@@ -232,6 +234,7 @@ impl<'de> Fields<'de> for SpanFields<'_, 'de> {
         match name {
             "traceId" => self.span.trace_id = map.next_value()?,
             "spanId" => self.span.span_id = map.next_value()?,
+            "parentSpanId" => self.span.parent_id = map.next_value()?,
             "traceState" => self.span.trace_state = map.next_value()?,
             "name" => self.span.name = map.next_value()?,
             "kind" => self.span.kind = map.next_value()?,

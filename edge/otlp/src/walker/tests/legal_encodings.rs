@@ -246,8 +246,20 @@ fn spans() -> impl Strategy<Value = Span> {
     ];
     let status = prop_oneof![Just(None), (0..4i32).prop_map(Some)];
     let state = prop_oneof![3 => Just(""), 1 => Just("ot=th:e666"), 1 => Just("a=b,ot=th:8"), 1 => Just("ot=th:?"), 1 => Just("ot=th:fff")];
-    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes(), state).prop_map(
-        |(name, kind, end_ns, duration_ns, status, attributes, state)| Span {
+    let parent = prop_oneof![Just(vec![]), Just(vec![4; 8]), Just(vec![0; 8]), Just(vec![4; 3])];
+    let urls = vec!["http://a/1", "http://a/2", "http://a:81?b", "http://b", "a"];
+    let attributes =
+        (attributes(), proptest::option::of(proptest::sample::select(urls))).prop_map(
+            |(mut all, url)| {
+                all.extend(url.map(|url| {
+                    super::counting::attribute("http.url", Value::StringValue(url.into()))
+                }));
+                all
+            },
+        );
+    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes, state, parent).prop_map(
+        |(name, kind, end_ns, duration_ns, status, attributes, state, parent_span_id)| Span {
+            parent_span_id,
             trace_state: state.into(),
             trace_id: vec![1; 16],
             span_id: vec![2; 8],

@@ -193,6 +193,8 @@ fn span(span: &Span, dice: &mut Dice) -> String {
         let message = ("message", text(&status.message, dice));
         object(code.into_iter().chain([message]).collect(), false, dice)
     });
+    let parent =
+        span.parent_span_id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
     let known = [
         unless(span.name.is_empty(), "name", name, dice),
         unless(span.kind == 0, "kind", span.kind.to_string(), dice),
@@ -202,6 +204,7 @@ fn span(span: &Span, dice: &mut Dice) -> String {
         unless(span.trace_state.is_empty(), "traceState", text(&span.trace_state, dice), dice),
         unless(status.is_none(), "status", status.unwrap_or_else(|| "{}".into()), dice),
         Some(("traceId", "\"5B8efff798038103D269b633813fc60c\"".into())),
+        unless(parent.is_empty(), "parentSpanId", format!("{parent:?}"), dice),
         Some(("events", junk(dice, 0))),
         Some(("links", junk(dice, 0))),
     ];

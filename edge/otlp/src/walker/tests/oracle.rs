@@ -8,11 +8,12 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tributary_model::{
-    DeltaSet, Family, Group, GroupContent, Labels, SpanKind, StatusCode, Weight,
+    DeltaSet, Family, Group, GroupContent, Labels, PeerKind, SpanKind, StatusCode, Weight,
 };
 
 use crate::text::text;
-use crate::walker::attributes::{millionths, number};
+use crate::walker::attributes::{KeyList, millionths, number};
+use crate::walker::peer::PeerKeys;
 use crate::walker::resources::SERVICE_NAME;
 use crate::walker::*;
 use crate::window_deltas::WindowDeltas;
@@ -100,7 +101,7 @@ pub(crate) fn expected(
                 }
             }
             let service = find(resource, SERVICE_NAME).map(|value| cut(text(value)));
-            let group = Group {
+            let mut group = Group {
                 family: Family::Spans,
                 service: service.unwrap_or_default(),
                 span_name: cut(span.name.clone()),
@@ -115,8 +116,13 @@ pub(crate) fn expected(
             folded.shortened += u64::from(shortened);
             folded.clamped += u64::from(span.start_time_unix_nano > end_ns);
             let weight = u64::from(weight(span, resource, &group.service, config).0);
+            let has_parent = span.parent_span_id.len() == 8 && span.parent_span_id != [0; 8];
+            let of_call = call(&group, span, has_parent).filter(|_| config.dependencies);
+            if has_parent && ![SpanKind::Server, SpanKind::Consumer].contains(&group.kind) {
+                group.dimensions.set("span_nested", "true");
+            }
             let derived = derived(&group, span, resource, config);
-            for (group, value) in derived.into_iter().chain([(group, None)]) {
+            for (group, value) in derived.into_iter().chain(of_call).chain([(group, None)]) {
                 let of_layout = folded.content.tenant(tenant).layout(layout.id(), layout);
                 let windows = BTreeMap::new();
                 let of_group = of_layout
@@ -171,6 +177,7 @@ fn derived(
     if let Some(pod) = find(resource, "k8s.pod.name").map(text).filter(|pod| !pod.is_empty()) {
         let mut dimensions = labels(&config.dimensions, &[]);
         dimensions.set("instance", first_kib(&pod));
+        dimensions.set("span_nested", group.dimensions.get("span_nested").unwrap_or_default());
         groups.push((
             Group {
                 family: Family::Instances,
@@ -196,6 +203,32 @@ fn derived(
         ));
     }
     groups
+}
+
+/// The group of a span that is one end of a call. The names of peers have tests of their own.
+fn call(group: &Group, span: &Span, has_parent: bool) -> Option<(Group, Option<u64>)> {
+    let mut keys = KeyList::default();
+    let peer_keys = PeerKeys::new(&mut keys, |_| true);
+    let values =
+        Vec::from_iter(keys.names.iter().map(|name| find(&span.attributes, name).cloned()));
+    let unnamed = (PeerKind::Host, format!("{}/{}", group.service, group.span_name));
+    let (kind, peer) = peer_keys.peer(&values).unwrap_or(unnamed);
+    match (group.kind, kind) {
+        (SpanKind::Server, _) if has_parent => {
+            let (service, external) = (group.service.clone(), group.external.clone());
+            Some((
+                Group { family: Family::Inbound, service, external, ..Group::default() },
+                Some(0),
+            ))
+        }
+        (SpanKind::Client | SpanKind::Producer, _) | (SpanKind::Consumer, PeerKind::Queue) => {
+            let mut group = Group { family: Family::Dependencies, ..group.clone() };
+            group.dimensions.set("peer", first_kib(&peer));
+            group.dimensions.set("peer_kind", kind.name());
+            Some((group, None))
+        }
+        _ => None,
+    }
 }
 
 fn first_kib(text: &str) -> String {

@@ -6,7 +6,7 @@ use super::Walk;
 use crate::group_table::{GroupIndex, GroupNumber};
 use crate::request_deltas::Observation;
 use crate::walker::attributes::{millionths, number};
-use crate::walker::known::Derived;
+use crate::walker::known::{Contribution, Derived};
 use crate::walker::pending::Measured;
 use crate::walker::{Broken, MAX_CELLS, MAX_GROUP_BYTES};
 
@@ -48,7 +48,7 @@ impl Walk<'_> {
         &mut self,
         known: u32,
         measured: Measured,
-        ids: impl FnOnce() -> Option<SpanIds>,
+        ids: impl Fn() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
         let group = self.cache.known.get(known);
         if group.is_left_out {
@@ -56,10 +56,10 @@ impl Walk<'_> {
             return Ok(());
         }
         let derived = group.derived();
-        let (window, duration) = self.count_duration(known, measured, group.weight, ids)?;
-        derived
-            .into_iter()
-            .try_for_each(|at| self.count_derived(self.cache.known.derived[at], window, duration))
+        let counted = self.count_duration(known, measured, group.weight, &ids)?;
+        derived.into_iter().try_for_each(|at| {
+            self.count_derived(self.cache.known.derived[at], counted, &measured, &ids)
+        })
     }
 
     /// Counts a span in its own group. Returns its window, and what was counted.
@@ -67,7 +67,7 @@ impl Walk<'_> {
     pub(super) fn count_duration(
         &mut self,
         known: u32,
-        Measured { start_ns, end_ns, weight }: Measured,
+        Measured { start_ns, end_ns, weight, .. }: Measured,
         usual_weight: Weight,
         ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(u32, Observation), Broken> {
@@ -90,20 +90,28 @@ impl Walk<'_> {
     #[inline(always)]
     pub(super) fn count_derived(
         &mut self,
-        Derived { known, attribute }: Derived,
-        window: u32,
-        duration: Observation,
+        Derived { known, contribution }: Derived,
+        (window, duration): (u32, Observation),
+        measured: &Measured,
+        ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
-        let observation = match attribute.map(|key| self.values[key].as_ref().and_then(millionths))
-        {
-            None => duration,
-            Some(value) => {
+        let of_value = |value| Observation { bucket: None, value, ..duration };
+        let (observation, call) = match contribution {
+            Contribution::Duration => (duration, None),
+            Contribution::Attribute(key) => {
+                let value = self.values[key].as_ref().and_then(millionths);
                 // An invalid value adds zero. So its group has a cell, which counts towards the limits of the request.
                 self.walked.invalid_numbers += u64::from(value.is_none());
-                Observation { bucket: None, value: value.unwrap_or(0), ..duration }
+                (of_value(value.unwrap_or(0)), None)
+            }
+            Contribution::OutboundCall => (duration, ids()),
+            Contribution::InboundCall => {
+                (of_value(0), ids().map(|ids| SpanIds { span: measured.parent, ..ids }))
             }
         };
-        self.observe(known, window, observation).map(drop)
+        let cell = self.observe(known, window, observation)?;
+        self.slowest.see_call(cell, measured.end_ns, call);
+        Ok(())
     }
 
     /// Adds to a group's cell, and returns the cell's index.

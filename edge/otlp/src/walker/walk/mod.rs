@@ -13,7 +13,7 @@ use tributary_model::{Family, Group, GroupId, SpanKind, StatusCode, Tenant, Weig
 use self::counting::CurrentWindow;
 use super::admission::{AcceptedTimes, Admission};
 use super::found_values::FoundValues;
-use super::grouping::{Grouping, SpanGroups};
+use super::grouping::{Grouping, SpanFields, SpanGroups};
 use super::known::{Derived, KnownGroups, SignatureEntry};
 use super::padded::WINDOW_BYTES;
 use super::pending::{MAX_PENDING, Measured, PendingSpan, PendingSpans};
@@ -172,6 +172,7 @@ impl Walk<'_> {
             bytes,
             slow_path::RESOURCE_ATTRIBUTES,
             &self.grouping.resource_keys,
+            usize::MAX,
         )?;
         let resource = Resource::of(&values);
         Ok(self.cache.resources.add(self.tenant_at, bytes, resource))
@@ -187,20 +188,16 @@ impl Walk<'_> {
         values: &mut FoundValues<'s>,
     ) -> Result<(), Broken> {
         values.clear();
-        let read = span::read(
-            &bytes[range.start..],
-            bytes.len() - range.end,
-            &self.grouping.span_keys,
-            values,
-        );
-        if let Some(raw) = read
+        if let Some(raw) = read(bytes, &range, self.grouping, values)
             && let signature =
                 &mut self.cache.pending.signatures[self.cache.pending.spans.len() % MAX_PENDING]
-            && sign(signature, &raw, resource, values, self.grouping.grouping_keys)
+            && sign(signature, &raw, resource, values, self.grouping)
         {
             let hash = self.cache.known.hash(signature.blocks());
-            let (measured, ends_with_ids) =
-                (Measured::new(raw.start_ns, raw.end_ns, raw.trace_state), raw.ends_with_ids);
+            let (measured, ends_with_ids) = (
+                Measured::new(raw.start_ns, raw.end_ns, raw.parent, raw.trace_state),
+                raw.ends_with_ids,
+            );
             self.cache.pending.spans.push(PendingSpan {
                 range,
                 resource,
@@ -250,12 +247,7 @@ impl Walk<'_> {
     fn count_decoded(&mut self, bytes: &[u8], span: &PendingSpan, at: usize) -> Result<(), Broken> {
         let PendingSpan { ref range, resource, hash, measured, ends_with_ids } = *span;
         let (grouping, mut found) = (self.grouping, FoundValues::default());
-        let raw = span::read(
-            &bytes[range.start..],
-            bytes.len() - range.end,
-            &grouping.span_keys,
-            &mut found,
-        );
+        let raw = read(bytes, range, grouping, &mut found);
         let Some(raw) =
             raw.filter(|_| found.all().iter().all(|(_, value)| span::is_scalar(value.bytes())))
         else {
@@ -277,9 +269,12 @@ impl Walk<'_> {
             None => {
                 let groups = grouping.groups(
                     self.cache.resources.get(resource),
-                    raw.name.bytes(),
-                    raw.kind,
-                    raw.status,
+                    SpanFields {
+                        name: raw.name.bytes(),
+                        kind: raw.kind,
+                        status: raw.status,
+                        has_parent: raw.parent != [0; 8],
+                    },
                     &self.values,
                 )?;
                 let known = self.cache_groups(groups, hash, at);
@@ -306,9 +301,10 @@ impl Walk<'_> {
             self.cache.known.get_mut(known).is_left_out = true;
             return known;
         };
-        let derived = derived
-            .into_iter()
-            .map(|(group, attribute)| Derived { known: self.known_of(&group, false), attribute });
+        let derived = derived.into_iter().map(|(group, contribution)| Derived {
+            known: self.known_of(&group, false),
+            contribution,
+        });
         let (derived, encoded) = (Vec::from_iter(derived), encode(&group));
         let known = self.cache.known.add(
             hash,
@@ -330,15 +326,14 @@ impl Walk<'_> {
         if !self.admit(span.end_ns) {
             return Ok(());
         }
-        let values =
-            slow_path::attributes(bytes, slow_path::SPAN_ATTRIBUTES, &self.grouping.span_keys)?;
-        let groups = self.grouping.groups(
-            self.cache.resources.get(resource),
-            span.name,
-            span.kind,
-            span.status,
-            &values,
+        let values = slow_path::attributes(
+            bytes,
+            slow_path::SPAN_ATTRIBUTES,
+            &self.grouping.span_keys,
+            self.grouping.keys_of(span.kind),
         )?;
+        let groups =
+            self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values)?;
         self.count_in(groups, &span, values)
     }
 
@@ -356,12 +351,22 @@ impl Walk<'_> {
         self.values = values;
         let (known, measured) = (
             self.known_of(&group, shortened),
-            self.with_rate(Measured::new(span.start_ns, span.end_ns, span.trace_state)),
+            self.with_rate(Measured::new(
+                span.start_ns,
+                span.end_ns,
+                span.parent,
+                span.trace_state,
+            )),
         );
         let (window, duration) = self.count_duration(known, measured, weight, || span.ids)?;
-        for (group, attribute) in derived {
+        for (group, contribution) in derived {
             let known = self.known_of(&group, false);
-            self.count_derived(Derived { known, attribute }, window, duration)?;
+            self.count_derived(
+                Derived { known, contribution },
+                (window, duration),
+                &measured,
+                || span.ids,
+            )?;
         }
         Ok(())
     }
@@ -449,27 +454,42 @@ fn encode(group: &Group) -> Vec<u8> {
     w.into_bytes()
 }
 
-/// Writes the signature of a span. Returns false if a field is too long for it. Of the keys from `grouping_keys` on, it has only
-/// which ones are present.
+/// Reads a span on the fast path, with the attributes that are read of its kind.
+#[inline(always)]
+fn read<'s>(
+    bytes: &'s [u8],
+    range: &Range<usize>,
+    grouping: &Grouping,
+    values: &mut FoundValues<'s>,
+) -> Option<RawSpan<'s>> {
+    let raw =
+        span::read(&bytes[range.start..], bytes.len() - range.end, &grouping.span_keys, values)?;
+    values.keep_keys_below(grouping.keys_of(raw.kind));
+    Some(raw)
+}
+
+/// Writes the signature of a span. Returns false if the span cannot have one, for example because a field is too long.
 #[inline(always)]
 fn sign(
     signature: &mut Signature,
     raw: &RawSpan<'_>,
     resource: u32,
     values: &FoundValues<'_>,
-    grouping_keys: usize,
+    grouping: &Grouping,
 ) -> bool {
     let kind = SpanKind::from_number(raw.kind).unwrap_or_default();
     let status = StatusCode::from_number(raw.status).unwrap_or_default();
     let number = u64::from(resource) << 24
         | (values.all().len() as u64) << 16
+        | u64::from(raw.parent != [0; 8]) << 15
         | (kind as u64) << 8
         | status as u64;
     signature.begin(number, 1 + 2 * values.all().len());
     let mut is_signed = signature.push(raw.name.from, raw.name.len);
     for (key, value) in values.all() {
         signature.push_number(*key as u16);
-        is_signed &= signature.push(value.from, if *key < grouping_keys { value.len } else { 0 });
+        is_signed &=
+            grouping.signed(*key, *value).is_some_and(|part| signature.push(part.from, part.len));
     }
     signature.end();
     is_signed

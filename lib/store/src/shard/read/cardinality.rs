@@ -53,22 +53,18 @@ impl View {
         })
     }
 
-    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those of instances. Pods come and go
-    /// all day, so their groups would leave no room for others.
+    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those of volatile families. Pods come
+    /// and go all day, so their groups would leave no room for others.
     pub async fn groups_today(&self, tenant: &Tenant, now_ms: i64) -> disk::Result<u64> {
         let most = |field: &str| if field == Field::Family.name() { MAX_FAMILIES } else { 0 };
         let Members { day_ms, count, fields } =
             self.statistics(tenant, SeriesKind::Groups, most).await?;
         let families = fields.iter().flat_map(|field| &field.largest);
-        let instances: u64 = families
-            .filter(|(key, _)| key == Family::Instances.key())
+        let volatile: u64 = families
+            .filter(|(key, _)| Family::of_key(key).is_some_and(|family| family.is_volatile()))
             .map(|(_, groups)| groups)
             .sum();
-        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) {
-            count - instances
-        } else {
-            0
-        })
+        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) { count - volatile } else { 0 })
     }
 
     async fn statistics(

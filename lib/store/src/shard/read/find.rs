@@ -64,8 +64,10 @@ impl View {
             matcher.name() == naming.service && matcher.op() == MatchOp::Equal
         };
         // A sum is much rarer than a service.
-        let sum =
-            selector.named().map(|(family, _)| family).filter(|family| !family.has_histogram());
+        let sum = selector
+            .named()
+            .map(|(family, _)| family)
+            .filter(|family| matches!(family, Family::Sum(_)));
         let service = matchers.iter().find(is_service).map_or("", |matcher| matcher.value());
         let text = sum.as_ref().map_or(service, Family::key);
         let found = self
