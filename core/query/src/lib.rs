@@ -20,6 +20,7 @@
 
 mod annotations;
 mod answer;
+mod callees;
 mod engine;
 mod error;
 mod eval;
@@ -36,6 +37,7 @@ mod steps;
 mod syntax;
 
 pub use answer::{QueryAnswer, RangeSeries, Sample, SampleCounts, Value};
+pub use callees::{Callees, Node};
 pub use engine::{Engine, Params};
 pub use error::{Error, ErrorType};
 pub use fine::{FineHistogram, FineHistograms, HistogramSeries, Statistic};

@@ -10,7 +10,7 @@ use tributary_access::{Fingerprint, new_key};
 use tributary_api as api;
 use tributary_api::Workers;
 use tributary_client::OPERATOR_KEY_FILE;
-use tributary_config::{Config, Histogram};
+use tributary_config::{Config, Histogram, Names};
 use tributary_journal::disk::Files;
 use tributary_link::quinn::Endpoint;
 use tributary_memory as memory;
@@ -164,6 +164,7 @@ impl Core {
         let config = &self.process.options.config;
         let options = span_series::Options {
             naming: config.names.naming(),
+            has_service_graph: config.names != Names::Tributary,
             bounds_ns: Arc::new({
                 // With the default bounds, those of the edges apply: they may have been set only there.
                 let histogram =

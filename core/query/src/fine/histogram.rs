@@ -37,6 +37,12 @@ impl FineHistogram<'_> {
         calls(self.units)
     }
 
+    /// The upper bound of each bucket that is not empty, with its number of calls.
+    pub fn buckets(self) -> impl Iterator<Item = (f64, f64)> {
+        let filled = (self.first..).zip(self.units).filter(|(_, units)| **units > 0);
+        filled.map(move |(bucket, units)| (self.bounds_of(bucket).1, calls(&[*units])))
+    }
+
     /// The number of calls that took longer than this.
     pub fn calls_above(self, duration: f64) -> f64 {
         self.calls() - self.calls_up_to(duration)

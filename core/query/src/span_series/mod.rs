@@ -29,6 +29,7 @@ mod nodes;
 mod reading;
 mod requested_series;
 mod resolution;
+mod service_graph;
 mod shard_reader;
 mod statistics;
 mod task;
@@ -61,6 +62,8 @@ use crate::source::{
 #[derive(Clone)]
 pub struct Options {
     pub naming: Naming,
+    /// Whether the calls between services also have the names that Grafana's service map reads.
+    pub has_service_graph: bool,
     /// The bounds that are configured for a tenant. Without them it has those with which its edges send.
     pub bounds_ns: ConfiguredBounds,
     /// How long a group's series continue after its last delta.
@@ -82,6 +85,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             naming: Naming::default(),
+            has_service_graph: false,
             bounds_ns: Arc::new(|_| None),
             idle: Duration::from_secs(3600),
             max_points: 50_000_000,
@@ -210,7 +214,7 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        with_retries(|| Box::pin(self.read(selection, None))).await
+        with_retries(|| Box::pin(self.read_with_service_graph(selection, None))).await
     }
 
     async fn aggregate(
@@ -232,7 +236,7 @@ impl SeriesSource for SpanSeries {
         selection: &Selection,
         visit: LabelVisitor<'_>,
     ) -> Result<Vec<String>, SourceError> {
-        let read = with_retries(|| Box::pin(self.read(selection, Some(visit))));
+        let read = with_retries(|| Box::pin(self.read_with_service_graph(selection, Some(visit))));
         Ok(read.await?.warnings)
     }
 
