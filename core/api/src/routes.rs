@@ -67,7 +67,7 @@ fn reads() -> Routes<Api> {
         .route(Get, "/api/v1/alerts", READ, rules::alerts, "Lists the pending and firing alerts.")
         .route(Get, "/api/v1/alertmanagers", READ, rules::alertmanagers, "Lists the Alertmanagers that get the tenant's alerts.")
         .route(Get, "/api/v1/slos", READ, slos::budgets, "Lists the SLOs with their remaining error budgets.")
-        .route(Get, "/api/v1/services", READ, changes::services, "Lists the services, with the changes in their traffic, errors and latency.")
+        .route(Get, "/api/v1/services", READ, changes::services, "Lists the incidents, the services with their changes, and the calls between them.")
         .route(Get, "/api/v1/causes", READ, changes::causes, "Names the labels that account for a change.")
         .route(GetOrPost, "/api/v1/heatmap", READ, changes::heatmap, "Counts the requests in each fine latency bucket, for each `step` from `start` to `end`.")
         .route(Get, "/api/v1/status/regions", READ, regions::regions, "Says up to what time the data of each region is complete.")

@@ -1,31 +1,24 @@
-//! Names the labels that account for each change of one service, in exact counts.
+//! Names the labels that account for a change, in exact counts.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use futures::future::try_join;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
-use tributary_model::{Labels, Naming};
+use tributary_model::{Family, Labels, Metric, Naming};
+use tributary_proto::off_runtime;
 use tributary_query::source::{Grouping, SourceError};
 
-use crate::change::{ChangeKind, Detector};
-use crate::history::{Comparison, History, Slow};
-use crate::reader::{FAILED, Period, Reader};
+use crate::change::ChangeKind;
+use crate::reader::{FAILED, Period, Reader, Scope};
 use crate::scan::{self, Found, Label, Row};
 use crate::statistics::Share;
+use crate::text;
 
 /// The most frequent outcomes of failures are told apart. All others count as one without labels.
 const MAX_OUTCOMES: usize = 8;
-
-#[derive(Debug, Default, Serialize)]
-pub struct Explanation {
-    /// How far back the earlier period is, in milliseconds. `None` if there is no older data.
-    pub offset: Option<i64>,
-    /// All requests in the period.
-    pub requests: f64,
-    pub causes: Vec<Cause>,
-}
+/// Instances are named if the share of their requests that are affected is this many times as high as with the best labels of spans.
+const CLEARER: f64 = 1.3;
 
 /// All times are in milliseconds. For traffic, the counts are those of all requests.
 #[derive(Debug, Serialize)]
@@ -50,21 +43,29 @@ pub struct Cause {
     pub requests: f64,
     pub earlier_count: f64,
     pub earlier_requests: f64,
+    /// The mean durations of all these requests. If their labels are new, the earlier one is that of their operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mean_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_mean_ms: Option<f64>,
     /// Whether the counts are estimated from sampled spans.
     pub is_estimated: bool,
+    /// The operation, if all requests that were searched have the same one.
+    #[serde(skip)]
+    pub(crate) only_operation: Option<String>,
     /// All of it as a sentence.
     pub text: String,
 }
 
 /// What is to be explained.
 #[derive(Clone, Copy)]
-struct Question {
-    kind: ChangeKind,
-    slower_than_ms: Option<f64>,
-    now: Period,
-    earlier: Period,
+pub(crate) struct Question {
+    pub(crate) kind: ChangeKind,
+    pub(crate) slower_than_ms: Option<f64>,
+    pub(crate) now: Period,
+    pub(crate) earlier: Period,
     /// The share of the counted requests that were seen.
-    seen_share: f64,
+    pub(crate) seen_share: f64,
 }
 
 /// The requests of one period, by their labels without those of the outcome.
@@ -73,106 +74,18 @@ type Table = BTreeMap<Labels, Requests>;
 #[derive(Default)]
 struct Requests {
     all: f64,
+    /// Their durations together. They are read only for changes of latency.
+    sum_ms: f64,
     /// The failed or the slow ones, by the labels of their outcome.
     counted: BTreeMap<Labels, f64>,
-}
-
-/// Explains the changes of the one service that the reader selects. Without an offset, each change is compared from when it began. With one,
-/// the whole period is.
-pub async fn explain(
-    reader: &Reader<'_>,
-    period: Period,
-    offset_ms: Option<i64>,
-) -> Result<Explanation, SourceError> {
-    let comparison = Comparison::read(reader, period, offset_ms).await?;
-    let (timeline, earlier) = (comparison.timeline, comparison.earlier.values().next());
-    let mut explanation = Explanation { offset: comparison.offset_ms, ..Explanation::default() };
-    let Some(now) = comparison.now.values().next() else { return Ok(explanation) };
-    explanation.requests = now.requests.iter().sum();
-    let detector = Detector { timeline, now, earlier };
-    let question = |kind, slower_than_ms: Option<f64>, start_ms: i64, end_ms: i64| {
-        let slow = now.slow.iter().find(|slow| Some(slow.bound_ms()) == slower_than_ms);
-        let mut later = if offset_ms.is_some() { period } else { Period { start_ms, end_ms } };
-        if kind == ChangeKind::Traffic {
-            // Numbers of requests can be compared only between periods that have all their data.
-            let known_ms = later.start_ms - timeline.time_ms(now.active().start + 1);
-            let known_ms =
-                if comparison.offset_ms.is_some() { later.length_ms() } else { known_ms };
-            later.end_ms = later.end_ms.min(reader.complete_to_ms).min(later.start_ms + known_ms);
-        }
-        // The change may have begun in the step before its first one.
-        let gap_ms = if kind == ChangeKind::Traffic { 0 } else { timeline.step_ms };
-        let earlier = later.earlier_by(comparison.offset_ms.unwrap_or(later.length_ms() + gap_ms));
-        (
-            Question {
-                kind,
-                slower_than_ms,
-                now: later,
-                earlier,
-                seen_share: detector.seen_share(kind),
-            },
-            slow,
-        )
-    };
-    let mut questions = Vec::new();
-    for change in detector.changes() {
-        let (kind, end_ms) = match change.kind {
-            ChangeKind::Failures | ChangeKind::Slow => (change.kind, timeline.period.end_ms),
-            ChangeKind::Traffic | ChangeKind::Stopped => {
-                (ChangeKind::Traffic, timeline.time_ms(timeline.complete))
-            }
-        };
-        questions.push(question(
-            kind,
-            change.slower_than_ms,
-            change.since_ms,
-            change.until_ms.unwrap_or(end_ms),
-        ));
-    }
-    // The failures of a small part may not stand out among those of the whole service. Then it is unknown when they began.
-    if has_failures(now)
-        && questions.iter().all(|(question, _)| question.kind != ChangeKind::Failures)
-    {
-        let active = now.active();
-        let longest = if earlier.is_some() { timeline.steps() } else { active.len() / 2 };
-        let lengths =
-            if offset_ms.is_some() { &[longest][..] } else { &[active.len() / 3, longest] };
-        for steps in lengths {
-            let (start, end) = (active.end.saturating_sub(*steps), active.end);
-            questions.push(question(
-                ChangeKind::Failures,
-                None,
-                timeline.time_ms(start),
-                timeline.time_ms(end),
-            ));
-        }
-    }
-    for (question, slow) in questions {
-        if question.now.length_ms() <= 0
-            || explanation.causes.iter().any(|cause| cause.kind == question.kind)
-        {
-            continue;
-        }
-        let (now, earlier) =
-            try_join(table(reader, question.now, slow), table(reader, question.earlier, slow))
-                .await?;
-        // The search takes seconds for a service with very many groups.
-        let naming = reader.naming.clone();
-        let cause = spawn_blocking(move || question.answer(&now, &earlier, &naming)).await;
-        explanation.causes.extend(cause.expect("the search does not panic"));
-    }
-    Ok(explanation)
-}
-
-fn has_failures(history: &History) -> bool {
-    history.failures.iter().any(|failures| *failures > 0.0)
 }
 
 /// Counts the slow requests of a period, or else the failed ones.
 async fn table(
     reader: &Reader<'_>,
+    scope: &Scope,
     period: Period,
-    slow: Option<&Slow>,
+    slow: Option<f64>,
 ) -> Result<Table, SourceError> {
     let (naming, mut table) = (reader.naming, Table::new());
     let grouping = Grouping::Without(vec![naming.service.clone()]);
@@ -187,19 +100,27 @@ async fn table(
                 .or_default() += counted;
         }
     };
-    if let Some(slow) = slow {
-        for series in reader.latencies(grouping, period, period.length_ms()).await?.series {
+    if let Some(bound_ms) = slow {
+        let (latencies, sums) = try_join(
+            reader.latencies(scope, grouping.clone(), period, period.length_ms()),
+            reader.count((scope, Metric::Sum), grouping, period, period.length_ms()),
+        )
+        .await?;
+        for series in latencies {
             series.map_total(|histogram| {
                 add(
                     &series.labels,
                     histogram.calls(),
-                    Some(reader.slower(histogram, slow.bound_ns)),
+                    Some(reader.slower(histogram, (bound_ms * 1e6).round() as u64).round()),
                 );
             });
         }
+        for (labels, sums) in sums {
+            table.entry(split(&labels, naming).0).or_default().sum_ms += sums[0] * reader.unit_ms();
+        }
     } else {
         for (labels, counts) in
-            reader.count(&[reader.calls()], grouping, period, period.length_ms()).await?
+            reader.count((scope, Metric::Calls), grouping, period, period.length_ms()).await?
         {
             add(
                 &labels,
@@ -228,11 +149,41 @@ fn is_outcome(label: &str) -> bool {
 }
 
 impl Question {
+    /// Searches the labels of a service's requests, and its instances.
+    pub(crate) async fn ask_service(
+        self,
+        reader: &Reader<'_>,
+        service: &str,
+    ) -> Result<Option<Cause>, SourceError> {
+        let scope = |family| Scope::requests(family).with(&reader.naming.service, service);
+        let of_spans = self.ask(reader, &scope(Family::Spans)).await?;
+        if self.kind == ChangeKind::Traffic {
+            return Ok(of_spans);
+        }
+        let affected = |cause: &Cause| cause.count / cause.requests;
+        let is_clearer = |cause: &Cause| {
+            !cause.labels.is_empty()
+                && of_spans.as_ref().is_none_or(|other| affected(cause) > CLEARER * affected(other))
+        };
+        Ok(self.ask(reader, &scope(Family::Instances)).await?.filter(is_clearer).or(of_spans))
+    }
+
+    pub(crate) async fn ask(
+        self,
+        reader: &Reader<'_>,
+        scope: &Scope,
+    ) -> Result<Option<Cause>, SourceError> {
+        let read = |period| table(reader, scope, period, self.slower_than_ms);
+        let (now, earlier) = try_join(read(self.now), read(self.earlier)).await?;
+        // The search takes seconds for a service with very many groups.
+        Ok(off_runtime(|| self.answer(&now, &earlier, reader.naming)))
+    }
+
     fn answer(self, now: &Table, earlier: &Table, naming: &Naming) -> Option<Cause> {
         let is_traffic = self.kind == ChangeKind::Traffic;
         let outcomes = if is_traffic { vec![Labels::default()] } else { frequent_outcomes(now) };
         let share = |requests: Option<&Requests>, outcome: &Labels| {
-            let Some(Requests { all, counted }) = requests else { return Share::default() };
+            let Some(Requests { all, counted, .. }) = requests else { return Share::default() };
             let belongs = |(own, _): &(&Labels, _)| {
                 *own == outcome || (outcome.is_empty() && !outcomes.contains(own))
             };
@@ -268,7 +219,21 @@ impl Question {
         } else {
             scan::higher_share(&mut seen, &naming.span_name)?
         };
-        Some(self.cause(&rows, found))
+        let mut cause = self.cause(&rows, found);
+        let mut operations = now.keys().filter_map(|labels| labels.get(&naming.span_name));
+        cause.only_operation = operations
+            .next()
+            .filter(|first| operations.all(|other| other == *first))
+            .map(Into::into);
+        if self.kind == ChangeKind::Slow {
+            let mut operation = Labels::from_pairs(cause.labels.iter().chain(cause.implied.iter()));
+            operation.retain(|name| name == naming.span_name);
+            cause.mean_ms = mean_ms(now, &cause.labels);
+            cause.earlier_mean_ms = [&cause.labels, &operation, &Labels::default()]
+                .into_iter()
+                .find_map(|labels| mean_ms(earlier, labels));
+        }
+        Some(cause)
     }
 
     fn cause(self, rows: &[Row<'_>], Found { labels, implied, share }: Found<'_>) -> Cause {
@@ -302,12 +267,25 @@ impl Question {
             requests: now.of,
             earlier_count: earlier.count,
             earlier_requests: earlier.of,
+            only_operation: None,
+            mean_ms: None,
+            earlier_mean_ms: None,
             is_estimated: self.seen_share < 1.0,
             text: String::new(),
         };
         cause.text = cause.to_string();
         cause
     }
+}
+
+/// The mean duration of the requests with some labels.
+fn mean_ms(table: &Table, labels: &Labels) -> Option<f64> {
+    let selected = table
+        .iter()
+        .filter(|(own, _)| labels.iter().all(|(name, value)| own.get(name) == Some(value)));
+    let (sum_ms, all) =
+        selected.fold((0.0, 0.0), |sum, (_, own)| (sum.0 + own.sum_ms, sum.1 + own.all));
+    (all > 0.0).then(|| sum_ms / all)
 }
 
 fn frequent_outcomes(table: &Table) -> Vec<Labels> {
@@ -329,18 +307,20 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match (self.kind, self.slower_than_ms) {
             (ChangeKind::Failures, _) => "additional failures".into(),
-            (_, Some(bound_ms)) => format!("additional requests above {bound_ms} ms"),
+            (_, Some(bound_ms)) => {
+                format!("additional requests above {}", text::duration(bound_ms))
+            }
             _ if self.requests < self.earlier_requests => "missing requests".into(),
             _ => "additional requests".to_owned(),
         };
-        let labels = self.labels.iter().chain(self.implied.iter()).chain(self.outcome.iter());
-        let labels = Vec::from_iter(labels.map(|(name, value)| format!("{name}={value:?}")));
-        match &labels[..] {
-            [] => write!(f, "The {what} are spread over all labels: ")?,
-            _ => write!(f, "{:.0} % of the {what}: {}: ", 100.0 * self.share, labels.join(", "))?,
+        let labels = text::labels([&self.labels, &self.implied, &self.outcome]);
+        match (self.labels.is_empty() && self.implied.is_empty(), self.outcome.is_empty()) {
+            (true, true) => write!(f, "No label explains the {what}: ")?,
+            (true, false) => write!(f, "No label explains the {what}, which have {labels}: ")?,
+            (false, _) => write!(f, "{:.0} % of the {what}: {labels}: ", 100.0 * self.share)?,
         }
         let [count, requests, earlier_count, earlier_requests] =
-            [self.count, self.requests, self.earlier_count, self.earlier_requests].map(with_commas);
+            [self.count, self.requests, self.earlier_count, self.earlier_requests].map(text::count);
         if self.is_estimated {
             f.write_str("about ")?;
         }
@@ -364,14 +344,6 @@ impl fmt::Display for Cause {
     }
 }
 
-fn with_commas(count: f64) -> String {
-    let mut text = format!("{count:.0}");
-    for at in (1..text.len()).rev().skip(2).step_by(3) {
-        text.insert(at, ',');
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -391,7 +363,7 @@ mod tests {
             ]);
             let outcome = |code| Labels::from_pairs([("http_status_code", code)]);
             let counted = [(outcome("500"), 3.0), (outcome("503"), failures.into())].into();
-            table.insert(labels, Requests { all: all.into(), counted });
+            table.insert(labels, Requests { all: all.into(), sum_ms: 0.0, counted });
         }
         table
     }
@@ -417,7 +389,7 @@ mod tests {
         );
         assert_eq!(
             of(table("1", |_, _| (3000, 200))).unwrap(),
-            r#"100 % of the additional failures: http_status_code="503": 1,200 of 18,000 requests, before 36 of 18,000"#
+            r#"No label explains the additional failures, which have http_status_code="503": 1,200 of 18,000 requests, before 36 of 18,000"#
         );
         assert_eq!(of(table("2", |_, _| (9000, 22))), None);
     }
@@ -464,7 +436,7 @@ mod tests {
         let of = |now| answer(ChangeKind::Traffic, &now).unwrap();
         assert_eq!(
             of(table("2", |_, _| (9000, 0))),
-            "The additional requests are spread over all labels: 54,000 requests, before 18,000"
+            "No label explains the additional requests: 54,000 requests, before 18,000"
         );
         assert_eq!(
             of(table("2", |_, region| (if region == "us" { 10 } else { 3000 }, 0))),

@@ -2,12 +2,13 @@
 //!
 //! What is usual comes from the earlier period. A service that had no requests then is compared with its own steps before the change.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::history::{HOUR_MS, History, Timeline};
-use crate::statistics::{Share, unusual_steps};
+use crate::history::{HOUR_MS, History, LEVELS_MS, Timeline, Totals};
+use crate::statistics::{Share, split_at_pauses, unusual_steps};
 
 /// A change by up to this factor is never reported.
 const DRIFT: f64 = 2.0;
@@ -16,7 +17,13 @@ const SEARCHED_FACTOR: f64 = 3.0;
 /// The lowest log-likelihood ratio that is reported. It is high, since each look tests many services, bounds and steps.
 const LEAST_SCORE: f64 = 12.0;
 /// Requests count as slow if they take this many times as long as usual.
-const SLOWER: f64 = 1.5;
+const SLOWER: f64 = 1.4;
+/// Slow requests are not reported while they raise the mean by less than this factor.
+const MEAN_DRIFT: f64 = 1.2;
+/// How long a change of latency has to last.
+const STEADY_LATENCY_MS: i64 = 30_000;
+/// How many changes of one kind are looked for.
+const MAX_SEARCHES: usize = 4;
 /// A change has ended, or a service has stopped, once so many failures or requests did not come.
 pub(crate) const MISSED_COUNT: f64 = 20.0;
 /// The steps for which a change of traffic has to last, and for which a service that stops has to have been steady.
@@ -24,7 +31,7 @@ const STEADY_STEPS: usize = 5;
 /// Within a longer period, traffic changes with the time of day.
 const STEADY_TRAFFIC_MS: i64 = 2 * HOUR_MS;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChangeKind {
     Failures,
@@ -47,8 +54,14 @@ pub struct Change {
     pub usual: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slower_than_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mean_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usual_mean_ms: Option<f64>,
     /// How clearly the change exceeds chance.
     pub score: f64,
+    #[serde(skip)]
+    pub(crate) steps: Range<usize>,
 }
 
 pub(crate) struct Detector<'a> {
@@ -61,41 +74,133 @@ pub(crate) struct Detector<'a> {
 type Counted<'a> = (&'a [f64], Option<&'a [f64]>);
 
 impl Detector<'_> {
-    /// The clearest change comes first.
+    /// The changes that go on come first, and among those the clearest.
     pub(crate) fn changes(&self) -> Vec<Change> {
-        let failures = (&self.now.failures[..], self.earlier.map(|earlier| &earlier.failures[..]));
         let traffic = self
             .stopped()
             .or_else(|| best([SEARCHED_FACTOR, 1.0 / SEARCHED_FACTOR].map(|by| self.traffic(by))));
-        let all =
-            [self.higher_share(ChangeKind::Failures, failures, failures), self.slow(), traffic];
-        let mut changes = Vec::from_iter(all.into_iter().flatten());
-        changes.sort_by(|a, b| b.score.total_cmp(&a.score));
+        let mut changes = self.changes_of_requests();
+        changes.extend(traffic);
+        changes.sort_by(|a, b| {
+            a.until_ms.is_some().cmp(&b.until_ms.is_some()).then(b.score.total_cmp(&a.score))
+        });
         changes
     }
 
-    /// The requests above a bound are compared with those that are usually above a lower one. Otherwise a service whose requests end
-    /// close to a bound would be unusual when they take a little longer.
+    /// The changes of failures and of latency.
+    pub(crate) fn changes_of_requests(&self) -> Vec<Change> {
+        [self.repeated(ChangeKind::Failures), self.repeated(ChangeKind::Slow)].concat()
+    }
+
+    /// Searches again without the steps of what was found, so that an incident that has ended does not hide a smaller one.
+    fn repeated(&self, kind: ChangeKind) -> Vec<Change> {
+        let (mut now, mut found) = (Cow::Borrowed(self.now), Vec::<Change>::new());
+        for _ in 0..MAX_SEARCHES {
+            let rest = Detector { now: &now, ..*self };
+            let change = if kind == ChangeKind::Slow { rest.slow() } else { rest.failures() };
+            let Some(change) = change else { break };
+            now.to_mut().clear(change.steps.clone());
+            let end_ms = |of: &Change| of.until_ms.unwrap_or(self.timeline.time_ms(of.steps.end));
+            let is_next_to = |other: &&mut Change| {
+                other.since_ms <= end_ms(&change) && change.since_ms <= end_ms(other)
+            };
+            let Some(other) = found.iter_mut().find(is_next_to) else {
+                found.push(change);
+                continue;
+            };
+            other.since_ms = other.since_ms.min(change.since_ms);
+            if change.steps.end > other.steps.end {
+                other.until_ms = change.until_ms;
+            }
+            other.steps =
+                other.steps.start.min(change.steps.start)..other.steps.end.max(change.steps.end);
+        }
+        found.sort_by_key(|change| change.since_ms);
+        for change in found.iter_mut().rev().skip(1) {
+            change.until_ms.get_or_insert(self.timeline.time_ms(change.steps.end));
+        }
+        found
+    }
+
+    fn failures(&self) -> Option<Change> {
+        let failures = (&self.now.failures[..], self.earlier.map(|earlier| &earlier.failures[..]));
+        self.higher_share(ChangeKind::Failures, failures, failures)
+    }
+
+    /// The requests above a level are compared with those that are usually above a lower one. Otherwise a service whose requests end
+    /// close to a level would be unusual when they take a little longer.
     fn slow(&self) -> Option<Change> {
-        let counted = |index: usize| {
-            let now = &self.now.slow[index];
-            let earlier = self
-                .earlier
-                .map(|earlier| earlier.slow.iter().find(|slow| slow.bound_ns == now.bound_ns));
-            // The bounds may have been changed between the two reads.
-            earlier
-                .map_or(Some(None), |slow| slow.map(|slow| Some(&slow.counts[..])))
-                .map(|earlier| (&now.counts[..], earlier))
-        };
-        best(self.now.slow.iter().enumerate().map(|(index, slow)| {
-            let lower = self
-                .now
-                .slow
-                .iter()
-                .rposition(|lower| lower.bound_ms() * SLOWER <= slow.bound_ms())?;
-            let change = self.higher_share(ChangeKind::Slow, counted(index)?, counted(lower)?)?;
-            Some(Change { slower_than_ms: Some(slow.bound_ms()), ..change })
+        let above =
+            |level| (self.now.above(level), self.earlier.map(|earlier| earlier.above(level)));
+        let by_share = self.now.exceeded_levels().map(|level| {
+            let lower = LEVELS_MS.iter().rposition(|lower| lower * SLOWER <= LEVELS_MS[level])?;
+            let (counted, limit) = (above(level), above(lower));
+            let [counted, limit] =
+                [&counted, &limit].map(|(now, earlier)| (&now[..], earlier.as_deref()));
+            let change = self.higher_share(ChangeKind::Slow, counted, limit)?;
+            Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
+        });
+        let by_mean = self.first_steps().map(|first| self.higher_mean(first.end));
+        best(by_share.chain(by_mean).map(|change| {
+            let change = change?;
+            let (usual, steps) = self.usual(change.steps.start);
+            let [now_ms, usual_ms] =
+                [self.now.totals(change.steps.clone()), usual.totals(steps)].map(Totals::mean_ms);
+            (now_ms >= MEAN_DRIFT * usual_ms).then_some(Change {
+                mean_ms: Some(now_ms),
+                usual_mean_ms: Some(usual_ms),
+                ..change
+            })
         }))
+    }
+
+    /// Finds steps in which the mean is clearly above the usual one. This sees a shift of all requests that is small beside their spread.
+    fn higher_mean(&self, first_steps: usize) -> Option<Change> {
+        let (usual, before) = self.usual(first_steps);
+        let unit_ms = Some(usual.totals(before).mean_ms()).filter(|mean_ms| *mean_ms > 0.0)?;
+        let sums = Vec::from_iter(self.now.sums_ms.iter().map(|sum_ms| sum_ms / unit_ms));
+        let steps = unusual_steps(&sums, &self.now.requests, SEARCHED_FACTOR);
+        let (usual, before) = self.usual(steps.start);
+        let limit_ms = DRIFT * usual.totals(before.clone()).mean_ms();
+        let excess_ms = self.now.totals(steps.clone()).mean_ms() - limit_ms;
+        let variance = self.now.variance_of_mean(steps.clone())
+            + DRIFT.powi(2) * usual.variance_of_mean(before.clone());
+        let seen = self.seen_share(ChangeKind::Slow);
+        let score = seen * excess_ms.max(0.0).powi(2) / variance / 2.0;
+        let is_slow = |step| self.now.totals([step]).mean_ms() > limit_ms;
+        let is_steady = self.lasts(&steps, is_slow)
+            && 4 * steps.clone().filter(|step| is_slow(*step)).count() >= 3 * steps.len();
+        let has_enough = |totals: Totals| seen * totals.requests >= MISSED_COUNT;
+        if !(is_steady
+            && score >= LEAST_SCORE
+            && has_enough(self.now.totals(steps.clone()))
+            && has_enough(usual.totals(before.clone())))
+        {
+            return None;
+        }
+        let level = self.now.separating_level(
+            &Vec::from_iter(steps.clone()),
+            (usual, &Vec::from_iter(before.clone())),
+        );
+        let shares = [(self.now, steps.clone()), (usual, before)]
+            .map(|(of, steps)| Share::in_steps(&of.above(level), &of.requests, steps).value());
+        let has_ended = has_enough(self.now.totals(steps.end..self.timeline.complete));
+        // Scores of shares grow at most with the number of requests.
+        let score = score.min(seen * self.now.totals(steps.clone()).requests);
+        let change = self.change(ChangeKind::Slow, &steps, has_ended, shares, score);
+        Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
+    }
+
+    /// The steps that show what is usual for a change that begins at this one.
+    fn usual(&self, start: usize) -> (&History, Range<usize>) {
+        self.earlier.map_or((self.now, 0..start), |earlier| (earlier, 0..earlier.requests.len()))
+    }
+
+    /// Whether enough steps differ. One pause of a process delays all its requests, and is no change of latency.
+    fn lasts(&self, steps: &Range<usize>, differs: impl Fn(usize) -> bool) -> bool {
+        let (step_ms, count) =
+            (self.timeline.step_ms, steps.clone().filter(|step| differs(*step)).count() as i64);
+        count * step_ms >= STEADY_LATENCY_MS && (count > 1 || step_ms >= 10 * STEADY_LATENCY_MS)
     }
 
     /// Finds steps in which the share of `counted` is clearly above the usual one of `limit`.
@@ -115,17 +220,31 @@ impl Detector<'_> {
             let expected = Vec::from_iter(
                 requests.iter().map(|requests| requests * (count + 0.5) / (of + 1.0)),
             );
-            let steps = unusual_steps(counts, &expected, SEARCHED_FACTOR);
-            let now = Share::in_steps(counts, requests, steps.clone());
-            // The requests that fail may be those that are missing.
-            let after =
-                Share::in_steps(counts, requests, steps.end..self.timeline.complete.max(steps.end));
-            let seen = self.seen_share(kind);
-            let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
-            let (score, usual) =
-                (seen * now.exceeds(usual(limit, steps.start), DRIFT), usual(counted, steps.start));
-            (score >= LEAST_SCORE)
-                .then(|| self.change(kind, &steps, has_ended, [now.value(), usual.value()], score))
+            let (steps, seen) =
+                (unusual_steps(counts, &expected, SEARCHED_FACTOR), self.seen_share(kind));
+            let judge = |steps: Range<usize>| {
+                let now = Share::in_steps(counts, requests, steps.clone());
+                // The requests that fail may be those that are missing.
+                let after = Share::in_steps(
+                    counts,
+                    requests,
+                    steps.end..self.timeline.complete.max(steps.end),
+                );
+                let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
+                let (score, usual) = (
+                    seen * now.exceeds(usual(limit, steps.start), DRIFT),
+                    usual(counted, steps.start),
+                );
+                let is_steady = kind != ChangeKind::Slow
+                    || self.lasts(&steps, |step| counts[step] > DRIFT * expected[step]);
+                (is_steady && score >= LEAST_SCORE).then(|| {
+                    self.change(kind, &steps, has_ended, [now.value(), usual.value()], score)
+                })
+            };
+            let whole = judge(steps.clone())?;
+            // Two changes with a calm time between them may have different roots.
+            let parts = split_at_pauses(counts, requests, steps, MISSED_COUNT / 2.0 / seen);
+            best(parts.into_iter().map(judge)).or(Some(whole))
         }))
     }
 
@@ -209,7 +328,7 @@ impl Detector<'_> {
         1.0 - unseen(self.now).max(self.earlier.map_or(0.0, unseen))
     }
 
-    fn change(
+    pub(crate) fn change(
         &self,
         kind: ChangeKind,
         steps: &Range<usize>,
@@ -221,7 +340,18 @@ impl Detector<'_> {
             self.timeline.time_ms(steps.start),
             has_ended.then(|| self.timeline.time_ms(steps.end)),
         );
-        Change { kind, since_ms, until_ms, now, usual, slower_than_ms: None, score }
+        Change {
+            kind,
+            since_ms,
+            until_ms,
+            now,
+            usual,
+            slower_than_ms: None,
+            mean_ms: None,
+            usual_mean_ms: None,
+            score,
+            steps: steps.clone(),
+        }
     }
 }
 
@@ -230,110 +360,5 @@ fn best(changes: impl IntoIterator<Item = Option<Change>>) -> Option<Change> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::ChangeKind::{Failures, Slow, Stopped, Traffic};
-    use super::*;
-    use crate::history;
-    use crate::reader::Period;
-
-    /// An hour. `counts` gives for each minute the requests, the failures, and those above 100 ms and above 500 ms.
-    fn hour(counts: impl Fn(usize) -> [u32; 4]) -> History {
-        let column =
-            |index: usize| Vec::from_iter((0..60).map(|minute| f64::from(counts(minute)[index])));
-        let slow = |bound_ms: f64, index| history::Slow {
-            bound_ns: (bound_ms * 1e6) as u64,
-            counts: column(index),
-        };
-        History {
-            requests: column(0),
-            failures: column(1),
-            slow: vec![slow(100.0, 2), slow(500.0, 3)],
-            ..History::default()
-        }
-    }
-
-    const USUAL: [u32; 4] = [1000, 2, 30, 5];
-
-    /// The kind of each change, with its first minute and its end.
-    fn changes(
-        now: &History,
-        earlier: Option<&History>,
-        complete_minutes: i64,
-    ) -> Vec<(ChangeKind, i64, Option<i64>)> {
-        let timeline =
-            Timeline::covering(Period { start_ms: 0, end_ms: HOUR_MS }, complete_minutes * 60_000);
-        let changes = Detector { timeline, now, earlier }.changes().into_iter();
-        changes
-            .map(|change| {
-                (change.kind, change.since_ms / 60_000, change.until_ms.map(|ms| ms / 60_000))
-            })
-            .collect()
-    }
-
-    #[test]
-    fn changes_are_found_with_their_times_whether_or_not_there_is_older_data() {
-        for (minutes, counts, expected) in [
-            (40..60, [1000, 50, 30, 5], vec![(Failures, 40, None)]),
-            (10..60, [1000, 50, 30, 5], vec![(Failures, 10, None)]),
-            (30..35, [1000, 50, 30, 5], vec![(Failures, 30, Some(35))]),
-            (40..60, [1000, 2, 400, 300], vec![(Slow, 40, None)]),
-            (40..60, [200, 0, 6, 1], vec![(Traffic, 40, None)]),
-            (30..50, [5000, 10, 150, 25], vec![(Traffic, 30, Some(50))]),
-            (50..60, [0; 4], vec![(Stopped, 50, None)]),
-            // Requests take a little longer, fail a little more often, and come in one burst.
-            (40..60, [1000, 3, 40, 30], vec![]),
-            (40..42, [9000, 18, 270, 45], vec![]),
-        ] {
-            let now = hour(|minute| if minutes.contains(&minute) { counts } else { USUAL });
-            for earlier in [Some(&hour(|_| USUAL)), None] {
-                assert_eq!(
-                    changes(&now, earlier, 60),
-                    expected,
-                    "{counts:?}, {}",
-                    earlier.is_some()
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn missing_data_is_no_drop_but_failures_in_the_rest_are_found() {
-        let with = |counts| hour(|minute| if minute < 50 { USUAL } else { counts });
-        let earlier = hour(|_| USUAL);
-        let cut_off =
-            hour(|minute| if (40..50).contains(&minute) { [1000, 50, 30, 5] } else { USUAL });
-        assert_eq!(changes(&cut_off, Some(&earlier), 50), [(Failures, 40, None)]);
-        assert_eq!(changes(&with([0; 4]), Some(&earlier), 50), []);
-        assert_eq!(changes(&with([200, 50, 6, 1]), Some(&earlier), 50), [(Failures, 50, None)]);
-        assert_eq!(
-            changes(&earlier, Some(&hour(|minute| if minute < 20 { [0; 4] } else { USUAL })), 60),
-            []
-        );
-    }
-
-    #[test]
-    fn one_failure_of_three_and_a_new_service_are_not_unusual() {
-        let quiet =
-            |failures| hour(|minute| if minute == 55 { [3, failures, 0, 0] } else { [0; 4] });
-        assert_eq!(changes(&quiet(1), Some(&quiet(0)), 60), []);
-        assert_eq!(changes(&hour(|minute| if minute < 45 { [0; 4] } else { USUAL }), None, 60), []);
-    }
-
-    #[test]
-    fn few_sampled_spans_are_no_change() {
-        let now =
-            hour(
-                |minute| {
-                    if (40..45).contains(&minute) { [1000, 100, 0, 0] } else { [1000, 0, 0, 0] }
-                },
-            );
-        let earlier = hour(|_| [1000, 0, 0, 0]);
-        assert_eq!(changes(&now, Some(&earlier), 60), [(Failures, 40, Some(45))]);
-        // At 1 %, these are five spans. A tail sampler that keeps all failures has seen 500.
-        let sampled = |unseen_failures| History { unseen: 0.99, unseen_failures, ..now.clone() };
-        assert_eq!(
-            [0.99, 0.0].map(|unseen| changes(&sampled(unseen), Some(&earlier), 60).len()),
-            [0, 1]
-        );
-    }
-}
+#[path = "change_test.rs"]
+pub(crate) mod tests;

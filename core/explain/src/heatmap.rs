@@ -1,11 +1,11 @@
 //! The latencies of some spans over time, in the buckets of the grid.
 
 use serde::Serialize;
-use tributary_model::GRID_NS;
+use tributary_model::{Family, GRID_NS};
 use tributary_query::FineHistogram;
 use tributary_query::source::SourceError;
 
-use crate::reader::{Period, Reader, by};
+use crate::reader::{Period, Reader, Scope, by};
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -22,7 +22,9 @@ pub async fn heatmap(
     period: Period,
     step_ms: i64,
 ) -> Result<Heatmap, SourceError> {
-    let Some(series) = reader.latencies(by(&[]), period, step_ms).await?.series.pop() else {
+    let Some(series) =
+        reader.latencies(&Scope::of(Family::Spans), by(&[]), period, step_ms).await?.pop()
+    else {
         return Ok(Heatmap::default());
     };
     let slower = |histogram: FineHistogram<'_>, bound: usize| match bound {

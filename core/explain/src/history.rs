@@ -1,28 +1,39 @@
-//! The counts of each service, step by step, in a period and in the earlier one with which it is compared.
+//! The counts of some requests or calls, step by step.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use futures::future::try_join;
-use tributary_model::{Family, METRIC_NAME, Metric};
+use futures::future::try_join3;
+use tributary_model::{Labels, Metric};
 use tributary_proto::DAY_MS;
-use tributary_query::source::SourceError;
+use tributary_query::source::{Grouping, SourceError};
 
-use crate::reader::{FAILED, Period, Reader, by};
+use crate::reader::{FAILED, Period, Reader, Scope};
+use crate::statistics::Share;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
-/// How far back the earlier period is, by preference.
-const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 /// The lengths of steps, in seconds. Longer ones are whole days.
 const ROUND_STEPS_S: [i64; 12] = [10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 10_800, 21_600];
 const MAX_STEPS: i64 = 90;
+
+/// Round durations from a microsecond to 19 hours, in milliseconds. A **level** is an index into them.
+pub(crate) const LEVELS_MS: [f64; 66] = {
+    let (mut levels, mut at) = ([0.0; 66], 0);
+    while at < levels.len() {
+        let tenths = [10, 15, 20, 30, 50, 70][at % 6] * 10u64.pow(at as u32 / 6);
+        (levels[at], at) = (tenths as f64 / 10_000.0, at + 1);
+    }
+    levels
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) requests: Vec<f64>,
     pub(crate) failures: Vec<f64>,
-    /// In ascending order of their bounds.
-    pub(crate) slow: Vec<Slow>,
+    /// The durations of all requests together.
+    pub(crate) sums_ms: Vec<f64>,
+    /// The requests by the lowest level that they do not exceed.
+    pub(crate) by_level: BTreeMap<usize, Vec<f64>>,
     /// Of the whole period.
     pub(crate) p95_ms: Option<f64>,
     /// The shares of the requests, and of the failures, that a sampler has dropped.
@@ -30,11 +41,13 @@ pub(crate) struct History {
     pub(crate) unseen_failures: f64,
 }
 
-/// The requests that took longer than a bucket's bound.
-#[derive(Clone, Debug)]
-pub(crate) struct Slow {
-    pub(crate) bound_ns: u64,
-    pub(crate) counts: Vec<f64>,
+/// The sum of some steps.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) steps: f64,
+    pub(crate) requests: f64,
+    pub(crate) failures: f64,
+    pub(crate) sum_ms: f64,
 }
 
 /// A period that is cut into steps.
@@ -44,14 +57,6 @@ pub(crate) struct Timeline {
     pub(crate) step_ms: i64,
     /// The number of steps that have all their data.
     pub(crate) complete: usize,
-}
-
-pub(crate) struct Comparison {
-    pub(crate) timeline: Timeline,
-    /// `None` if there is no older data.
-    pub(crate) offset_ms: Option<i64>,
-    pub(crate) now: BTreeMap<String, History>,
-    pub(crate) earlier: BTreeMap<String, History>,
 }
 
 impl Timeline {
@@ -83,110 +88,163 @@ impl Timeline {
     }
 }
 
-impl Slow {
-    pub(crate) fn bound_ms(&self) -> f64 {
-        self.bound_ns as f64 / 1e6
-    }
-}
-
 impl History {
+    pub(crate) fn empty(steps: usize) -> Self {
+        let zeros = || vec![0.0; steps];
+        History { requests: zeros(), failures: zeros(), sums_ms: zeros(), ..History::default() }
+    }
+
+    /// The histories that have requests, by the labels that the grouping keeps.
+    pub(crate) async fn read(
+        reader: &Reader<'_>,
+        scope: &Scope,
+        grouping: &Grouping,
+        (period, step_ms): (Period, i64),
+    ) -> Result<BTreeMap<Labels, History>, SourceError> {
+        let (failed, unit_ms) = (scope.with(&reader.naming.status, FAILED), reader.unit_ms());
+        let (latencies, failures, sums) = try_join3(
+            reader.latencies(scope, grouping.clone(), period, step_ms),
+            reader.count((&failed, Metric::Calls), grouping.clone(), period, step_ms),
+            reader.count((scope, Metric::Sum), grouping.clone(), period, step_ms),
+        )
+        .await?;
+        let mut all = BTreeMap::new();
+        for series in latencies {
+            let (mut history, mut step) = (History::empty(series.seen.len()), 0);
+            series.map_steps(|histogram| {
+                for (bound, calls) in histogram.buckets() {
+                    // This is about the middle of the bucket.
+                    history.add(step, 0.96 * bound * unit_ms, calls);
+                }
+                step += 1;
+            });
+            history.p95_ms = Some(series.map_total(|histogram| histogram.quantile(0.95)) * unit_ms);
+            history.unseen = unseen_share(series.seen.iter().sum(), history.requests.iter().sum());
+            history.unseen_failures = history.unseen;
+            all.insert(series.labels, history);
+        }
+        all.retain(|_, history| !history.active().is_empty());
+        for (labels, counts) in failures {
+            all.entry(labels).and_modify(|history| history.failures = counts);
+        }
+        for (labels, sums) in sums {
+            let sums_ms = sums.iter().map(|sum| sum * unit_ms).collect();
+            all.entry(labels).and_modify(|history| history.sums_ms = sums_ms);
+        }
+        // A tail sampler may keep all failures, or as few as of other requests.
+        if all.values().any(|history| history.unseen > 0.0) {
+            let seen =
+                reader.count((&failed, Metric::Seen), grouping.clone(), period, period.length_ms());
+            for (labels, seen) in seen.await?.into_iter().filter(|(_, seen)| seen[0] > 0.0) {
+                all.entry(labels).and_modify(|history| {
+                    history.unseen_failures = unseen_share(seen[0], history.failures.iter().sum());
+                });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Adds requests, but not their durations to the sums.
+    pub(crate) fn add(&mut self, step: usize, duration_ms: f64, requests: f64) {
+        let level =
+            LEVELS_MS.partition_point(|level| *level < duration_ms).min(LEVELS_MS.len() - 1);
+        self.by_level.entry(level).or_insert_with(|| vec![0.0; self.requests.len()])[step] +=
+            requests;
+        self.requests[step] += requests;
+    }
+
+    /// Adds a history of the same steps. The p95 is lost.
+    pub(crate) fn merge(&mut self, other: &History) {
+        for (level, counts) in &other.by_level {
+            add_to(self.by_level.entry(*level).or_default(), counts);
+        }
+        add_to(&mut self.requests, &other.requests);
+        add_to(&mut self.failures, &other.failures);
+        add_to(&mut self.sums_ms, &other.sums_ms);
+        (self.unseen, self.unseen_failures, self.p95_ms) =
+            (self.unseen.max(other.unseen), self.unseen_failures.max(other.unseen_failures), None);
+    }
+
+    /// Removes the requests of some steps.
+    pub(crate) fn clear(&mut self, steps: Range<usize>) {
+        let columns = [&mut self.requests, &mut self.failures, &mut self.sums_ms];
+        for column in columns.into_iter().chain(self.by_level.values_mut()) {
+            column.iter_mut().take(steps.end).skip(steps.start).for_each(|value| *value = 0.0);
+        }
+    }
+
     /// From the first step with requests to the last one.
     pub(crate) fn active(&self) -> Range<usize> {
         let has_some = |requests: &f64| *requests > 0.0;
         let end = self.requests.iter().rposition(has_some).map_or(0, |last| last + 1);
         self.requests.iter().position(has_some).unwrap_or(0)..end
     }
-}
 
-impl Comparison {
-    /// Without an offset, the earlier period is the first one that has data for at least half as many steps.
-    pub(crate) async fn read(
-        reader: &Reader<'_>,
-        period: Period,
-        offset_ms: Option<i64>,
-    ) -> Result<Self, SourceError> {
-        let timeline = Timeline::covering(period, reader.complete_to_ms);
-        let now = histories(reader, timeline, 0).await?;
-        let steps_with_data = |all: &BTreeMap<String, History>| {
-            (0..timeline.steps())
-                .filter(|step| all.values().any(|of| of.requests[*step] > 0.0))
-                .count()
-        };
-        let usual = OFFSETS_MS
-            .into_iter()
-            .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
-        for candidate_ms in offset_ms.map_or(usual.collect(), |given_ms| vec![given_ms]) {
-            let earlier = histories(reader, timeline, candidate_ms).await?;
-            if offset_ms.is_some() || 2 * steps_with_data(&earlier) > steps_with_data(&now) {
-                return Ok(Comparison { timeline, offset_ms: Some(candidate_ms), now, earlier });
-            }
-        }
-        Ok(Comparison { timeline, offset_ms: None, now, earlier: BTreeMap::new() })
+    /// The requests that took longer than a level.
+    pub(crate) fn above(&self, level: usize) -> Vec<f64> {
+        let mut above = vec![0.0; self.requests.len()];
+        self.by_level.range(level + 1..).for_each(|(_, counts)| add_to(&mut above, counts));
+        above
     }
-}
 
-/// Only services with requests have a history.
-async fn histories(
-    reader: &Reader<'_>,
-    timeline: Timeline,
-    offset_ms: i64,
-) -> Result<BTreeMap<String, History>, SourceError> {
-    let naming = reader.naming;
-    let (period, step_ms) = (timeline.period.earlier_by(offset_ms), timeline.step_ms);
-    let (latencies, failures) = try_join(
-        reader.latencies(by(&[&naming.service]), period, step_ms),
-        reader.count(
-            &[reader.calls(), (&naming.status, FAILED)],
-            by(&[&naming.service]),
-            period,
-            step_ms,
-        ),
-    )
-    .await?;
-    let mut all = BTreeMap::new();
-    for series in &latencies.series {
-        let bounds_ns = &latencies.bounds_ns;
-        let steps = series.map_steps(|histogram| {
-            (
-                histogram.calls(),
-                Vec::from_iter(bounds_ns.iter().map(|bound| reader.slower(histogram, *bound))),
-            )
+    /// The levels that some requests exceed, from that below the fastest on.
+    pub(crate) fn exceeded_levels(&self) -> Range<usize> {
+        let ends = self.by_level.keys().next().zip(self.by_level.keys().next_back());
+        ends.map_or(0..0, |(first, last)| first.saturating_sub(1)..*last)
+    }
+
+    /// The level that best separates the requests of some steps from the usual ones.
+    pub(crate) fn separating_level(&self, steps: &[usize], usual: (&History, &[usize])) -> usize {
+        let score = |level: usize| {
+            let [now, usual] = [(self, steps), usual].map(|(history, steps)| {
+                let above = history.above(level);
+                let count = steps.iter().map(|step| above[*step]).sum();
+                Share { count, of: history.totals(steps.iter().copied()).requests }
+            });
+            now.exceeds(usual, 1.0)
+        };
+        let scores = self.exceeded_levels().map(|level| (level, score(level)));
+        scores.max_by(|a, b| a.1.total_cmp(&b.1)).map_or(0, |(level, _)| level)
+    }
+
+    pub(crate) fn totals(&self, steps: impl IntoIterator<Item = usize>) -> Totals {
+        steps.into_iter().fold(Totals::default(), |sum, step| Totals {
+            steps: sum.steps + 1.0,
+            requests: sum.requests + self.requests[step],
+            failures: sum.failures + self.failures[step],
+            sum_ms: sum.sum_ms + self.sums_ms[step],
+        })
+    }
+
+    /// How much the mean duration of some steps varies by chance, as its variance.
+    pub(crate) fn variance_of_mean(&self, steps: Range<usize>) -> f64 {
+        let totals = self.totals(steps.clone());
+        let squares = self.by_level.iter().map(|(level, counts)| {
+            counts[steps.clone()].iter().sum::<f64>()
+                * (LEVELS_MS[*level] - totals.mean_ms()).powi(2)
         });
-        let slow = |(at, bound_ns): (usize, &u64)| Slow {
-            bound_ns: *bound_ns,
-            counts: steps.iter().map(|(_, slower)| slower[at]).collect(),
-        };
-        let requests: f64 = steps.iter().map(|(calls, _)| calls).sum();
-        let unseen = unseen_share(series.seen.iter().sum(), requests);
-        let history = History {
-            unseen,
-            unseen_failures: unseen,
-            requests: steps.iter().map(|(calls, _)| *calls).collect(),
-            failures: vec![0.0; steps.len()],
-            slow: bounds_ns.iter().enumerate().map(slow).collect(),
-            p95_ms: Some(series.map_total(|histogram| histogram.quantile(0.95)) * reader.unit_ms()),
-        };
-        all.insert(reader.service_of(&series.labels), history);
+        squares.sum::<f64>() / totals.requests.powi(2)
     }
-    all.retain(|_, history| !history.active().is_empty());
-    for (labels, counts) in failures {
-        all.entry(reader.service_of(&labels)).and_modify(|history| history.failures = counts);
+}
+
+impl Totals {
+    /// Zero without requests, like the two below.
+    pub(crate) fn mean_ms(self) -> f64 {
+        Share { count: self.sum_ms, of: self.requests }.value()
     }
-    // A tail sampler may keep all failures, or as few as of other requests.
-    if all.values().any(|history| history.unseen > 0.0) {
-        let seen = naming.metric(&Family::Spans, Metric::Seen);
-        let matchers = [(METRIC_NAME, &*seen), (&naming.status, FAILED)];
-        for (labels, seen) in
-            reader.count(&matchers, by(&[&naming.service]), period, period.length_ms()).await?
-        {
-            let Some(history) = all.get_mut(&reader.service_of(&labels)).filter(|_| seen[0] > 0.0)
-            else {
-                continue;
-            };
-            history.unseen_failures = unseen_share(seen[0], history.failures.iter().sum());
-        }
+
+    pub(crate) fn failed_share(self) -> f64 {
+        Share { count: self.failures, of: self.requests }.value()
     }
-    Ok(all)
+
+    pub(crate) fn per_step(self) -> f64 {
+        Share { count: self.requests, of: self.steps }.value()
+    }
+}
+
+fn add_to(sums: &mut Vec<f64>, values: &[f64]) {
+    sums.resize(values.len(), 0.0);
+    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
 }
 
 /// The share of the requests whose spans a sampler has dropped.

@@ -1,24 +1,34 @@
-//! Finds what has changed in the requests of services, and the labels that account for the change.
+//! Finds what has changed in the requests of services, where the change arises, and the labels that account for it.
 //!
 //! ```text
-//! counts by service and step ─▶ History ─▶ Change: what, since when ──────────────────▶ overview
-//!                                             └─▶ counts by group, of two periods ─ scan ─▶ Cause
+//! counts by service, and by call ─▶ History ─▶ Change: what, since when
+//!                                      │          └─ tracer: follows the calls ─▶ Root ─┬─▶ Incident
+//!                                      └─▶ counts by group, of two periods ─ scan ─▶ Cause ─┘
 //! ```
 //!
-//! Every span is a request here, and all numbers are exact counts unless the spans were sampled. `docs/decisions/0041-causes-are-found-by-a-scan-over-labels.md` gives the reasons
-//! for the tests and their thresholds.
+//! The requests of a service are its server and consumer spans, and its spans without a parent. Decisions 0041 and 0051 in
+//! `docs/decisions` give the reasons for the tests and their thresholds.
 
 mod causes;
 mod change;
+mod explanation;
+mod graph;
 mod heatmap;
 mod history;
+mod incident;
 mod overview;
 mod reader;
 mod scan;
+mod sentence;
 mod statistics;
+mod text;
+mod tracer;
 
-pub use causes::{Cause, Explanation, explain};
+pub use causes::Cause;
 pub use change::{Change, ChangeKind};
+pub use explanation::{Explanation, explain};
+pub use graph::CallSummary;
 pub use heatmap::{Heatmap, heatmap};
+pub use incident::Incident;
 pub use overview::{Overview, Service, overview};
 pub use reader::{Period, Reader};

@@ -1,12 +1,16 @@
-//! All services, those with a change first.
+//! The incidents, all services, and the calls between them.
 
 use serde::Serialize;
+use tributary_model::{Family, Metric};
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
+use tributary_store::MatchOp;
 
 use crate::change::{Change, ChangeKind, Detector, MISSED_COUNT};
-use crate::history::{Comparison, HOUR_MS, History};
-use crate::reader::{Period, Reader, by};
+use crate::graph::{Call, CallSummary, Graph, Observed};
+use crate::history::{HOUR_MS, History};
+use crate::incident::{Incident, incidents};
+use crate::reader::{Period, Reader, Scope, by};
 
 /// A service that had requests in fewer hours of the last day is a job, for which silence is usual.
 const HOURS_OF_A_SERVICE: usize = 6;
@@ -22,7 +26,10 @@ pub struct Overview {
     /// How far back the earlier period is. `None` if there is no older data.
     pub offset: Option<i64>,
     pub complete_to: i64,
+    pub incidents: Vec<Incident>,
+    /// Those with a change come first.
     pub services: Vec<Service>,
+    pub calls: Vec<CallSummary>,
 }
 
 #[derive(Debug, Serialize)]
@@ -34,20 +41,25 @@ pub struct Service {
     pub seen_spans: f64,
     pub failures: f64,
     pub p95_ms: Option<f64>,
-    /// The requests in each step.
+    /// The requests in each step, their failures, and their mean duration.
     pub counts: Vec<f64>,
+    pub failure_counts: Vec<f64>,
+    pub means_ms: Vec<Option<f64>>,
     pub last_seen: i64,
     pub changes: Vec<Change>,
 }
 
 /// All times are in milliseconds.
 pub async fn overview(reader: &Reader<'_>, period: Period) -> Result<Overview, SourceError> {
-    let comparison = Comparison::read(reader, period, None).await?;
-    let Comparison { timeline, offset_ms, now, earlier } = &comparison;
-    let mut services = silent_services(reader, &comparison).await?;
-    for (name, now) in now {
-        let changes = Detector { timeline: *timeline, now, earlier: earlier.get(name) }.changes();
-        services.push(Service::new(name.clone(), now, timeline.time_ms(now.active().end), changes));
+    let graph = Graph::read(reader, period, None).await?;
+    let (timeline, mut services) = (graph.timeline, silent_services(reader, &graph).await?);
+    for (name, Observed { now, changes, .. }) in &graph.services {
+        services.push(Service::new(
+            name.clone(),
+            now,
+            timeline.time_ms(now.active().end),
+            changes.clone(),
+        ));
     }
     let weight = |service: &Service| {
         let goes_on = |change: &&Change| change.until_ms.is_none();
@@ -64,7 +76,18 @@ pub async fn overview(reader: &Reader<'_>, period: Period) -> Result<Overview, S
     services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
     let (Period { start_ms: start, end_ms: end }, complete_to) =
         (timeline.period, timeline.time_ms(timeline.complete));
-    Ok(Overview { start, end, step: timeline.step_ms, offset: *offset_ms, complete_to, services })
+    let incidents = incidents(reader, &graph, |_| true).await?;
+    let calls = graph.calls.iter().map(Call::summary).collect();
+    Ok(Overview {
+        start,
+        end,
+        step: timeline.step_ms,
+        offset: graph.offset_ms,
+        complete_to,
+        incidents,
+        services,
+        calls,
+    })
 }
 
 impl Service {
@@ -73,32 +96,49 @@ impl Service {
             .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
         let (p95_ms, counts) = (history.p95_ms, history.requests.clone());
         let seen_spans = (requests * (1.0 - history.unseen)).round();
-        Service { service, requests, seen_spans, failures, p95_ms, counts, last_seen, changes }
+        // The rounding keeps the response short.
+        let mean_ms = |(sum_ms, count): (&f64, &f64)| {
+            (*count > 0.0).then(|| (sum_ms / count * 1e3).round() / 1e3)
+        };
+        let (failure_counts, means_ms) =
+            (history.failures.clone(), history.sums_ms.iter().zip(&counts).map(mean_ms).collect());
+        Service {
+            service,
+            requests,
+            seen_spans,
+            failures,
+            p95_ms,
+            counts,
+            failure_counts,
+            means_ms,
+            last_seen,
+            changes,
+        }
     }
 }
 
 /// The services that stopped within a day before the period.
-async fn silent_services(
-    reader: &Reader<'_>,
-    comparison: &Comparison,
-) -> Result<Vec<Service>, SourceError> {
-    let Comparison { timeline, offset_ms, now, earlier } = comparison;
+async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Service>, SourceError> {
+    let Graph { timeline, offset_ms, services: now, former_services, .. } = graph;
     if timeline.period.length_ms() > DAY_MS || timeline.complete == 0 {
         return Ok(Vec::new());
     }
     let (service, start_ms) = (&*reader.naming.service, timeline.period.start_ms);
     let end_ms = (start_ms + HOUR_MS - 1).div_euclid(HOUR_MS) * HOUR_MS;
     let days = Period { start_ms: end_ms - 2 * DAY_MS, end_ms };
-    let nothing = History { requests: vec![0.0; timeline.steps()], ..History::default() };
+    let nothing = History::empty(timeline.steps());
+    let others = Scope::requests(Family::Spans).with_any(service, MatchOp::NotRegex, now.keys());
     let mut silent = Vec::new();
-    for (labels, mut before) in reader.count_other_services(now.keys(), days, HOUR_MS).await? {
+    for (labels, mut before) in
+        reader.count((&others, Metric::Calls), by(&[service]), days, HOUR_MS).await?
+    {
         let requests = before.split_off(24);
         let paused_yesterday = requests[0] == 0.0 && before.iter().any(|requests| *requests > 0.0);
         let (name, hours) =
             (reader.service_of(&labels), History { requests, ..History::default() });
         let active_hours = hours.requests.iter().filter(|requests| **requests > 0.0).count();
         let is_usual = offset_ms.is_some_and(|offset_ms| offset_ms >= DAY_MS)
-            && !earlier.contains_key(&name)
+            && !former_services.contains(&name)
             && active_hours < HOURS_OF_A_SERVICE;
         if now.contains_key(&name) || active_hours == 0 || is_usual || paused_yesterday {
             continue;
@@ -107,8 +147,9 @@ async fn silent_services(
         let mut since_ms = end_ms.min(start_ms);
         if silent.len() < MAX_LOOKUPS {
             let hour = Period { start_ms: end_ms - HOUR_MS, end_ms };
-            for (_, requests) in
-                reader.count(&[reader.calls(), (service, &name)], by(&[]), hour, 60_000).await?
+            for (_, requests) in reader
+                .count((&others.with(service, &name), Metric::Calls), by(&[]), hour, 60_000)
+                .await?
             {
                 since_ms = hour.start_ms
                     + History { requests, ..History::default() }.active().end as i64 * 60_000;
@@ -117,8 +158,11 @@ async fn silent_services(
         let usual = hours.requests.iter().sum::<f64>() / (active_hours * 3600) as f64;
         let (kind, score) =
             (ChangeKind::Stopped, usual * timeline.seconds(&(0..timeline.complete)));
-        let change =
-            Change { kind, since_ms, until_ms: None, now: 0.0, usual, slower_than_ms: None, score };
+        let detector = Detector { timeline: *timeline, now: &nothing, earlier: None };
+        let change = Change {
+            since_ms,
+            ..detector.change(kind, &(0..timeline.complete), false, [0.0, usual], score)
+        };
         // A service with a request now and then has not stopped.
         let changes = Vec::from_iter((score >= MISSED_COUNT).then_some(change));
         silent.push(Service::new(name, &nothing, since_ms, changes));

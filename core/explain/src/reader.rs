@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use tributary_model::{Family, Labels, METRIC_NAME, Metric, Naming, Tenant};
+use tributary_model::{Family, Labels, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
-use tributary_query::{FineHistogram, FineHistograms, Steps};
+use tributary_query::{FineHistogram, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
 
 pub(crate) const FAILED: &str = "STATUS_CODE_ERROR";
@@ -31,6 +31,13 @@ pub struct Reader<'a> {
     pub warnings: Mutex<BTreeSet<String>>,
 }
 
+/// Some groups of one metric family.
+#[derive(Clone)]
+pub(crate) struct Scope {
+    family: Family,
+    matchers: Vec<Matcher>,
+}
+
 /// The number of spans in each step.
 pub(crate) type Counts = Vec<(Labels, Vec<f64>)>;
 
@@ -44,64 +51,87 @@ impl Period {
     }
 }
 
+impl Scope {
+    pub(crate) fn of(family: Family) -> Self {
+        Scope { family, matchers: Vec::new() }
+    }
+
+    /// The spans of this family that are requests.
+    pub(crate) fn requests(family: Family) -> Self {
+        Scope::of(family).with(NESTED, "")
+    }
+
+    pub(crate) fn with(&self, label: &str, value: &str) -> Self {
+        self.and(Matcher::new(label, MatchOp::Equal, value).ok())
+    }
+
+    /// `op` takes a pattern. If the values are too many for one, the scope stays as it is.
+    pub(crate) fn with_any<'a>(
+        &self,
+        label: &str,
+        op: MatchOp,
+        values: impl IntoIterator<Item = &'a String>,
+    ) -> Self {
+        let values = Vec::from_iter(values.into_iter().map(|value| regex::escape(value)));
+        self.and(Matcher::new(label, op, values.join("|")).ok().filter(|_| !values.is_empty()))
+    }
+
+    fn and(&self, matcher: Option<Matcher>) -> Self {
+        let matchers = self.matchers.iter().cloned().chain(matcher).collect();
+        Scope { family: self.family.clone(), matchers }
+    }
+}
+
 impl Reader<'_> {
-    /// `equal` names the metric, and may add other labels. The period is a whole number of steps.
+    /// The increase of a metric in each step. The period is a whole number of steps.
     pub(crate) async fn count(
         &self,
-        equal: &[(&str, &str)],
+        (scope, metric): (&Scope, Metric),
         grouping: Grouping,
         period: Period,
         step_ms: i64,
     ) -> Result<Counts, SourceError> {
-        let matcher = |(name, value): &(&str, &str)| {
-            Matcher::new(*name, MatchOp::Equal, *value).expect("it is no pattern")
-        };
-        self.count_matching(equal.iter().map(matcher).collect(), grouping, period, step_ms).await
-    }
-
-    /// The requests of each service. Those of the `known` services are not read, unless they are too many for a pattern.
-    pub(crate) async fn count_other_services(
-        &self,
-        known: impl Iterator<Item = &String>,
-        period: Period,
-        step_ms: i64,
-    ) -> Result<Counts, SourceError> {
-        let service = &*self.naming.service;
-        let names = Vec::from_iter(known.map(|name| regex::escape(name)));
-        let others = Matcher::new(service, MatchOp::NotRegex, names.join("|"));
-        let calls = Matcher::new(METRIC_NAME, MatchOp::Equal, &self.naming.calls);
-        let matchers = calls.into_iter().chain(others.ok().filter(|_| !names.is_empty()));
-        self.count_matching(matchers.collect(), by(&[service]), period, step_ms).await
+        let request = self.request((scope, metric), grouping, period, step_ms);
+        let found = self.source.aggregate(&request).await?.ok_or_else(has_samples)?;
+        self.warn(found.warnings);
+        let rows =
+            found.values.chunks((period.length_ms() / step_ms) as usize).map(<[f64]>::to_vec);
+        Ok(found.labels.into_iter().zip(rows).collect())
     }
 
     /// The latencies in each step. The period is a whole number of steps.
     pub(crate) async fn latencies(
         &self,
+        scope: &Scope,
         grouping: Grouping,
         period: Period,
         step_ms: i64,
-    ) -> Result<FineHistograms, SourceError> {
-        let name = self.naming.metric(&Family::Spans, Metric::Buckets);
-        let metric = Matcher::new(METRIC_NAME, MatchOp::Equal, name).expect("it is no pattern");
-        let request = self.request(vec![metric], grouping, period, step_ms);
-        let mut found = self.source.fine_histograms(&request).await?.ok_or_else(has_samples)?;
-        self.warnings
-            .lock()
-            .expect("nothing panics while it is held")
-            .extend(found.warnings.drain(..));
-        Ok(found)
+    ) -> Result<Vec<HistogramSeries>, SourceError> {
+        let request = self.request((scope, Metric::Buckets), grouping, period, step_ms);
+        let found = self.source.fine_histograms(&request).await?.ok_or_else(has_samples)?;
+        self.warn(found.warnings);
+        Ok(found.series)
     }
 
     fn request(
         &self,
-        matchers: Vec<Matcher>,
+        (scope, metric): (&Scope, Metric),
         grouping: Grouping,
         period: Period,
         step_ms: i64,
     ) -> AggregateRequest {
+        let Naming { service, span_name, kind, status, .. } = self.naming;
+        // These labels select requests. In calls, they have other values.
+        let applies = |matcher: &&Matcher| {
+            scope.family != Family::Dependencies
+                || [service, span_name, kind, status].iter().all(|label| matcher.name() != *label)
+        };
+        let mut matchers =
+            scope.with(METRIC_NAME, &self.naming.metric(&scope.family, metric)).matchers;
+        matchers.extend(self.matchers.iter().filter(applies).cloned());
         AggregateRequest {
             tenant: self.tenant.clone(),
-            matchers: matchers.into_iter().chain(self.matchers.iter().cloned()).collect(),
+            matchers,
             steps: Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms },
             offset: 0,
             function: SampleFunction::Count { range_ms: step_ms },
@@ -110,27 +140,12 @@ impl Reader<'_> {
         }
     }
 
-    async fn count_matching(
-        &self,
-        matchers: Vec<Matcher>,
-        grouping: Grouping,
-        period: Period,
-        step_ms: i64,
-    ) -> Result<Counts, SourceError> {
-        let request = self.request(matchers, grouping, period, step_ms);
-        let found = self.source.aggregate(&request).await?.ok_or_else(has_samples)?;
-        self.warnings.lock().expect("nothing panics while it is held").extend(found.warnings);
-        let rows =
-            found.values.chunks((period.length_ms() / step_ms) as usize).map(<[f64]>::to_vec);
-        Ok(found.labels.into_iter().zip(rows).collect())
+    pub(crate) fn warn(&self, warnings: Vec<String>) {
+        self.warnings.lock().expect("nothing panics while it is held").extend(warnings);
     }
 
     pub fn into_warnings(self) -> Vec<String> {
         self.warnings.into_inner().expect("nothing panics while it is held").into_iter().collect()
-    }
-
-    pub(crate) fn calls(&self) -> (&str, &str) {
-        (METRIC_NAME, &self.naming.calls)
     }
 
     pub(crate) fn service_of(&self, labels: &Labels) -> String {

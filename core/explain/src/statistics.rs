@@ -43,6 +43,27 @@ pub(crate) fn unusual_steps(counts: &[f64], expected: &[f64], factor: f64) -> Ra
     if rough.is_empty() { rough } else { best_steps(counts, expected, real) }
 }
 
+/// Divides some steps where hardly any requests are counted, for so long that `missed` more would have been at the mean share.
+pub(crate) fn split_at_pauses(
+    counts: &[f64],
+    requests: &[f64],
+    steps: Range<usize>,
+    missed: f64,
+) -> Vec<Range<usize>> {
+    let share = Share::in_steps(counts, requests, steps.clone()).value();
+    let is_calm = |step: &usize| counts[*step] <= share * requests[*step] / 5.0;
+    let (mut parts, mut start) = (Vec::new(), steps.start);
+    for run in Vec::from_iter(steps.clone()).chunk_by(|a, b| is_calm(a) == is_calm(b)) {
+        let pause = run[0]..run[0] + run.len();
+        let Share { count, of } = Share::in_steps(counts, requests, pause.clone());
+        if is_calm(&run[0]) && share * of - count >= missed {
+            parts.push(std::mem::replace(&mut start, pause.end)..pause.start);
+        }
+    }
+    parts.push(start..steps.end);
+    parts
+}
+
 /// Page's cumulative sum.
 fn best_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
     let (mut best, mut best_sum, mut start, mut sum) = (0..0, 0.0, 0, 0.0);

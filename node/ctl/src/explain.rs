@@ -12,7 +12,8 @@ use crate::rules::{TenantArgs, time_ms};
 
 #[derive(Args)]
 pub struct ExplainArgs {
-    service: String,
+    /// The service whose incidents and changes are shown [default: the incidents of all services]
+    service: Option<String>,
     /// Start of the range: a duration before now, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     from: Option<i64>,
@@ -33,7 +34,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let ExplainArgs { service, from, to, labels, offset, of: TenantArgs { tenant, admin } } = args;
     let [start, end] = [from, to].map(|time_ms| time_ms.map(rfc3339::format));
     let given = [
-        ("service", Some(service.clone())),
+        ("service", service.clone()),
         ("start", start),
         ("end", end),
         ("match", labels),
@@ -47,20 +48,26 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     request.metadata_mut().insert("x-scope-orgid", named);
     let answer: Value =
         serde_json::from_str(&admin.call(async |core| core.explain(request).await).await?.json)?;
-    match (admin.output, answer["causes"].as_array().map_or(&[][..], Vec::as_slice)) {
-        (Output::Json, _) => print_json(&answer),
-        (Output::Table, []) if answer["requests"] == 0.0 => {
-            println!("{service} has no spans in this range, in the tenant {tenant}.");
-        }
-        (Output::Table, []) => {
-            println!("Nothing in the requests of {service} differs from the usual.");
-        }
-        (Output::Table, causes) => {
+    let [incidents, causes] =
+        ["incidents", "causes"].map(|list| answer[list].as_array().map_or(&[][..], Vec::as_slice));
+    let service = service.as_deref().unwrap_or("any service");
+    let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
+    let text = |of: &Value| of["text"].as_str().unwrap_or_default().to_owned();
+    match admin.output {
+        Output::Json => print_json(&answer),
+        Output::Table if !incidents.is_empty() || !causes.is_empty() => {
+            for incident in incidents {
+                let end = time(&incident["until"]).map(|until| format!(" It ended at {until}."));
+                println!("{}{}", text(incident), end.unwrap_or_default());
+            }
             for cause in causes {
-                let since = rfc3339::format(cause["start"].as_i64().unwrap_or_default());
-                println!("From {since}: {}", cause["text"].as_str().unwrap_or_default());
+                println!("From {}: {}", time(&cause["start"]).unwrap_or_default(), text(cause));
             }
         }
+        Output::Table if answer["requests"] == 0.0 => {
+            println!("The tenant {tenant} has no requests of {service} in this range.");
+        }
+        Output::Table => println!("Nothing in the requests of {service} differs from the usual."),
     }
     Ok(())
 }

@@ -36,8 +36,10 @@ def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, ho
         time.sleep(max(0, period["end"] - time.time()))
         eventually(lambda: server.query(f'sum({CALLS}{{service_name="mysql"}}) >= 240', period["end"]))
 
-        causes = server.api("causes", service="mysql", offset=f"{seconds}s", **period)["data"]["causes"]
+        causes = server.api("causes", service="customer", offset=f"{seconds}s", **period)["data"]["causes"]
         assert [(one["kind"], one["labels"]) for one in causes[:1]] == [("slow", {"service_version": "2"})], causes
+        calls = {(call["caller"], call["callee"]) for call in server.api("services", **period)["data"]["calls"]}
+        assert {("frontend", callee) for callee in ("customer", "driver", "route")} <= calls
         found = server.api("query_exemplars", query=f'{LATENCY}{{service_name="mysql",service_version="2"}}', **period)
         slowest_ms = max(float(exemplar["value"]) for series in found["data"] for exemplar in series["exemplars"])
         assert slowest_ms > 1000 * SLOW_QUERY_SECONDS / 2

@@ -6,7 +6,7 @@ use tributary_explain::{Explanation, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::{Error as QueryError, parse_selector};
-use tributary_store::{MatchOp, Matcher};
+use tributary_store::Matcher;
 
 use super::regions::{complete_to_ms, own_regions};
 use crate::request::envelope::success;
@@ -78,14 +78,8 @@ async fn explain(
     api: &TenantApi,
     parameters: &Parameters,
 ) -> Result<(Explanation, Vec<String>), ApiError> {
-    let (period, mut matchers) = (period(api, parameters)?, matchers(parameters)?);
+    let (period, matchers) = (period(api, parameters)?, matchers(parameters)?);
     let service = parameters.all("service").next();
-    let service = service
-        .ok_or_else(|| ApiError::bad_parameter("service", "the name of a service is expected"))?;
-    matchers.push(
-        Matcher::new(&api.storage().naming.service, MatchOp::Equal, service)
-            .expect("it is no pattern"),
-    );
     let offset_ms =
         parameters.get("offset").map(|text| units::duration_ms("offset", text)).transpose()?;
     if offset_ms.is_some_and(|offset_ms| !(period.length_ms()..=MAX_RANGE_MS).contains(&offset_ms))
@@ -96,7 +90,8 @@ async fn explain(
         ));
     }
     let reader = reader(api, matchers).await?;
-    let explanation = Box::pin(tributary_explain::explain(&reader, period, offset_ms)).await?;
+    let explanation =
+        Box::pin(tributary_explain::explain(&reader, service, period, offset_ms)).await?;
     Ok((explanation, reader.into_warnings()))
 }
 

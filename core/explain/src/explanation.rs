@@ -1,0 +1,121 @@
+//! What has changed in one service: the incidents that affect it, and the labels that account for each change of its requests.
+
+use serde::Serialize;
+use tributary_query::source::SourceError;
+
+use crate::causes::{Cause, Question};
+use crate::change::{ChangeKind, Detector};
+use crate::graph::{Call, CallSummary, Graph, Observed};
+use crate::incident::{Incident, incidents};
+use crate::reader::{Period, Reader};
+
+#[derive(Debug, Default, Serialize)]
+pub struct Explanation {
+    /// How far back the earlier period is, in milliseconds. `None` if there is no older data.
+    pub offset: Option<i64>,
+    /// All requests in the period.
+    pub requests: f64,
+    pub incidents: Vec<Incident>,
+    pub causes: Vec<Cause>,
+    /// The calls from and to the service.
+    pub calls: Vec<CallSummary>,
+}
+
+/// Without a service, the explanation has the incidents of all, and no causes. Without an offset, each change is compared from when it
+/// began. With one, the whole period is.
+pub async fn explain(
+    reader: &Reader<'_>,
+    service: Option<&str>,
+    period: Period,
+    offset_ms: Option<i64>,
+) -> Result<Explanation, SourceError> {
+    let graph = Graph::read(reader, period, offset_ms).await?;
+    let is_meant = |name: &String| service.is_none_or(|service| service == name);
+    let calls = graph
+        .calls
+        .iter()
+        .filter(|call| is_meant(&call.caller.name) || is_meant(&call.callee.name));
+    let services = graph.services.iter().filter(|(name, _)| is_meant(name));
+    let mut explanation = Explanation {
+        offset: graph.offset_ms,
+        requests: services
+            .flat_map(|(_, observed)| &observed.now.requests)
+            .fold(0.0, |sum, count| sum + count),
+        causes: Vec::new(),
+        calls: calls.map(Call::summary).collect(),
+        incidents: incidents(reader, &graph, |incident| incident.services.iter().any(is_meant))
+            .await?,
+    };
+    let Some((service, observed)) =
+        service.and_then(|service| graph.services.get_key_value(service))
+    else {
+        return Ok(explanation);
+    };
+    for question in questions(&graph, observed, offset_ms.map(|_| period), reader.complete_to_ms) {
+        if question.now.length_ms() > 0
+            && explanation.causes.iter().all(|cause| cause.kind != question.kind)
+        {
+            explanation.causes.extend(question.ask_service(reader, service).await?);
+        }
+    }
+    Ok(explanation)
+}
+
+/// `whole` is the period that is compared, unless each change has its own.
+fn questions(
+    graph: &Graph,
+    observed: &Observed,
+    whole: Option<Period>,
+    complete_to_ms: i64,
+) -> Vec<Question> {
+    let (timeline, Observed { now, earlier, changes }) = (graph.timeline, observed);
+    let detector = Detector { timeline, now, earlier: earlier.as_ref() };
+    let question = |kind, slower_than_ms, start_ms: i64, end_ms: i64| {
+        let mut later = whole.unwrap_or(Period { start_ms, end_ms });
+        if kind == ChangeKind::Traffic {
+            // Numbers of requests can be compared only between periods that have all their data.
+            let known_ms = later.start_ms - timeline.time_ms(now.active().start + 1);
+            let known_ms = if graph.offset_ms.is_some() { later.length_ms() } else { known_ms };
+            later.end_ms = later.end_ms.min(complete_to_ms).min(later.start_ms + known_ms);
+        }
+        // The change may have begun in the step before its first one.
+        let gap_ms = if kind == ChangeKind::Traffic { 0 } else { timeline.step_ms };
+        let earlier = later.earlier_by(graph.offset_ms.unwrap_or(later.length_ms() + gap_ms));
+        Question {
+            kind,
+            slower_than_ms,
+            now: later,
+            earlier,
+            seen_share: detector.seen_share(kind),
+        }
+    };
+    let mut questions = Vec::new();
+    for change in changes {
+        let (kind, end_ms) = match change.kind {
+            ChangeKind::Failures | ChangeKind::Slow => (change.kind, timeline.period.end_ms),
+            ChangeKind::Traffic | ChangeKind::Stopped => {
+                (ChangeKind::Traffic, timeline.time_ms(timeline.complete))
+            }
+        };
+        questions.push(question(
+            kind,
+            change.slower_than_ms,
+            change.since_ms,
+            change.until_ms.unwrap_or(end_ms),
+        ));
+    }
+    // The failures of a small part may not stand out among those of the whole service. Then it is unknown when they began.
+    if now.failures.iter().any(|failures| *failures > 0.0)
+        && questions.iter().all(|question| question.kind != ChangeKind::Failures)
+    {
+        let active = now.active();
+        let longest = if earlier.is_some() { timeline.steps() } else { active.len() / 2 };
+        let lengths = if whole.is_some() { &[longest][..] } else { &[active.len() / 3, longest] };
+        for steps in lengths {
+            let [start_ms, end_ms] =
+                [active.end.saturating_sub(*steps), active.end].map(|step| timeline.time_ms(step));
+            questions.push(question(ChangeKind::Failures, None, start_ms, end_ms));
+        }
+    }
+    questions
+}

@@ -1,0 +1,289 @@
+//! The services of a tenant and the calls between them, each with its history and its changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use futures::future::try_join;
+use serde::Serialize;
+use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
+use tributary_proto::{DAY_MS, off_runtime};
+use tributary_query::source::SourceError;
+use tributary_query::{Callees, Node};
+use tributary_store::MatchOp;
+
+use crate::change::{Change, ChangeKind, Detector};
+use crate::history::{HOUR_MS, History, Timeline, Totals};
+use crate::reader::{Period, Reader, Scope, by};
+
+/// How far back the earlier period is, by preference.
+const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
+
+pub(crate) struct Graph {
+    pub(crate) timeline: Timeline,
+    /// How far back the earlier period is. `None` if there is no older data.
+    pub(crate) offset_ms: Option<i64>,
+    /// Those that have requests.
+    pub(crate) services: BTreeMap<String, Observed>,
+    /// Those that had requests only in the earlier period.
+    pub(crate) former_services: BTreeSet<String>,
+    /// In the order of their callers' names.
+    pub(crate) calls: Vec<Call>,
+}
+
+/// All calls from one node to another.
+pub(crate) struct Call {
+    pub(crate) caller: Node,
+    pub(crate) callee: Node,
+    /// The values of the label `peer` that they have.
+    pub(crate) peers: BTreeSet<String>,
+    pub(crate) observed: Observed,
+}
+
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub(crate) now: History,
+    pub(crate) earlier: Option<History>,
+    pub(crate) changes: Vec<Change>,
+}
+
+/// The steps of a change, and those with which they are compared.
+#[derive(Clone, Debug)]
+pub(crate) struct Window {
+    pub(crate) steps: Vec<usize>,
+    pub(crate) usual: Vec<usize>,
+    /// Whether the usual steps are those of the earlier period.
+    pub(crate) is_earlier: bool,
+}
+
+/// The totals of a window.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Compared {
+    pub(crate) now: Totals,
+    pub(crate) usual: Totals,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CallSummary {
+    pub caller: String,
+    pub callee: String,
+    pub caller_kind: PeerKind,
+    pub callee_kind: PeerKind,
+    pub requests: f64,
+    pub failures: f64,
+    pub mean_ms: f64,
+    pub peers: BTreeSet<String>,
+    pub changes: Vec<Change>,
+}
+
+impl Graph {
+    /// Without an offset, the earlier period is the first one that has data for at least half as many steps.
+    pub(crate) async fn read(
+        reader: &Reader<'_>,
+        period: Period,
+        offset_ms: Option<i64>,
+    ) -> Result<Self, SourceError> {
+        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let (requests, by_service) =
+            (Scope::requests(Family::Spans), by(&[&reader.naming.service]));
+        let read = |offset_ms| {
+            History::read(
+                reader,
+                &requests,
+                &by_service,
+                (timeline.period.earlier_by(offset_ms), timeline.step_ms),
+            )
+        };
+        let steps_with_data = |all: &BTreeMap<_, History>| {
+            (0..timeline.steps())
+                .filter(|step| all.values().any(|of| of.requests[*step] > 0.0))
+                .count()
+        };
+        let (now, mut earlier, mut chosen_ms) = (read(0).await?, BTreeMap::new(), None);
+        let usual = OFFSETS_MS
+            .into_iter()
+            .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
+        for candidate_ms in offset_ms.map_or(usual.collect(), |given_ms| vec![given_ms]) {
+            let found = read(candidate_ms).await?;
+            if offset_ms.is_some() || 2 * steps_with_data(&found) > steps_with_data(&now) {
+                (earlier, chosen_ms) = (found, Some(candidate_ms));
+                break;
+            }
+        }
+        let services = now.into_iter().map(|(labels, now)| {
+            let earlier = earlier.remove(&labels);
+            let changes = Detector { timeline, now: &now, earlier: earlier.as_ref() }.changes();
+            (reader.service_of(&labels), Observed { now, earlier, changes })
+        });
+        let services = off_runtime(|| services.collect());
+        let former_services = earlier.keys().map(|labels| reader.service_of(labels)).collect();
+        let mut graph =
+            Graph { timeline, offset_ms: chosen_ms, services, former_services, calls: Vec::new() };
+        graph.calls = graph.read_calls(reader).await?;
+        Ok(graph)
+    }
+
+    async fn read_calls(&self, reader: &Reader<'_>) -> Result<Vec<Call>, SourceError> {
+        let (naming, timeline, scope) =
+            (reader.naming, self.timeline, Scope::of(Family::Dependencies));
+        let grouping = by(&[&naming.service, &naming.kind, PEER, PEER_KIND]);
+        let read = |offset_ms| {
+            History::read(
+                reader,
+                &scope,
+                &grouping,
+                (timeline.period.earlier_by(offset_ms), timeline.step_ms),
+            )
+        };
+        let callees = Callees::read(reader.source, reader.tenant, naming, timeline.period.end_ms);
+        let (now, callees) = try_join(read(0), callees).await?;
+        reader.warn(callees.warnings.clone());
+        let earlier = match self.offset_ms {
+            Some(offset_ms) if !now.is_empty() => read(offset_ms).await?,
+            _ => BTreeMap::new(),
+        };
+        // A name stands for one node, also if a span calls a service a database.
+        let node = |node: Node| {
+            if self.services.contains_key(&node.name) {
+                Node { kind: PeerKind::Service, ..node }
+            } else {
+                node
+            }
+        };
+        let mut calls = BTreeMap::<_, (BTreeSet<String>, Observed)>::new();
+        for (labels, history) in &now {
+            let (peers, observed) =
+                calls.entry(callees.ends(labels, naming).map(node)).or_default();
+            peers.insert(labels.get(PEER).unwrap_or_default().into());
+            observed.now.merge(history);
+        }
+        for (labels, history) in &earlier {
+            calls.entry(callees.ends(labels, naming).map(node)).and_modify(|(_, observed)| {
+                observed.earlier.get_or_insert_default().merge(history);
+            });
+        }
+        let calls = calls.into_iter().map(|([caller, callee], (peers, mut observed))| {
+            let Observed { now, earlier, .. } = &observed;
+            observed.changes =
+                Detector { timeline, now, earlier: earlier.as_ref() }.changes_of_requests();
+            Call { caller, callee, peers, observed }
+        });
+        Ok(off_runtime(|| calls.collect()))
+    }
+
+    pub(crate) fn calls_of(&self, caller: &str) -> impl Iterator<Item = &Call> + use<'_> {
+        let start = self.calls.partition_point(|call| *call.caller.name < *caller);
+        self.calls[start..self.calls.partition_point(|call| *call.caller.name <= *caller)].iter()
+    }
+
+    /// The totals of a service, which are zero if it has no requests.
+    pub(crate) fn compare(&self, service: &str, window: &Window) -> Compared {
+        self.services.get(service).map(|observed| observed.compare(window)).unwrap_or_default()
+    }
+}
+
+impl Call {
+    /// The groups that have these calls.
+    pub(crate) fn scope(&self, reader: &Reader<'_>) -> Scope {
+        let is_consumed = self.caller.kind != PeerKind::Service;
+        let service = if is_consumed { &self.callee } else { &self.caller };
+        let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
+        Scope::of(Family::Dependencies)
+            .with(&reader.naming.service, &service.name)
+            .with_any(&reader.naming.kind, op, [&SpanKind::Consumer.name().into()])
+            .with_any(PEER, MatchOp::Regex, &self.peers)
+    }
+
+    pub(crate) fn summary(&self) -> CallSummary {
+        let Call { caller, callee, peers, observed } = self;
+        let totals = observed.now.totals(observed.now.active());
+        CallSummary {
+            caller: caller.name.clone(),
+            callee: callee.name.clone(),
+            caller_kind: caller.kind,
+            callee_kind: callee.kind,
+            requests: totals.requests,
+            failures: totals.failures,
+            mean_ms: totals.mean_ms(),
+            peers: peers.clone(),
+            changes: observed.changes.clone(),
+        }
+    }
+}
+
+impl Observed {
+    /// The window of one of its changes. It lacks the steps in which the change began and ended, and those that are not complete, as long
+    /// as others remain.
+    pub(crate) fn window(&self, change: &Change, timeline: Timeline) -> Window {
+        let Range { mut start, mut end } = change.steps;
+        if timeline.complete >= start + 2 {
+            end = end.min(timeline.complete);
+        }
+        let inner = start + 1..end.saturating_sub(change.until_ms.is_some().into());
+        let has_requests = |steps| self.now.totals(steps).requests > 0.0;
+        if end - start > 2 && (has_requests(inner.clone()) || !has_requests(start..end)) {
+            Range { start, end } = inner;
+        }
+        let is_calm = |step: &usize| {
+            self.changes
+                .iter()
+                .all(|other| !(other.steps.start..other.steps.end + 2).contains(&(step + 1)))
+        };
+        // The first step of a service is partly empty.
+        let before = self.now.active().start..change.steps.start;
+        let mut usual = Vec::from_iter(before.clone().skip(1).filter(is_calm));
+        match &self.earlier {
+            // Traffic changes with the time of day.
+            Some(earlier)
+                if earlier.totals(start..end).requests
+                    >= self.now.totals(start..end).requests / 10.0 =>
+            {
+                usual = (start..end).collect();
+            }
+            Some(earlier) => usual = earlier.active().collect(),
+            None if usual.is_empty() => usual = before.collect(),
+            None => {}
+        }
+        Window { steps: (start..end).collect(), usual, is_earlier: self.earlier.is_some() }
+    }
+
+    /// The history that shows what is usual for a window, with its steps. Calls may lack an earlier period although their caller has
+    /// one, because the callee had other addresses then. They are compared with their own steps before the window.
+    pub(crate) fn usual(&self, window: &Window) -> (&History, Vec<usize>) {
+        match (&self.earlier, window.is_earlier) {
+            (_, false) => (&self.now, window.usual.clone()),
+            (Some(earlier), true) => (earlier, window.usual.clone()),
+            (None, true) => {
+                let end = window.steps.first().map_or(0, |first| first.saturating_sub(1));
+                (&self.now, (self.now.active().start..end).collect())
+            }
+        }
+    }
+
+    pub(crate) fn compare(&self, window: &Window) -> Compared {
+        let (usual, steps) = self.usual(window);
+        Compared { now: self.now.totals(window.steps.iter().copied()), usual: usual.totals(steps) }
+    }
+
+    pub(crate) fn change_during(&self, kind: ChangeKind, window: &Window) -> Option<&Change> {
+        let overlaps =
+            |change: &Change| window.steps.iter().any(|step| change.steps.contains(step));
+        self.changes.iter().find(|change| change.kind == kind && overlaps(change))
+    }
+}
+
+impl Compared {
+    /// How much longer all requests took together than they usually would have.
+    pub(crate) fn added_ms(self) -> f64 {
+        self.now.sum_ms - self.usual.mean_ms() * self.now.requests
+    }
+
+    pub(crate) fn added_failures(self) -> f64 {
+        self.now.failures - self.usual.failed_share() * self.now.requests
+    }
+
+    /// Negative if requests are missing.
+    pub(crate) fn added_requests(self) -> f64 {
+        self.now.requests - self.usual.per_step() * self.now.steps
+    }
+}

@@ -1,0 +1,193 @@
+use std::collections::BTreeSet;
+
+use tributary_query::Node;
+
+use super::*;
+use crate::change::Detector;
+use crate::change::tests::hour;
+use crate::graph::Observed;
+use crate::history::{HOUR_MS, Timeline};
+use crate::reader::Period;
+
+/// The requests and failures in each minute, and their mean in milliseconds.
+type Counts = [u32; 3];
+
+/// A name with `>` stands for calls.
+const USUAL: [(&str, Counts); 12] = [
+    ("gateway", [1000, 0, 40]),
+    ("gateway>orders", [1000, 0, 36]),
+    ("gateway>inventory", [100, 0, 12]),
+    ("orders", [1000, 0, 34]),
+    ("orders>inventory", [1000, 0, 12]),
+    ("inventory", [1000, 0, 10]),
+    ("inventory>postgres", [1000, 0, 4]),
+    ("orders>payment", [500, 0, 22]),
+    ("payment", [500, 0, 20]),
+    ("orders>queue", [500, 0, 1]),
+    ("queue>worker", [500, 0, 30]),
+    ("worker", [500, 0, 30]),
+];
+
+/// The texts of all incidents, if some counts change after 40 minutes.
+fn texts(changed: &[(&str, Counts)]) -> Vec<String> {
+    texts_in(&USUAL, changed)
+}
+
+fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
+    let timeline = Timeline::covering(Period { start_ms: 0, end_ms: HOUR_MS }, HOUR_MS);
+    let mut graph = Graph {
+        timeline,
+        offset_ms: None,
+        services: BTreeMap::new(),
+        former_services: BTreeSet::new(),
+        calls: Vec::new(),
+    };
+    for &(name, usual) in all {
+        let later =
+            changed.iter().find(|(other, _)| *other == name).map_or(usual, |(_, counts)| *counts);
+        let counts = |minute| if minute < 40 { usual } else { later };
+        let mut now = hour(|minute| {
+            [counts(minute)[0], counts(minute)[1], counts(minute)[2] * 1000 / 148, 100]
+        });
+        now.sums_ms =
+            (0..60).map(|minute| f64::from(counts(minute)[0] * counts(minute)[2])).collect();
+        let detector = Detector { timeline, now: &now, earlier: None };
+        let changes =
+            if name.contains('>') { detector.changes_of_requests() } else { detector.changes() };
+        let observed = Observed { now, earlier: None, changes };
+        let node = |name: &str| Node {
+            name: name.into(),
+            kind: match name {
+                "postgres" => PeerKind::Database,
+                "queue" => PeerKind::Queue,
+                _ => PeerKind::Service,
+            },
+        };
+        match name.split_once('>') {
+            Some((caller, callee)) => graph.calls.push(Call {
+                caller: node(caller),
+                callee: node(callee),
+                peers: BTreeSet::new(),
+                observed,
+            }),
+            None => _ = graph.services.insert(name.into(), observed),
+        }
+    }
+    graph.calls.sort_by_key(|call| call.caller.clone());
+    let text = |symptoms: Vec<_>| {
+        let mut incident = Incident::of(&symptoms);
+        incident.write(&graph, &symptoms, &descriptions(&graph, &symptoms));
+        incident.text
+    };
+    joined(&graph).into_iter().map(text).collect()
+}
+
+const SLOW_DATABASE: [(&str, Counts); 6] = [
+    ("inventory>postgres", [1000, 0, 304]),
+    ("inventory", [1000, 0, 310]),
+    ("orders>inventory", [1000, 0, 312]),
+    ("orders", [1000, 0, 334]),
+    ("gateway>orders", [1000, 0, 336]),
+    ("gateway", [1000, 0, 365]),
+];
+
+#[test]
+fn a_slow_database_and_the_services_above_it_are_one_incident() {
+    assert_eq!(texts(&[]), [""; 0]);
+    assert_eq!(
+        texts(&SLOW_DATABASE),
+        [
+            "inventory: Calls to postgres went from 4 ms to 304 ms at 00:40 UTC. It accounts for 96 % of the added latency of gateway and orders."
+        ]
+    );
+}
+
+#[test]
+fn time_in_a_service_is_told_from_time_on_the_way_to_it() {
+    let own = texts(&SLOW_DATABASE[1..]);
+    assert!(
+        matches!(&own[..], [text] if text.starts_with("inventory: Requests went from 10 ms to 310 ms at 00:40 UTC, in the service itself.")),
+        "{own:?}"
+    );
+    let between = texts(&SLOW_DATABASE[2..]);
+    assert!(
+        matches!(&between[..], [text] if text.starts_with("inventory: Calls from orders went from 12 ms to 312 ms at 00:40 UTC. Its own spans take 10 ms")),
+        "{between:?}"
+    );
+}
+
+#[test]
+fn a_callee_that_fails_is_told_from_a_caller_that_floods_it() {
+    let retried = texts(&[("orders>payment", [1700, 1200, 22]), ("payment", [1700, 1200, 20])]);
+    assert_eq!(
+        retried,
+        [
+            "payment: Requests began to fail at 00:40 UTC: 71 % of 32,300, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
+        ]
+    );
+    let flooded = texts(&[("orders>payment", [5000, 2000, 22]), ("payment", [5000, 2000, 20])]);
+    assert_eq!(
+        flooded,
+        [
+            "orders: Its calls to payment went from 8.3 to 83 per second at 00:40 UTC: it makes 5 for each request, before 0.5. It accounts for 100 % of the added failures of payment."
+        ]
+    );
+}
+
+#[test]
+fn a_dead_callee_also_explains_the_silence_behind_a_queue() {
+    let stopped = ["payment", "orders>queue", "queue>worker", "worker"].map(|name| (name, [0; 3]));
+    let failing = [("orders>payment", [500, 500, 1]), ("orders", [1000, 500, 24])];
+    assert_eq!(
+        texts(&[&stopped[..], &failing].concat()),
+        [
+            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of 9,500, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
+        ]
+    );
+}
+
+#[test]
+fn two_incidents_at_once_are_two() {
+    let failing = [("worker", [500, 100, 30]), ("queue>worker", [500, 100, 30])];
+    let texts = texts(&[&SLOW_DATABASE[..], &failing].concat());
+    assert_eq!(
+        Vec::from_iter(texts.iter().filter_map(|text| text.split(':').next())),
+        ["inventory", "worker"]
+    );
+}
+
+#[test]
+fn a_root_that_is_reached_on_two_paths_is_one() {
+    let direct = [("gateway>inventory", [100, 0, 3120]), ("gateway", [1000, 0, 650])];
+    let changed = [
+        &direct[..],
+        &[("inventory", [1000, 0, 600]), ("inventory>postgres", [1000, 0, 594])],
+        &SLOW_DATABASE,
+    ]
+    .concat();
+    assert_eq!(texts(&changed).len(), 1, "{:?}", texts(&changed));
+}
+
+#[test]
+fn a_service_whose_calls_are_all_late_is_the_root_itself() {
+    let texts = texts(&[
+        ("orders", [1000, 0, 600]),
+        ("orders>inventory", [1000, 0, 250]),
+        ("orders>payment", [500, 0, 250]),
+        ("orders>queue", [500, 0, 200]),
+    ]);
+    assert_eq!(
+        texts,
+        ["orders: Requests went from 34 ms to 600 ms at 00:40 UTC, in the service itself."]
+    );
+}
+
+#[test]
+fn a_ring_of_many_failing_services_is_traced_within_limits() {
+    let names = Vec::from_iter(
+        (0..1000).flat_map(|at| [format!("s{at}"), format!("s{at}>s{}", (at + 1) % 1000)]),
+    );
+    let [usual, failing] = [0, 500]
+        .map(|failures| Vec::from_iter(names.iter().map(|name| (&**name, [1000, failures, 10]))));
+    assert!((1..=MAX_TRACED).contains(&texts_in(&usual, &failing).len()));
+}

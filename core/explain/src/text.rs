@@ -1,0 +1,76 @@
+//! Numbers and lists as people read them.
+
+use tributary_model::{Labels, rfc3339};
+
+/// The number of names after which a list says how many more there are.
+const MAX_NAMES: usize = 4;
+
+/// Two digits, or a whole number.
+pub(crate) fn number(value: f64) -> String {
+    if value >= 9.95 {
+        return count(value);
+    }
+    let decimals = (1.0 - value.max(1e-4).log10().floor()) as usize;
+    format!("{value:.decimals$}").trim_end_matches('0').trim_end_matches('.').into()
+}
+
+pub(crate) fn count(count: f64) -> String {
+    let mut text = format!("{count:.0}");
+    for at in (1..text.len()).rev().skip(2).step_by(3) {
+        text.insert(at, ',');
+    }
+    text
+}
+
+pub(crate) fn percent(share: f64) -> String {
+    format!("{} %", number(100.0 * share))
+}
+
+pub(crate) fn duration(ms: f64) -> String {
+    if ms < 999.5 { format!("{} ms", number(ms)) } else { format!("{} s", number(ms / 1000.0)) }
+}
+
+/// The time of day, with the date unless it is that of `today_ms`.
+pub(crate) fn time(time_ms: i64, today_ms: i64) -> String {
+    let [time, today] = [time_ms, today_ms].map(rfc3339::format);
+    let (date, rest) = time.split_once('T').unwrap_or_default();
+    let minute = rest.get(..5).unwrap_or(rest);
+    if today.starts_with(date) { format!("{minute} UTC") } else { format!("{date} {minute} UTC") }
+}
+
+pub(crate) fn list(names: &[&str]) -> String {
+    match names {
+        _ if names.len() > MAX_NAMES + 1 => {
+            format!(
+                "{} and {} more services",
+                names[..MAX_NAMES].join(", "),
+                names.len() - MAX_NAMES
+            )
+        }
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+pub(crate) fn labels<'a>(sets: impl IntoIterator<Item = &'a Labels>) -> String {
+    let pairs = sets.into_iter().flat_map(Labels::iter);
+    Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value:?}"))).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_no_more_digits_than_a_reader_needs() {
+        assert_eq!(
+            [0.0, 0.0312, 4.02, 9.96, 984.625_593, 999.7, 8_240.0, 1_500_000.0].map(duration),
+            ["0 ms", "0.031 ms", "4 ms", "10 ms", "985 ms", "1 s", "8.2 s", "1,500 s"]
+        );
+        assert_eq!(
+            [time(60_000, 0), time(60_000, 86_400_000)],
+            ["00:01 UTC", "1970-01-01 00:01 UTC"]
+        );
+        assert_eq!(list(&["a", "b", "c"]), "a, b and c");
+    }
+}
