@@ -42,6 +42,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
                     "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
                 ));
             }
+            json["isDerived"] = objective.is_derived.into();
             (json["within"], json["badAtLeast"], json["badAtMost"]) = (within.into(), (*least).into(), (*most).into());
         }
         json

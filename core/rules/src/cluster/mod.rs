@@ -21,11 +21,13 @@ use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
 use self::document::{Kind, pack, unpack};
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
-use crate::slo::{self, Objectives};
+use crate::slo::{self, Objectives, Thresholds};
 use crate::template::External;
 
 /// The file that is made of a tenant's objectives. The document of this name holds the objectives themselves.
-const SLO_FILE: &str = "built-in/slo";
+pub(crate) const SLO_FILE: &str = "built-in/slo";
+/// The document with the thresholds that the evaluator has derived for a tenant. It is no rule file.
+const THRESHOLDS_FILE: &str = "built-in/slo-thresholds";
 const OWN_ALERTS_FILE: &str = "built-in/tributary.yml";
 
 #[derive(Clone)]
@@ -182,7 +184,25 @@ impl Rules {
 
     /// The objectives of a tenant.
     pub fn objectives(&self, tenant: &Tenant) -> Result<Objectives, RulesError> {
-        Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)
+        let given =
+            Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)?;
+        Ok(given.with_thresholds(&self.thresholds(tenant)))
+    }
+
+    pub(crate) fn thresholds(&self, tenant: &Tenant) -> Thresholds {
+        thresholds(&self.cluster.node.state().rules.files, tenant)
+    }
+
+    pub(crate) async fn save_thresholds(
+        &self,
+        tenant: &Tenant,
+        thresholds: &Thresholds,
+    ) -> Result<(), RulesError> {
+        let document = (!thresholds.is_empty()).then(|| pack(thresholds));
+        self.change(RuleChange::PutFiles(
+            [(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into(),
+        ))
+        .await
     }
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
@@ -304,14 +324,19 @@ impl Rules {
         &self,
         inputs: &CatalogueInputs,
     ) -> BTreeMap<(Tenant, String), Result<String, String>> {
-        let stored = Kind::File.all(&inputs.files).map(|(tenant, name, file)| {
-            ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
-        });
+        let stored = Kind::File
+            .all(&inputs.files)
+            .filter(|(_, name, _)| *name != THRESHOLDS_FILE)
+            .map(|(tenant, name, file)| {
+                ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
+            });
         let mut texts = BTreeMap::from_iter(stored);
         for tenant in &inputs.tenants {
             let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_insert(Ok(String::new()));
             let objectives = text.clone().and_then(|text| Objectives::parse(&text));
-            *text = objectives.map(|own| slo::rule_file(&own, &self.options.naming));
+            let thresholds = thresholds(&inputs.files, tenant);
+            *text = objectives
+                .map(|own| slo::rule_file(&own.with_thresholds(&thresholds), &self.options.naming));
         }
         texts.extend(
             self.options
@@ -335,6 +360,12 @@ pub(crate) fn backfill_key(
         tenant,
         &format!("{ordered_ms:015} {:?} {:?} {:?}", filter.file, filter.group, filter.rule),
     )
+}
+
+/// Thresholds that cannot be read are derived again.
+fn thresholds(files: &Documents, tenant: &Tenant) -> Thresholds {
+    let document = files.get(&Kind::File.key(tenant, THRESHOLDS_FILE));
+    document.and_then(|document| unpack(document).ok()).unwrap_or_default()
 }
 
 fn checked(

@@ -6,7 +6,7 @@
 //!    ◀─ not found ──┘
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{Labels, METRIC_NAME};
@@ -136,10 +136,13 @@ pub(super) fn advance(
         alert.advance_with_result(rule, now_ms);
         alerts.push(alert);
     }
-    // A resolved alert stays while the next one with its labels is pending, since it may not have been sent yet.
-    let firing: BTreeSet<_> =
-        alerts.iter().filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()).collect();
-    alerts.retain(|alert| alert.state().is_some() || !firing.contains(&alert.labels));
+    // A resolved alert ends when the next one with its labels begins. While that is pending, it stays until it has been sent once.
+    let active = alerts.iter().filter(|alert| alert.state().is_some());
+    let firing = BTreeMap::from_iter(active.map(|alert| (alert.labels.clone(), alert.is_firing())));
+    alerts.retain(|alert| {
+        let is_unsent = |is_firing: &bool| !is_firing && alert.sent_ms.is_none();
+        alert.state().is_some() || firing.get(&alert.labels).is_none_or(is_unsent)
+    });
     alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
 }
 
@@ -152,5 +155,30 @@ pub(super) fn name_late_edges(alerts: &mut [Alert], edges: &[String]) {
             alert.annotations.set(LATE_EDGES, &names);
             alert.sent_ms = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolved_alert_is_sent_only_once_while_its_successor_is_pending() {
+        let text = "groups: [{ name: g, rules: [{ alert: A, expr: up, for: 1m }] }]";
+        let groups = crate::parse_file("f", text).unwrap();
+        let rule = groups[0].rules[0].alerting.as_ref().unwrap();
+        let step = |alerts: &mut Vec<Alert>, now_ms, is_found: bool| {
+            let alert = Alert::new(Labels::default(), Labels::default(), 1.0, now_ms);
+            let found = is_found.then_some((Labels::default(), alert)).into_iter().collect();
+            advance(alerts, found, rule, now_ms, false);
+            Vec::from_iter(alerts.iter().map(Alert::state))
+        };
+        let mut alerts = Vec::new();
+        step(&mut alerts, 0, true);
+        step(&mut alerts, 60_000, true);
+        assert_eq!(step(&mut alerts, 70_000, false), [None]);
+        assert_eq!(step(&mut alerts, 80_000, true), [None, Some("pending")]);
+        alerts[0].sent_ms = Some(80_000);
+        assert_eq!(step(&mut alerts, 90_000, true), [Some("pending")]);
     }
 }

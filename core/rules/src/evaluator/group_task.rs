@@ -14,12 +14,13 @@ use tributary_raft::DocumentChanges;
 use super::context::{Context, POLL_INTERVAL, Position};
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
+use super::objectives::name_incidents;
 use super::readiness::{Absent, PATIENCE_MS};
 use super::role::{Deposed, lock};
 use crate::cluster::backfill::{Backfill, RuleFilter};
-use crate::cluster::backfill_key;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::pack;
+use crate::cluster::{SLO_FILE, backfill_key};
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
 
 /// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second to reach their shards.
@@ -168,7 +169,10 @@ impl GroupTask {
             let is_tenant = |name: &str| {
                 cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
             };
-            let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
+            let mut due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
+            if self.scheduled.file == SLO_FILE {
+                name_incidents(&self.context, &mut due, last_ms).await;
+            }
             self.context.notifier.notify(&self.context.role, due);
         }
         Ok(true)

@@ -5,6 +5,7 @@ mod context;
 mod group_task;
 mod metrics;
 mod notification;
+mod objectives;
 mod readiness;
 mod role;
 
@@ -111,6 +112,7 @@ impl Tasks {
             let role = context.role.clone();
             self.start(key.clone(), || async move { role.save([(key, None)].into()).await });
         }
+        self.start("thresholds".into(), || objectives::keep_thresholds(context.clone()));
         self.start("backfills".into(), || async move {
             context.role.fence_shards().await;
             backfill_task::run(context).await

@@ -4,19 +4,24 @@
 
 mod budget;
 mod rules;
+mod thresholds;
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use tributary_proto::DAY_MS;
 
 pub use self::budget::{Budget, PERIOD_MS, budgets};
 pub(crate) use self::rules::{SILENT_GROUP, rule_file};
+pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
 use crate::definition::read_yaml;
 use crate::duration::parse_duration;
 
 /// The kinds of the spans that stand for requests to a service.
 const KINDS: &str = "SPAN_KIND_SERVER|SPAN_KIND_CONSUMER";
 const FAILED: &str = "STATUS_CODE_ERROR";
+/// The threshold of a latency objective, unless one is given or derived.
+const USUAL_WITHIN_MS: i64 = 1000;
 
 /// The objectives of a tenant's services.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +35,11 @@ pub struct Objectives {
 struct OfService {
     availability: Option<f64>,
     latency: Option<f64>,
-    within_ms: i64,
+    within_ms: Option<i64>,
+    /// The threshold that the service's history suggests. It applies if none is given.
+    derived_within_ms: Option<i64>,
+    /// How long the service may be without requests.
+    silent_for_ms: Option<i64>,
     notify: bool,
 }
 
@@ -40,6 +49,8 @@ pub struct Objective {
     pub target: f64,
     /// The time within which a good request ends. `None` for availability.
     pub within_ms: Option<i64>,
+    /// Whether that time was derived from the service's history.
+    pub is_derived: bool,
     pub notify: bool,
 }
 
@@ -49,13 +60,21 @@ struct Fields {
     availability: Option<String>,
     latency: Option<String>,
     within: Option<String>,
+    silent_for: Option<String>,
     notify: Option<bool>,
     services: BTreeMap<String, Fields>,
 }
 
 impl Default for OfService {
     fn default() -> Self {
-        OfService { availability: Some(99.9), latency: Some(99.0), within_ms: 1000, notify: false }
+        OfService {
+            availability: Some(99.9),
+            latency: Some(99.0),
+            within_ms: None,
+            derived_within_ms: None,
+            silent_for_ms: None,
+            notify: false,
+        }
     }
 }
 
@@ -77,6 +96,14 @@ impl Objectives {
         })
     }
 
+    pub(crate) fn with_thresholds(mut self, thresholds: &Thresholds) -> Self {
+        for (service, within_ms) in thresholds {
+            self.services.entry(service.clone()).or_insert(self.usual).derived_within_ms =
+                Some(*within_ms);
+        }
+        self
+    }
+
     fn of(&self, service: &str) -> Vec<Objective> {
         self.services.get(service).unwrap_or(&self.usual).objectives()
     }
@@ -93,22 +120,35 @@ impl OfService {
                 _ => Err(format!("{field}: give a percentage below 100, such as 99.9, or off")),
             },
         };
-        let within_ms = fields.within.as_deref().map(parse_duration).transpose();
+        let duration = |field: &str, text: &Option<String>, usual| match text.as_deref() {
+            None => Ok(usual),
+            Some("off" | "false") if field == "silent_for" => Ok(None),
+            Some(text) => {
+                parse_duration(text).map(Some).map_err(|mistake| format!("{field}: {mistake}"))
+            }
+        };
+        let silent_for_ms = duration("silent_for", &fields.silent_for, self.silent_for_ms)?;
+        if silent_for_ms.is_some_and(|ms| !(60_000..=DAY_MS / 2).contains(&ms)) {
+            return Err("silent_for: give a duration from 1m to 12h, or off".into());
+        }
         Ok(OfService {
             availability: target("availability", &fields.availability, self.availability)?,
             latency: target("latency", &fields.latency, self.latency)?,
-            within_ms: within_ms
-                .map_err(|mistake| format!("within: {mistake}"))?
-                .unwrap_or(self.within_ms),
+            within_ms: duration("within", &fields.within, self.within_ms)?,
+            derived_within_ms: None,
+            silent_for_ms,
             notify: fields.notify.unwrap_or(self.notify),
         })
     }
 
     fn objectives(&self) -> Vec<Objective> {
-        let objective = |(target, within_ms): (Option<f64>, _)| {
-            Some(Objective { target: target?, within_ms, notify: self.notify })
+        let objective = |(target, within_ms): (Option<f64>, Option<i64>)| {
+            let is_derived =
+                within_ms.is_some() && self.within_ms.is_none() && self.derived_within_ms.is_some();
+            Some(Objective { target: target?, within_ms, is_derived, notify: self.notify })
         };
-        [(self.availability, None), (self.latency, Some(self.within_ms))]
+        let within_ms = self.within_ms.or(self.derived_within_ms).unwrap_or(USUAL_WITHIN_MS);
+        [(self.availability, None), (self.latency, Some(within_ms))]
             .into_iter()
             .filter_map(objective)
             .collect()
@@ -142,7 +182,7 @@ mod tests {
         let objectives = Objectives::parse(text).expect("valid");
         assert_eq!(
             objectives.of("mail"),
-            [Objective { target: 99.5, within_ms: None, notify: true }]
+            [Objective { is_derived: false, target: 99.5, within_ms: None, notify: true }]
         );
         assert_eq!(
             ["cart", "other"].map(|service| objectives.of(service)[1].within_ms),

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use tributary_model::{Family, Metric, Naming};
 
-use super::{FAILED, KINDS, Objective, Objectives, nanoseconds};
+use super::{FAILED, KINDS, Objective, Objectives, OfService, nanoseconds};
+use crate::duration::format_duration;
 
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
@@ -25,13 +26,18 @@ const ALERTS: [(&str, [WindowPair; 2]); 2] = [
 const LEAST_BAD_REQUESTS: u32 = 10;
 
 /// Services that have the same objective, as a matcher.
-struct Class {
-    objective: Objective,
+struct Class<T = Objective> {
+    objective: T,
     matcher: String,
 }
 
 pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
-    let classes = classes(objectives, naming);
+    let silences = classes(objectives, naming, |of| {
+        Vec::from_iter(of.silent_for_ms.map(|ms| (ms, of.notify)))
+    });
+    let mut classes = classes(objectives, naming, OfService::objectives);
+    // Alerts belong to the position of their rule. So a derived threshold, which may appear at any time, must not move the others.
+    classes.sort_by_key(|class| class.objective.is_derived);
     let mut groups = Vec::new();
     for (name, interval, windows) in WINDOWS {
         let rules = windows.iter().flat_map(|window| recording_rules(&classes, naming, window));
@@ -39,7 +45,14 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
     }
     for (name, notify) in [("alerts", true), (SILENT_GROUP, false)] {
         let classes = classes.iter().filter(|class| class.objective.notify == notify);
-        groups.push((name, "1m", classes.flat_map(|class| alerts(class, naming)).collect()));
+        let silences = silences.iter().filter(|class| class.objective.1 == notify);
+        let of_silences =
+            silences.map(|class| silence_alert(class.objective.0, &class.matcher, naming));
+        groups.push((
+            name,
+            "1m",
+            classes.flat_map(|class| alerts(class, naming)).chain(of_silences).collect(),
+        ));
     }
     let groups = groups.into_iter().filter(|(.., rules)| !rules.is_empty());
     let groups = groups.map(
@@ -49,16 +62,19 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
         .expect("text can be encoded")
 }
 
-fn classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
+fn classes<T: Copy + PartialEq>(
+    objectives: &Objectives,
+    naming: &Naming,
+    of: impl Fn(&OfService) -> Vec<T>,
+) -> Vec<Class<T>> {
     let matcher = |operator: &str, services: Vec<&String>| {
         let pattern =
             Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
         format!("{}{operator}{}", naming.service, Value::from(pattern))
     };
-    let named =
-        Vec::from_iter(objectives.services.keys().map(|service| (service, objectives.of(service))));
-    let usual = objectives.usual.objectives();
-    let mut classes = Vec::<Class>::new();
+    let named = Vec::from_iter(objectives.services.iter().map(|(service, own)| (service, of(own))));
+    let usual = of(&objectives.usual);
+    let mut classes = Vec::<Class<T>>::new();
     for objective in usual.iter().chain(named.iter().flat_map(|(_, own)| own)) {
         if classes.iter().any(|class| class.objective == *objective) {
             continue;
@@ -134,18 +150,48 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
              and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS})"
         )
     };
-    let bad = objective
-        .within_ms
-        .map_or("fail".into(), |within_ms| format!("take longer than {within_ms} ms"));
+    let bad = objective.within_ms.map_or("fail".into(), |within_ms| {
+        format!("take longer than {}", format_duration(within_ms))
+    });
+    let derived = if objective.is_derived {
+        " That threshold is derived from the service's last seven days."
+    } else {
+        ""
+    };
     ALERTS.map(|(severity, pairs)| {
+        // The alert has the value of the first pair that fires.
+        let [first, second] = pairs;
+        let is_first = format!(
+            r#"printf "%s and on ({service}) slo:requests:rate5m{{{service}=%q}}" {} $labels.{service} | query"#,
+            Value::from(condition(first))
+        );
+        let window = format!("{{{{ if {is_first} }}}}{}{{{{ else }}}}{}{{{{ end }}}}", first.0, second.0);
         json!({
             "alert": "ErrorBudgetBurn",
             "expr": pairs.map(condition).join(" or "),
             "labels": { "severity": severity, "slo": slo },
             "annotations": {
                 "summary": format!("{{{{ $labels.{service} }}}} is using up its error budget for {slo}"),
-                "description": format!("{{{{ $value | humanizePercentage }}}} of its requests {bad}, and the objective allows {{{{ {allowed} | humanizePercentage }}}}."),
+                "description": format!("{{{{ $value | humanizePercentage }}}} of its requests of the last {window} {bad}, and the objective allows {{{{ {allowed} | humanizePercentage }}}}.{derived}"),
+                "window": window,
             },
         })
+    })
+}
+
+/// Fires for up to a day after a service's last request.
+fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
+    let (Naming { calls, service, kind, .. }, silent_for) =
+        (naming, format_duration(silent_for_ms));
+    let has_requests = |range: &str| {
+        format!(
+            r#"sum by ({service}) (rate({calls}{{{kind}=~"{KINDS}", {matcher}}}[{range}])) > 0"#
+        )
+    };
+    json!({
+        "alert": "ServiceSilent",
+        "expr": format!("{} unless {}", has_requests("1d"), has_requests(&silent_for)),
+        "labels": { "severity": "critical" },
+        "annotations": { "summary": format!("{{{{ $labels.{service} }}}} has served no request for {silent_for}") },
     })
 }

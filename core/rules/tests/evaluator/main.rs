@@ -248,7 +248,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     );
     let notified = world.notified();
     assert!(
-        notified.len() == 1 && notified[0].2.contains("40% of its requests fail"),
+        notified.len() == 2 && notified[0].2.contains("40% of its requests of the last 1h fail"),
         "{notified:?}"
     );
 }
@@ -273,4 +273,55 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     change(RuleChange::PutFiles(files)).await;
     let errors = world.rules.unreadable(&Tenant::default());
     assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
+    let (mut world, tenant) = (World::with("").await, Tenant::default());
+    world
+        .rules
+        .apply_objectives(&tenant, "services: { fixed: { within: 1s } }".into())
+        .await
+        .unwrap();
+    let at = |service, fast, slow| Spans { service, end_s: -10, fast, slow, failed: 0 };
+    world.deliver(1, [at("fast", 50, 0), at("fixed", 0, 50), at("model", 0, 50)], 60).await;
+    world.until(30).await;
+    let objectives = world.rules.objectives(&tenant).unwrap();
+    let (budgets, _) =
+        slo::budgets(&world.source, &tenant, &Naming::default(), &objectives, START_MS)
+            .await
+            .unwrap();
+    let of_latency = budgets
+        .iter()
+        .filter_map(|of| Some((of.objective.within_ms?, of.objective.is_derived, of.bad)));
+    assert_eq!(
+        Vec::from_iter(of_latency),
+        [(1000, false, 0.0), (1000, false, 50.0), (5000, true, 0.0)]
+    );
+    assert_eq!(world.rules.unreadable(&tenant), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn notifications_name_a_silent_service_and_its_incident() {
+    let mut world = World::with("").await;
+    let objectives = "{ notify: true, silent_for: 5m, services: { job: { silent_for: off } } }";
+    world.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
+    let history =
+        [("pay", -600), ("job", -600), ("cart", 0)].into_iter().flat_map(|(service, last_s)| {
+            (-1800..=last_s).step_by(60).map(move |end_s| Spans {
+                service,
+                end_s,
+                fast: 30,
+                slow: 0,
+                failed: 0,
+            })
+        });
+    world.deliver(1, history, 10).await;
+    world.until(10).await;
+    let notified = world.notified();
+    let expected = ["pay: It has served no request since", "pay has served no request for 5m"];
+    assert!(
+        notified.len() == 1 && expected.iter().all(|text| notified[0].2.contains(text)),
+        "{notified:?}"
+    );
 }

@@ -1,0 +1,122 @@
+//! Derives the default threshold of a latency objective from a service's own history, for services that never met the usual one.
+
+use std::collections::BTreeMap;
+
+use futures::future::try_join;
+use tributary_model::{Family, METRIC_NAME, Metric, Naming, Tenant};
+use tributary_query::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
+};
+use tributary_query::{HistogramSeries, Steps};
+use tributary_store::{MatchOp, Matcher};
+
+use super::{KINDS, USUAL_WITHIN_MS};
+
+/// The thresholds that are above the usual one, in milliseconds, by service.
+pub(crate) type Thresholds = BTreeMap<String, i64>;
+
+const HOUR_MS: i64 = 3_600_000;
+const HISTORY_HOURS: i64 = 7 * 24;
+/// A service with fewer hours of history is judged by shorter steps, since one incident may touch most of its hours.
+const YOUNG_HOURS: i64 = 6;
+const SHORT_STEP_MS: i64 = 300_000;
+/// The thresholds to choose from, in seconds. Each one that is in use takes nine rules.
+const CHOICES_S: [i64; 10] = [1, 2, 5, 10, 20, 60, 120, 300, 900, 3600];
+/// A threshold is at least this many times the usual p99.
+const MARGIN: f64 = 1.5;
+/// The rules list the services by name. These limits keep their patterns small.
+const MAX_SERVICES: usize = 200;
+const MAX_NAME_BYTES: usize = 100;
+
+/// Returns the thresholds that the last seven days suggest, given the present ones.
+pub(crate) async fn derive_thresholds(
+    source: &dyn SeriesSource,
+    (tenant, naming): (&Tenant, &Naming),
+    present: &Thresholds,
+    now_ms: i64,
+) -> Result<Thresholds, SourceError> {
+    let read = |step_ms, hours| p99s_ms(source, (tenant, naming), now_ms, step_ms, hours * HOUR_MS);
+    let (by_hour, recent) =
+        try_join(read(HOUR_MS, HISTORY_HOURS), read(SHORT_STEP_MS, YOUNG_HOURS)).await?;
+    let Some((by_hour, mut recent)) = by_hour.zip(recent) else { return Ok(present.clone()) };
+    let thresholds = by_hour.into_iter().filter_map(|(service, by_hour)| {
+        let of_young = recent
+            .remove(&service)
+            .filter(|recent| !recent.is_empty() && by_hour.len() < YOUNG_HOURS as usize);
+        let threshold_ms =
+            threshold_ms(of_young.unwrap_or(by_hour), present.get(&service).copied())?;
+        (service.len() <= MAX_NAME_BYTES).then_some((service, threshold_ms))
+    });
+    Ok(thresholds.take(MAX_SERVICES).collect())
+}
+
+/// The p99 of each service in each step in which it had requests. `None` if some data is missing.
+async fn p99s_ms(
+    source: &dyn SeriesSource,
+    (tenant, naming): (&Tenant, &Naming),
+    now_ms: i64,
+    step_ms: i64,
+    length_ms: i64,
+) -> Result<Option<BTreeMap<String, Vec<f64>>>, SourceError> {
+    let buckets = naming.metric(&Family::Spans, Metric::Buckets);
+    let matchers =
+        [(METRIC_NAME, MatchOp::Equal, &*buckets), (&naming.kind, MatchOp::Regex, KINDS)];
+    let end = (now_ms / step_ms + 1) * step_ms;
+    let request = AggregateRequest {
+        tenant: tenant.clone(),
+        matchers: matchers
+            .map(|(name, op, value)| Matcher::new(name, op, value).expect("valid"))
+            .into(),
+        steps: Steps { start: end - length_ms, end, step: step_ms },
+        offset: 0,
+        function: SampleFunction::Count { range_ms: step_ms },
+        aggregation: Some(Aggregation {
+            op: AggregateOp::Sum,
+            grouping: Grouping::By(vec![naming.service.clone()]),
+        }),
+        only_complete: false,
+    };
+    let found = source.fine_histograms(&request).await?.filter(|found| found.warnings.is_empty());
+    let of_service = |series: &HistogramSeries| {
+        let mut p99s_ms =
+            series.map_steps(|histogram| histogram.quantile(0.99) * naming.unit_ns as f64 / 1e6);
+        p99s_ms.retain(|p99_ms| p99_ms.is_finite());
+        Some((series.labels.get(&naming.service)?.to_owned(), p99s_ms))
+    };
+    Ok(found.map(|found| found.series.iter().filter_map(of_service).collect()))
+}
+
+/// The usual p99 is the median of those of all steps, so an incident does not become normal unless it lasts for half of the history.
+fn threshold_ms(mut p99s_ms: Vec<f64>, present_ms: Option<i64>) -> Option<i64> {
+    p99s_ms.sort_by(f64::total_cmp);
+    let usual_ms = p99s_ms[p99s_ms.len().checked_sub(1)? / 2];
+    // A change restarts the alerts of the objective, so the present threshold stays while it is met and not far too high.
+    let present_ms = present_ms.unwrap_or(USUAL_WITHIN_MS);
+    let chosen_ms = if (usual_ms..6.0 * usual_ms).contains(&(present_ms as f64)) {
+        present_ms
+    } else {
+        let mut choices_ms = CHOICES_S.into_iter().map(|seconds| seconds * 1000);
+        choices_ms.clone().find(|ms| *ms as f64 >= MARGIN * usual_ms).or(choices_ms.next_back())?
+    };
+    (chosen_ms > USUAL_WITHIN_MS).then_some(chosen_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threshold_follows_the_usual_hours_and_changes_rarely() {
+        for (p99s_ms, present_ms, expected) in [
+            (&[][..], None, None),
+            (&[900.0], None, None),
+            (&[200.0, 30_000.0, 210.0], None, None),
+            (&[33_000.0, 35_000.0], None, Some(60_000)),
+            (&[45_000.0], Some(60_000), Some(60_000)),
+            (&[61_000.0], Some(60_000), Some(120_000)),
+            (&[3_000.0], Some(60_000), Some(5_000)),
+        ] {
+            assert_eq!(threshold_ms(p99s_ms.into(), present_ms), expected, "{p99s_ms:?}");
+        }
+    }
+}
