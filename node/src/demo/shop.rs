@@ -28,7 +28,7 @@ struct Operation {
 const ENTRIES: [(usize, u32); 4] = [(0, 10), (1, 5), (2, 2), (14, 2)];
 
 /// An operation calls only later ones in this list, so that calls do not form cycles.
-const OPERATIONS: [Operation; 17] = [
+const OPERATIONS: [Operation; 19] = [
     op("frontend", "GET /product", 3.0, 0.0001, &[13, 3, 4]),
     op("frontend", "POST /cart", 4.0, 0.0002, &[5]),
     op("frontend", "POST /checkout", 5.0, 0.0003, &[6]),
@@ -36,16 +36,18 @@ const OPERATIONS: [Operation; 17] = [
     op("ads", "Ads/Get", 9.0, 0.0005, &[]),
     op("cart", "Cart/AddItem", 5.0, 0.0001, &[13]),
     op("checkout", "Checkout/PlaceOrder", 12.0, 0.0003, &[7, 8, 9, 10, 11]),
-    op("cart", "Cart/Get", 4.0, 0.0001, &[]),
+    op("cart", "Cart/Get", 2.0, 0.0001, &[18]),
     op("currency", "Currency/Convert", 1.0, 0.0, &[]),
     op("shipping", "Shipping/Quote", 18.0, 0.0002, &[]),
     op("payment", "Payment/Charge", 90.0, 0.0005, &[12]),
     op("email", "Email/Confirm", 140.0, 0.0003, &[]),
-    op("payment", "Payment/ScoreFraud", 60.0, 0.0001, &[]),
-    op("catalog", "Catalog/GetProduct", 6.0, 0.0001, &[]),
+    op("payment", FRAUD_CHECK, 60.0, 0.0001, &[]),
+    op("catalog", "Catalog/GetProduct", 2.0, 0.0001, &[17]),
     op("assistant", BACKGROUND_JOB, 8.0, 0.0001, &[15, 16]),
     op("assistant", "chat small-model", 400.0, 0.0005, &[]),
     op("assistant", "chat large-model", 4000.0, 0.0005, &[]),
+    op("catalog", "SELECT products", 4.0, 0.0, &[]),
+    op("cart", "SELECT carts", 2.0, 0.0, &[]),
 ];
 
 const fn op(
@@ -68,8 +70,11 @@ const BROKEN_ERROR_RATIO: f64 = 0.2;
 const SAMPLED: &str = "catalog";
 const ONE_IN_TWO: &str = "ot=th:8";
 const PODS: u32 = 2;
-/// It serves no request, so the default objective of one second does not apply to it.
+/// The time that a call between two services spends in the network.
+const NETWORK_NS: u64 = 300_000;
+/// Its span has no parent, and is no server span.
 const BACKGROUND_JOB: &str = "summarize reviews";
+const FRAUD_CHECK: &str = "score fraud";
 /// Span kinds in OTLP.
 const INTERNAL: i32 = 1;
 const SERVER: i32 = 2;
@@ -98,7 +103,7 @@ impl Shop {
         spans
     }
 
-    /// Adds the spans of the operation and of all that it calls. Returns its duration.
+    /// Adds the spans of the operation and of all that it calls. Returns its duration, and whether it has failed.
     fn call(
         &mut self,
         operation: usize,
@@ -106,7 +111,7 @@ impl Shop {
         parent: &[u8],
         end_ns: u64,
         spans: &mut Vec<ResourceSpans>,
-    ) -> u64 {
+    ) -> (u64, bool) {
         let operation = &OPERATIONS[operation];
         let id: [u8; 8] = self.random.r#gen();
         let is_new = operation.service == "payment" && end_ns >= self.incident_ns;
@@ -115,41 +120,67 @@ impl Shop {
         } else {
             (operation.median_ms, operation.error_ratio)
         };
-        let mut duration_ns = self.own_time_ns(median_ms);
-        for &called in operation.calls {
-            duration_ns += self.call(called, trace, &id, end_ns.saturating_sub(duration_ns), spans);
-        }
-        let failed = self.random.gen_bool(error_ratio);
-        let status =
-            failed.then(|| Status { code: ERROR, message: "random error of the demo".into() });
-        let (model, is_sampled) =
-            (operation.name.strip_prefix("chat "), operation.service == SAMPLED);
-        let span = Span {
+        let (version, pod) =
+            (if is_new { "2.4.0" } else { "2.3.0" }, self.random.gen_range(0..PODS));
+        let is_sampled = operation.service == SAMPLED;
+        // A sampler decides by the trace's id.
+        let is_kept = !is_sampled || trace[15] >= 0x80;
+        let span = |id: [u8; 8],
+                    parent: &[u8],
+                    name: &str,
+                    end_ns: u64,
+                    (duration_ns, failed): (u64, bool)| Span {
             trace_state: if is_sampled { ONE_IN_TWO } else { "" }.into(),
-            attributes: model.map_or(Vec::new(), |model| self.call_to_model(model, duration_ns)),
             trace_id: trace.to_vec(),
             span_id: id.to_vec(),
             parent_span_id: parent.to_vec(),
-            name: operation.name.into(),
-            kind: match model {
-                Some(_) => CLIENT,
-                None if operation.name == BACKGROUND_JOB => INTERNAL,
-                None => SERVER,
-            },
+            name: name.into(),
             start_time_unix_nano: end_ns.saturating_sub(duration_ns),
             end_time_unix_nano: end_ns,
-            status,
+            status: failed
+                .then(|| Status { code: ERROR, message: "random error of the demo".into() }),
             ..Span::default()
         };
-        if !is_sampled || self.random.r#gen() {
-            spans.push(of_service(
-                operation.service,
-                if is_new { "2.4.0" } else { "2.3.0" },
-                self.random.gen_range(0..PODS),
-                span,
-            ));
+        let (mut duration_ns, mut failed) =
+            (self.own_time_ns(median_ms), self.random.gen_bool(error_ratio));
+        let mut own = Vec::new();
+        for &called in operation.calls {
+            let (callee, call_end_ns) = (&OPERATIONS[called], end_ns.saturating_sub(duration_ns));
+            let is_remote = callee.service != operation.service;
+            let call_id = if is_remote { self.random.r#gen() } else { id };
+            let mut outcome = self.call(called, trace, &call_id, call_end_ns, spans);
+            if is_remote {
+                outcome.0 += NETWORK_NS;
+                let attributes =
+                    vec![text(("server.address", &format!("{}.shop.internal", callee.service)))];
+                own.push(Span {
+                    kind: CLIENT,
+                    attributes,
+                    ..span(call_id, &id, callee.name, call_end_ns, outcome)
+                });
+            }
+            (duration_ns, failed) = (duration_ns + outcome.0, failed || outcome.1);
         }
-        duration_ns
+        let (kind, attributes) = match operation.name.split_once(' ') {
+            Some(("chat", model)) => (CLIENT, self.call_to_model(model, duration_ns)),
+            Some(("SELECT", _)) => (
+                CLIENT,
+                [("db.system.name", "postgresql"), ("db.namespace", "shop")].map(text).into(),
+            ),
+            _ if operation.name == BACKGROUND_JOB || operation.name == FRAUD_CHECK => {
+                (INTERNAL, Vec::new())
+            }
+            _ => (SERVER, Vec::new()),
+        };
+        own.push(Span {
+            kind,
+            attributes,
+            ..span(id, parent, operation.name, end_ns, (duration_ns, failed))
+        });
+        if is_kept {
+            spans.push(of_service(operation.service, version, pod, own));
+        }
+        (duration_ns, failed)
     }
 
     /// The attributes of a call to a language model, which writes 100 tokens per second.
@@ -195,14 +226,14 @@ fn text((key, value): (&str, &str)) -> KeyValue {
     attribute(key, Value::StringValue(value.into()))
 }
 
-fn of_service(service: &str, version: &str, pod: u32, span: Span) -> ResourceSpans {
+fn of_service(service: &str, version: &str, pod: u32, spans: Vec<Span>) -> ResourceSpans {
     let pod = format!("{service}-{}-{pod}", version.replace('.', ""));
     let attributes =
         [("service.name", service), ("service.version", version), ("k8s.pod.name", &pod)]
             .map(text)
             .into();
     let resource = Some(Resource { attributes, ..Resource::default() });
-    let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
+    let scope_spans = vec![ScopeSpans { spans, ..ScopeSpans::default() }];
     ResourceSpans { resource, scope_spans, ..ResourceSpans::default() }
 }
 

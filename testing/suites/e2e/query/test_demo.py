@@ -54,7 +54,7 @@ def test_services_have_values(demo, expr, services):
 
 def test_new_version_of_payment_is_named_as_the_cause_of_the_incident(demo):
     hour = {"start": int(demo.ready_at) - 3600, "end": int(demo.ready_at)}
-    expected = {"span_name": "Payment/Charge", "region": "eu-west-1", "service_version": "2.4.0"}
+    expected = {"region": "eu-west-1", "service_version": "2.4.0"}
 
     # Some shards may still be receiving the past hour.
     def is_explained():
@@ -63,6 +63,8 @@ def test_new_version_of_payment_is_named_as_the_cause_of_the_incident(demo):
         assert ages == pytest.approx({"failures": 20, "slow": 20}, abs=3)
         causes = demo.api("causes", service="payment", **hour)["data"]["causes"]
         assert [cause["labels"] | cause["implied"] for cause in causes] == [expected] * 2, causes
+        incident = demo.api("services", **hour)["data"]["incidents"][0]
+        assert (incident["root"], incident["services"]) == ("payment", ["checkout", "frontend", "payment"])
         return True
 
     eventually(is_explained, every=1)
