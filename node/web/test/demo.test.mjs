@@ -9,7 +9,7 @@ import { startServer, until } from "./server.mjs";
 
 const CALLS = "llm_traces_span_metrics_calls_total";
 const RATE = `sum by (region) (rate(${CALLS}[2m]))`;
-const PAYMENT = '.finding a[href*="payment"]';
+const PAYMENT = '.incident a[href$="name=payment"]';
 
 const search = (parameters) => `?${new URLSearchParams(parameters)}`;
 const parameter = (url, name) => new URL(url).searchParams.get(name);
@@ -64,13 +64,35 @@ test("a service has its quantiles, a heatmap, and its bad instances first", asyn
     await page.getByRole("group", { name: "Latency", exact: true }).getByRole("button", { name }).waitFor();
   await page.getByRole("button", { name: "Table of Latency heatmap" }).click();
   await page.getByRole("columnheader", { name: /ms to [\d.]+\ss/ }).waitFor();
+  assert.match(await page.innerText(".heatmap-scale"), /0[^]*\d\/s/);
   const first = page.getByRole("group", { name: "Requests by instance" }).locator("tbody tr").first();
   assert.match(await first.innerText(), /payment-\S+[^]*eu-west-1\s+2\.4\.0/);
+});
+
+test("a filter recomputes the causes", async () => {
+  await open("service?name=payment&is.region=us-east-1");
+  await page.locator(".filtered-causes").getByText("do not differ").waitFor();
+  await page.locator("a.cause", { hasText: "eu-west-1" }).first().waitFor();
+});
+
+test("a cause without labels has no share, and an instance does not become a filter", async () => {
+  await rewrite("causes*", (data) => {
+    const cause = { ...data.causes[0], implied: {}, outcome: {}, share: 1 };
+    data.causes = [
+      { ...cause, kind: "slow", labels: {}, meanMs: 40, earlierMeanMs: 12.0004, earlierRequests: 100 },
+      { ...cause, kind: "failures", labels: { instance: "payment-7", region: "eu-west-1" } },
+    ];
+  });
+  await open("service?name=payment");
+  const text = await page.innerText(".cause.unexplained");
+  assert.match(text, /^No label explains the added latency\.\s+mean from 12\sms to 40\sms/);
+  assert.match(await page.getAttribute("a.cause", "href"), /^service\?name=payment&is\.region=eu-west-1$/);
 });
 
 for (const [view, path, selector] of [
   ["start", "", PAYMENT],
   ["service", "service?name=payment", "a.graph-point"],
+  ["map", "map", ".map-node.root"],
   ["alerts", "alerts", ".card"],
   ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
   ["cluster", "cluster", "canvas"],

@@ -1,7 +1,6 @@
 import { clock, number, seriesName } from "../core/format";
-import { settings } from "../core/status";
 import { queryHref, serviceHref } from "../core/url";
-import { type Alert, isCritical } from "./alerts";
+import { type Alert, isCritical, serviceOf } from "./alerts";
 import "./alerts.css";
 
 export function AlertList({ alerts, isDetailed = false }: { alerts: Alert[]; isDetailed?: boolean }) {
@@ -16,8 +15,8 @@ export function AlertList({ alerts, isDetailed = false }: { alerts: Alert[]; isD
 
 function AlertRow({ alert, isDetailed }: { alert: Alert; isDetailed: boolean }) {
   const { alertname, severity = alert.state, ...labels } = alert.labels;
-  const { summary, description, late_edges } = alert.annotations ?? {};
-  const service = labels[settings.names.service];
+  const { summary, description, window, late_edges } = alert.annotations ?? {};
+  const service = serviceOf(alert);
   const title = summary ?? `${alertname} ${seriesName(labels)}`;
   return (
     <li class="alert">
@@ -26,7 +25,7 @@ function AlertRow({ alert, isDetailed }: { alert: Alert; isDetailed: boolean }) 
       </span>
       <div>
         <a href={service === undefined ? queryHref(alert.rule.query) : serviceHref(service)}>{title}</a>{" "}
-        <span class="muted">{description}</span>
+        <span class="muted">{description}</span> {window && <span class="badge muted">{window} window</span>}
         {late_edges && <div class="warn">Data of these edges is missing: {late_edges}</div>}
         {isDetailed && (
           <div class="note">

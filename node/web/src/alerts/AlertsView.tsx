@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { count, plural } from "../core/format";
+import { count, number, plural } from "../core/format";
 import { queryHref, serviceHref } from "../core/url";
 import { Card, Problem } from "../ui/Card";
 import { Pager, Search, rowsOfPage, searchText } from "../ui/list";
@@ -70,8 +70,8 @@ function Budgets() {
               </th>
               <td class="wide-only muted">{goalOf(budget)}</td>
               <td class="number wide-only">{count(budget.requests)}</td>
-              <td class="number">{count(budget.bad)}</td>
-              <td class="number wide-only">{count(Math.floor(budget.budget))}</td>
+              <td class="number">{number(budget.bad)}</td>
+              <td class="number wide-only">{number(budget.budget)}</td>
               <td>
                 <BudgetMeter budget={budget} />
               </td>

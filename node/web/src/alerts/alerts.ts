@@ -1,5 +1,7 @@
 import { type Labels, api } from "../core/api";
+import { seriesName } from "../core/format";
 import { useLoad } from "../core/load";
+import { settings } from "../core/status";
 
 export interface Rule {
   name: string;
@@ -21,6 +23,7 @@ export interface Alert {
 
 /** The watchdog always fires, to show that notifications arrive. */
 const WATCHDOG = "TributaryWatchdog";
+const BUDGET_BURN = "ErrorBudgetBurn";
 
 export function useAlerts() {
   return useLoad("alerts", async (signal) => {
@@ -32,11 +35,21 @@ export function useAlerts() {
     );
     return {
       rules,
-      firing: alerts.filter((alert) => alert.state === "firing"),
-      pending: alerts.filter((alert) => alert.state === "pending"),
+      firing: oncePerBudget(alerts.filter((alert) => alert.state === "firing")),
+      pending: oncePerBudget(alerts.filter((alert) => alert.state === "pending")),
       failed: rules.filter((rule) => rule.health === "err"),
     };
   });
 }
 
 export const isCritical = (alert: Alert) => alert.labels.severity === "critical";
+export const serviceOf = (alert: Alert): string | undefined => alert.labels[settings.names.service];
+
+/** A budget that burns fast fires both its critical alert and its warning. Only the first of them is kept. */
+function oncePerBudget(alerts: Alert[]): Alert[] {
+  const seen = new Set<string>();
+  return alerts.filter(({ rule, labels: { severity, ...labels } }) => {
+    const budget = seriesName(labels);
+    return rule.name !== BUDGET_BURN || (!seen.has(budget) && seen.add(budget));
+  });
+}

@@ -1,6 +1,7 @@
 import { api } from "../core/api";
-import { count, number, percent } from "../core/format";
+import { count, millis, number, percent } from "../core/format";
 import { useLoad } from "../core/load";
+import { parseDuration } from "../core/time";
 import { describeSampling } from "../start/services";
 
 export interface Budget {
@@ -8,6 +9,8 @@ export interface Budget {
   slo: string;
   target: number;
   within?: string;
+  /** Whether `within` was derived from the service's own history, and not configured. */
+  isDerived?: boolean;
   requests: number;
   seenSpans: number;
   bad: number;
@@ -28,8 +31,11 @@ export function useBudgets() {
 export const isExhausted = ({ bad, remaining }: Budget) => bad > 0 && remaining <= 0;
 export const shareLeft = ({ budget, remaining }: Budget) => (budget > 0 ? remaining / budget : 1);
 
-export const goalOf = ({ target, within }: Budget) =>
-  `${target} % of requests ${within ? `finish within ${within}` : "succeed"}`;
+export function goalOf({ target, within, isDerived }: Budget): string {
+  if (!within) return `${target} % of requests succeed`;
+  const origin = isDerived ? " (derived from the service's own history)" : "";
+  return `${target} % of requests finish within ${millis(parseDuration(within) ?? NaN)}${origin}`;
+}
 
 export function BudgetMeter({ budget }: { budget: Budget }) {
   const share = Math.max(0, shareLeft(budget));

@@ -6,6 +6,7 @@ import { changeKey, hasKey, keyRefusal } from "../core/api";
 import { clock } from "../core/format";
 import { completeness, now, statusError } from "../core/status";
 import { parameters, view } from "../core/url";
+import { MapView } from "../map/MapView";
 import { QueryView } from "../query/QueryView";
 import { ServiceView } from "../service/ServiceView";
 import { StartView } from "../start/StartView";
@@ -16,6 +17,7 @@ import { LateRegions } from "./LateRegions";
 const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   "": ["Services", StartView],
   service: ["Service", ServiceView],
+  map: ["Map", MapView],
   alerts: ["Alerts", AlertsView],
   query: ["Query", QueryView],
   graph: ["Query", QueryView],

@@ -4,7 +4,13 @@ import { href, hrefWith, region, update, view } from "../core/url";
 import { CopyButton } from "../ui/Copy";
 import { RangePicker } from "./RangePicker";
 
-const TABS = { Services: ["", "service"], Alerts: ["alerts"], Query: ["query", "graph"], Cluster: ["cluster"] };
+const TABS = {
+  Services: ["", "service"],
+  Map: ["map"],
+  Alerts: ["alerts"],
+  Query: ["query", "graph"],
+  Cluster: ["cluster"],
+};
 
 export function Header({ isReady }: { isReady: boolean }) {
   return (

@@ -6,6 +6,9 @@ import { region } from "./url";
 /** The server limits the size of a regular expression, so longer values are compared by their beginning. */
 const MAX_PATTERN_CHARACTERS = 100;
 
+/** Selects the spans that are requests: server and consumer spans, and spans without a parent. */
+export const IS_REQUEST = 'span_nested=""';
+
 /** PromQL has the same escape sequences as JSON. */
 export const quote = (text: string) => JSON.stringify(text);
 export const labelName = (name: string) => (/^[a-z_]\w*$/i.test(name) ? name : quote(name));

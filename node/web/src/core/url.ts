@@ -2,7 +2,7 @@
 import { computed, signal } from "@preact/signals";
 import { type Parameters, toSearch } from "./api";
 
-const VIEWS = ["", "service", "alerts", "query", "graph", "cluster"];
+const VIEWS = ["", "service", "map", "alerts", "query", "graph", "cluster"];
 const SHARED_PARAMETERS = ["from", "to", "region", "tz"];
 
 const url = signal(new URL(location.href));

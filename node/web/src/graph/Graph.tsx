@@ -11,6 +11,7 @@ import { GraphTable } from "./GraphTable";
 import { Legend } from "./Legend";
 import { type Mark, Overlay, type Point } from "./Overlay";
 import { type Chart, type Line, extremes } from "./chart";
+import { colorAt } from "./colors";
 import { MARGIN, type Painter, roundTicks } from "./plot";
 import "uplot/dist/uPlot.min.css";
 import "./graph.css";
@@ -29,13 +30,10 @@ export interface GraphProps {
   top?: number;
   size?: "small" | "large";
   /** Replaces the lines and their axis by a picture. The lines remain in the table and at the cursor. */
-  picture?: { paint: Painter; ticks: number[]; format: Format };
+  picture?: { paint: Painter; ticks: number[]; format: Format; legend: ComponentChildren };
 }
 
 const MAX_LINES = 40;
-const COLORS = 8;
-
-export const colorAt = (position: number) => `--series-${position % COLORS}`;
 
 export function Graph({
   title,
@@ -98,8 +96,8 @@ export function Graph({
           </>
         )}
       </div>
-      {!picture && <Legend lines={all} only={chosen[0]?.name} onChoose={setOnly} />}
-      {chart && chart.lines.length > MAX_LINES && (
+      {picture?.legend ?? <Legend lines={all} only={chosen[0]?.name} onChoose={setOnly} />}
+      {chart && !picture && chart.lines.length > MAX_LINES && (
         <p class="note">
           The graph shows the first {MAX_LINES} of {chart.lines.length} series. Aggregate them to see all.
         </p>

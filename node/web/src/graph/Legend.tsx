@@ -27,4 +27,4 @@ export function Legend({ lines, only, onChoose }: Props) {
   );
 }
 
-export const Swatch = ({ line }: { line: Line }) => <i class="swatch" style={{ background: `var(${line.color})` }} />;
+export const Swatch = ({ line }: { line: Line }) => <i class="swatch" style={{ background: line.color }} />;

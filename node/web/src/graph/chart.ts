@@ -11,7 +11,7 @@ export interface Line {
   values: (number | null)[];
   /** The line is dashed after this time. */
   completeTo: number;
-  /** The name of a CSS variable. Without it, the line has the colour of its position. */
+  /** A CSS colour. Without it, the line has the colour of its position. */
   color?: string;
   /** Whether the line shows the earlier period of the line with the same name. */
   isEarlier?: boolean;

@@ -3,6 +3,7 @@ import uPlot from "uplot";
 import { type Format, day, timeOfDay } from "../core/format";
 import { DAY, MINUTE, isUtc, zoomTo } from "../core/time";
 import { type Chart, type Line, timesOf } from "./chart";
+import { resolveColor } from "./colors";
 
 /** Paints below the lines, in the pixels of the canvas. */
 export type Painter = (plot: uPlot) => void;
@@ -20,12 +21,15 @@ export interface Drawing {
 export const MARGIN = { top: 10, right: 18, bottom: 24, left: 54 };
 const MIN_DRAG_PIXELS = 6;
 
-export const cssColor = (variable: string) => getComputedStyle(document.documentElement).getPropertyValue(variable);
-
 /** Creates a plot that reads `current()` whenever it is drawn. It must be created anew if the set of lines changes. */
 export function createPlot(parent: HTMLElement, current: () => Drawing, onCursor: (index?: number) => void): uPlot {
   const { lines } = current();
-  const axis = { stroke: cssColor("--muted"), font: "11px system-ui, sans-serif", ticks: { show: false }, gap: 5 };
+  const axis = {
+    stroke: resolveColor("var(--muted)"),
+    font: "11px system-ui, sans-serif",
+    ticks: { show: false },
+    gap: 5,
+  };
   const options: uPlot.Options = {
     width: parent.clientWidth,
     height: parent.clientHeight,
@@ -46,7 +50,7 @@ export function createPlot(parent: HTMLElement, current: () => Drawing, onCursor
       {
         ...axis,
         size: MARGIN.left,
-        grid: { stroke: cssColor("--grid"), width: 1 },
+        grid: { stroke: resolveColor("var(--grid)"), width: 1 },
         splits: () => current().ticks,
         values: (_, ticks) => ticks.map((tick) => current().format(tick)),
       },
@@ -82,12 +86,12 @@ export function roundTicks(low: number, high: number): number[] {
 }
 
 function seriesOf({ color, isEarlier }: Line, isAlone: boolean): uPlot.Series[] {
-  const stroke = cssColor(color!);
+  const stroke = resolveColor(color!);
   const dash = [4, 4].map((length) => length * devicePixelRatio);
   const common = { stroke, width: 1.5, points: { show: false, size: 4, fill: stroke, filter: lonePoints } };
   const complete = isEarlier
     ? { ...common, width: 1, dash, alpha: 0.65 }
-    : { ...common, fill: isAlone ? `${stroke}18` : undefined };
+    : { ...common, fill: isAlone ? `color-mix(in srgb, ${stroke} 9%, transparent)` : undefined };
   return [complete, { ...common, dash, points: { show: false } }];
 }
 

@@ -1,15 +1,16 @@
 import { useLoad } from "../core/load";
 import { anyOf, equal } from "../core/promql";
 import { parameters, update } from "../core/url";
-import { Graph, colorAt } from "../graph/Graph";
+import { Graph } from "../graph/Graph";
 import type { Mark, Point } from "../graph/Overlay";
 import { type ChartOptions, extremes, loadChart, mergeCharts } from "../graph/chart";
+import { colorAt } from "../graph/colors";
 import { Card, Problem, Warnings } from "../ui/Card";
 import { describeOffset } from "../start/services";
 import { Heatmap } from "./Heatmap";
 import { type Exemplar, toPoint } from "./exemplars";
 import { MEASURES, type Measure, buckets, leadingValues, mean, quantile } from "./measures";
-import { type Scope, VERSION, filterHref, filters, labelTitle, serviceMatchers, valueTitle } from "./scope";
+import { type Scope, VERSION, filterHref, filters, labelTitle, requestMatchers, valueTitle } from "./scope";
 
 const MAX_LINES = 8;
 /** With more lines than this, those of the earlier period would hide them. */
@@ -85,8 +86,9 @@ function MeasureGraph({ measure, scope, split, offset, isWaiting, points, marks 
     if (offset) charts.push(loadChart(query, { ...options, offset }));
     for (const { name, query } of others) charts.push(loadChart(query, { ...options, name: () => name }));
     const chart = mergeCharts(await Promise.all(charts));
+    const names = [...new Set([...(split?.values.map(valueTitle) ?? []), ...chart.lines.map(({ name }) => name)])];
     for (const line of chart.lines) {
-      if (split) line.color = colorAt(Math.max(0, split.values.indexOf(line.labels[split.label] ?? "")));
+      if (split) line.color = colorAt(names.indexOf(line.name));
       else line.color = others.find(({ name }) => name === line.name)?.color ?? measure.color;
     }
     return chart;
@@ -113,15 +115,15 @@ function MeasureGraph({ measure, scope, split, offset, isWaiting, points, marks 
 }
 
 const otherLatencies = (matchers: string[]) => [
-  { name: "p50", color: "--series-7", query: quantile(0.5, buckets(matchers, [])) },
-  { name: "p99", color: "--series-1", query: quantile(0.99, buckets(matchers, [])) },
-  { name: "mean", color: "--series-2", query: mean(matchers) },
+  { name: "p50", color: "var(--series-7)", query: quantile(0.5, buckets(matchers, [])) },
+  { name: "p99", color: "var(--series-1)", query: quantile(0.99, buckets(matchers, [])) },
+  { name: "mean", color: "var(--series-2)", query: mean(matchers) },
 ];
 
 /** Marks where a version sends its first spans while another one has sent before. */
 function useVersionMarks({ service, dimensions, regions }: Scope): Mark[] | undefined {
   return useLoad(dimensions.includes(VERSION) ? [service, regions] : undefined, async (signal) => {
-    const matchers = [...serviceMatchers(service), ...(regions.length === 1 ? equal({ region: regions[0] }) : [])];
+    const matchers = [...requestMatchers(service), ...(regions.length === 1 ? equal({ region: regions[0] }) : [])];
     const { lines, start, step } = await loadChart(MEASURES.traffic.query(matchers, [VERSION]), {
       signal,
       ofSpans: false,

@@ -5,12 +5,15 @@ import { selector } from "../core/promql";
 import { Graph } from "../graph/Graph";
 import type { Mark } from "../graph/Overlay";
 import { type Chart, type Line, extremes, loadLines } from "../graph/chart";
-import { type Painter, cssColor } from "../graph/plot";
+import { resolveColor } from "../graph/colors";
+import type { Painter } from "../graph/plot";
 import { type Exemplar, toPoint } from "./exemplars";
 import { buckets } from "./measures";
 import type { Scope } from "./scope";
 
-const MAX_AXIS_LABELS = 8;
+const COLOR = "var(--series-0)";
+const MAX_AXIS_LABELS = 7;
+const SCALE_STEPS = 8;
 /** The table and the cursor add up the rows of the picture to so many bands. */
 const MAX_BANDS = 12;
 
@@ -23,16 +26,15 @@ interface Props {
 export function Heatmap({ scope, exemplars, marks }: Props) {
   const loaded = useLoad(scope, (signal) => loadRows(scope, signal));
   const rows = loaded.data;
-  const bounds = rows?.lines.map(({ labels }) => Number(labels.to)) ?? [];
-  const stride = Math.ceil(bounds.length / MAX_AXIS_LABELS);
+  const lines = rows?.lines ?? [];
+  const labels = new Map(roundLatencies(lines).map((ms) => [heightOf(ms, lines), millis(ms)]));
   const picture = rows && {
     paint: painterOf(rows),
-    ticks: Array.from({ length: Math.max(2, bounds.length + 1) }, (_, i) => i),
-    format: (tick: number) => (tick > 0 && tick % stride === 0 ? millis(bounds[tick - 1]) : ""),
+    ticks: [...new Set([0, ...labels.keys(), Math.max(1, lines.length)])],
+    format: (tick: number) => labels.get(tick) ?? "",
+    legend: <Scale most={extremes(lines)[1]} />,
   };
-  const points = exemplars.map((exemplar) =>
-    toPoint(exemplar, bounds.filter((bound) => bound < exemplar.durationMs).length + 0.5),
-  );
+  const points = exemplars.map((exemplar) => toPoint(exemplar, heightOf(exemplar.durationMs, lines)));
   return (
     <Graph
       title="Latency heatmap"
@@ -44,6 +46,44 @@ export function Heatmap({ scope, exemplars, marks }: Props) {
       marks={marks}
     />
   );
+}
+
+function Scale({ most }: { most: number }) {
+  return (
+    <div class="heatmap-scale note">
+      {most > 0 && (
+        <>
+          Requests in a cell: 0
+          <span aria-hidden="true">
+            {Array.from({ length: SCALE_STEPS }, (_, i) => (
+              <i style={{ background: COLOR, opacity: opacityOf(i / (SCALE_STEPS - 1)) }} />
+            ))}
+          </span>
+          <span class="unseen">to</span> {perSecond(most)}
+        </>
+      )}
+    </div>
+  );
+}
+
+const opacityOf = (share: number) => 0.06 + 0.94 * Math.sqrt(share);
+
+/** The position of a latency on the axis, on which each row has the height 1. */
+function heightOf(ms: number, rows: Line[]): number {
+  const shareBelow = ({ labels }: Line) => (ms - Number(labels.from)) / (Number(labels.to) - Number(labels.from)) || 0;
+  return rows.reduce((sum, row) => sum + Math.max(0, Math.min(1, shareBelow(row))), 0);
+}
+
+/** The latencies that label the axis, such as 10, 30 and 100 ms. */
+function roundLatencies(rows: Line[]): number[] {
+  if (!rows.length) return [];
+  const [low, high] = [Number(rows[0].labels.from) || Number(rows[0].labels.to), Number(rows.at(-1)!.labels.to)];
+  const powers = Array.from({ length: 12 }, (_, i) => 10 ** (i - 3));
+  const choices = [[1, 1.5, 2, 3, 5, 7], [1, 2, 5], [1, 3], [1]].map((factors) =>
+    powers.flatMap((power) => factors.map((factor) => factor * power)).filter((ms) => ms >= low && ms <= high),
+  );
+  const fitting = choices.find(({ length }) => length <= MAX_AXIS_LABELS) ?? choices.at(-1)!;
+  return fitting.length > 1 ? fitting : [low, high];
 }
 
 /** One line for each fine bucket, with its requests per second. Its bounds are the labels `from` and `to`. */
@@ -80,13 +120,13 @@ function painterOf({ lines }: Chart): Painter {
   return ({ ctx, bbox }) => {
     const [, most] = extremes(lines);
     ctx.save();
-    ctx.fillStyle = cssColor("--series-0");
+    ctx.fillStyle = resolveColor(COLOR);
     lines.forEach(({ values }, row) => {
       const x = (step: number) => Math.round(bbox.left + (bbox.width * step) / (values.length - 1));
       const y = (row: number) => Math.round(bbox.top + bbox.height * (1 - row / lines.length));
       values.forEach((value, step) => {
         if (!value || step === 0) return;
-        ctx.globalAlpha = 0.06 + 0.94 * Math.sqrt(value / most);
+        ctx.globalAlpha = opacityOf(value / most);
         ctx.fillRect(x(step - 1), y(row + 1), x(step) - x(step - 1), y(row) - y(row + 1));
       });
     });

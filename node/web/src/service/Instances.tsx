@@ -1,9 +1,8 @@
 import { count, millis, percent } from "../core/format";
 import { useLoad } from "../core/load";
-import { settings } from "../core/status";
 import { Card, Problem } from "../ui/Card";
 import { Table } from "../ui/Table";
-import { onlyFailed, quantile, sum, totalsTable } from "./measures";
+import { metricsOf, onlyFailed, quantile, sum, total, withTotals } from "./measures";
 import { VERSION } from "./scope";
 
 const MAX_INSTANCES = 10;
@@ -43,15 +42,16 @@ export function Instances({ matchers }: { matchers: string[] }) {
 }
 
 async function loadInstances(matchers: string[], signal: AbortSignal) {
-  const { prefix, calls, latency } = settings.names;
-  const metric = (name: string) => `${prefix}instance_${name.startsWith(prefix) ? name.slice(prefix.length) : name}`;
+  const { calls, latency } = metricsOf("instance");
   const by = ["instance", "host_name", "region", VERSION];
+  const active = await total(`${sum(calls, matchers, by, true)} > 0`, signal);
+  if (!active.length) return [];
   const queries = {
-    requests: `${sum(metric(calls), matchers, by, true)} > 0`,
-    failures: sum(metric(calls), onlyFailed(matchers), by, true),
-    p95: quantile(0.95, sum(metric(`${latency}_bucket`), matchers, [...by, "le"], true)),
+    failures: sum(calls, onlyFailed(matchers), by, true),
+    p95: quantile(0.95, sum(`${latency}_bucket`, matchers, [...by, "le"], true)),
   };
-  const all = (await totalsTable(queries, signal)).map((row) => ({
+  const counted = active.map(({ labels, value }) => ({ labels, requests: value }));
+  const all = (await withTotals(counted, queries, signal)).map((row) => ({
     ...row,
     failed: (row.failures || 0) / row.requests,
   }));

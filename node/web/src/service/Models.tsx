@@ -3,9 +3,10 @@ import { useLoad } from "../core/load";
 import { settings } from "../core/status";
 import { Graph } from "../graph/Graph";
 import { loadChart } from "../graph/chart";
+import { colorAt } from "../graph/colors";
 import { Card, Problem } from "../ui/Card";
 import { type Column, Table } from "../ui/Table";
-import { TOTALS, buckets, quantile, sum, totalsTable } from "./measures";
+import { TOTALS, buckets, quantile, sum, total, withTotals } from "./measures";
 import { MODEL, valueTitle } from "./scope";
 
 const MAX_MODELS = 20;
@@ -27,6 +28,7 @@ export function Models({ matchers, regions }: { matchers: string[]; regions?: st
     (row) => compact(row[kind]),
     "number",
   ];
+  const common = { regions, models: rows.map(({ labels }) => labels[MODEL]).sort() };
   const note = rows.length > MAX_MODELS && `The ${MAX_MODELS} of ${count(rows.length)} with the most calls.`;
   return (
     <Card title="Language models" note={note} isStale={isStale}>
@@ -47,12 +49,12 @@ export function Models({ matchers, regions }: { matchers: string[]; regions?: st
         ]}
       />
       <div class="graphs">
-        <ByModel title="Input tokens" query={tokens("input", matchers)} regions={regions} />
-        <ByModel title="Output tokens" query={tokens("output", matchers)} regions={regions} />
+        <ByModel title="Input tokens" query={tokens("input", matchers)} {...common} />
+        <ByModel title="Output tokens" query={tokens("output", matchers)} {...common} />
         <ByModel
           title="p95 of calls"
           query={quantile(0.95, buckets(ofCalls(matchers), [MODEL]))}
-          regions={regions}
+          {...common}
           format={millis}
         />
       </div>
@@ -60,29 +62,29 @@ export function Models({ matchers, regions }: { matchers: string[]; regions?: st
   );
 }
 
-function ByModel({
-  title,
-  query,
-  regions,
-  format = perSecond,
-}: {
+interface GraphProps {
   title: string;
   query: string;
   regions?: string[];
+  /** All models, so that each has the same colour in every graph. */
+  models: string[];
   format?: typeof millis;
-}) {
-  const loaded = useLoad([query, regions], (signal) =>
-    loadChart(query, { signal, regions, name: (labels) => valueTitle(labels[MODEL]) }),
-  );
+}
+
+function ByModel({ title, query, regions, models, format = perSecond }: GraphProps) {
+  const loaded = useLoad([query, regions, models], async (signal) => {
+    const chart = await loadChart(query, { signal, regions, name: (labels) => valueTitle(labels[MODEL]) });
+    const names = [...new Set([...models, ...chart.lines.map(({ name }) => name)])];
+    return { ...chart, lines: chart.lines.map((line) => ({ ...line, color: colorAt(names.indexOf(line.name)) })) };
+  });
   return <Graph title={title} size="small" loaded={loaded} format={format} queries={[query]} />;
 }
 
 async function loadModels(matchers: string[], signal: AbortSignal) {
-  const calls = `${TOTALS.requests(ofCalls(matchers), [MODEL])} > 0`;
-  if (!(await totalsTable({ calls }, signal)).length) return [];
+  const called = await total(`${TOTALS.requests(ofCalls(matchers), [MODEL])} > 0`, signal);
+  if (!called.length) return [];
   const latencies = buckets(ofCalls(matchers), [MODEL], true);
   const queries = {
-    calls,
     failures: TOTALS.failures(ofCalls(matchers), [MODEL]),
     p50: quantile(0.5, latencies),
     p95: quantile(0.95, latencies),
@@ -91,5 +93,6 @@ async function loadModels(matchers: string[], signal: AbortSignal) {
     output: tokens("output", matchers, true),
     reasoning: tokens("reasoning", matchers, true),
   };
-  return (await totalsTable(queries, signal)).sort((a, b) => b.calls - a.calls);
+  const rows = called.map(({ labels, value }) => ({ labels, calls: value }));
+  return (await withTotals(rows, queries, signal)).sort((a, b) => b.calls - a.calls);
 }

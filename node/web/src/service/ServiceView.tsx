@@ -1,70 +1,98 @@
 import { AlertList } from "../alerts/AlertList";
-import { useAlerts } from "../alerts/alerts";
-import { BudgetMeter, useBudgets } from "../alerts/budgets";
+import { serviceOf, useAlerts } from "../alerts/alerts";
+import { BudgetMeter, goalOf, useBudgets } from "../alerts/budgets";
 import { regionMatchers } from "../core/promql";
-import { settings } from "../core/status";
 import { parameters } from "../core/url";
-import { describeChange, describeSampling, toneOf, useOverview } from "../start/services";
+import { IncidentList } from "../incidents/IncidentList";
+import { nodesOf } from "../incidents/incidents";
+import { describeChange, ongoingFirst, toneOf } from "../start/changes";
+import { type Service, describeSampling, useOverview } from "../start/services";
 import { Card, Problem } from "../ui/Card";
-import { Causes, useCauses } from "./Causes";
+import { Causes } from "./Causes";
+import { DependencyOperations } from "./DependencyOperations";
 import { Graphs } from "./Graphs";
 import { Instances } from "./Instances";
 import { Models } from "./Models";
+import { Neighbours } from "./Neighbours";
 import { Operations } from "./Operations";
 import { Regions } from "./Regions";
 import { Traces } from "./Traces";
+import { comparisonOf } from "./comparison";
 import { useExemplars } from "./exemplars";
-import { MODEL, serviceMatchers, useScope } from "./scope";
+import { useExplanation } from "./explanation";
+import { requestMatchers, serviceMatchers, useScope } from "./scope";
 import "./service.css";
 
 const MAX_ALERTS = 3;
+const MAX_CHANGES = 4;
 
 export function ServiceView() {
   const service = parameters.value.name ?? "";
   const { scope, error } = useScope(service);
-  const causes = useCauses(service);
+  const causes = useExplanation(service);
   const exemplars = useExemplars(scope);
   const offset = causes.data?.offset ?? undefined;
-  // Instances and tokens lack the labels by which the graphs are filtered.
-  const unfiltered = [...serviceMatchers(service), ...regionMatchers()];
+  const { data: overview, error: overviewError, isStale } = useOverview();
+  const comparison = overview ? comparisonOf(service, overview) : undefined;
   return (
     <>
-      <Heading service={service} />
-      <Problem error={error} />
+      <Heading service={service} row={overview?.services.find((row) => row.service === service)} />
+      <Problem error={error ?? overviewError} />
+      {overview && (
+        <IncidentList
+          incidents={overview.incidents.filter((incident) => nodesOf(incident).includes(service))}
+          calls={overview.calls}
+          isStale={isStale}
+        />
+      )}
       <div class="explanation">
-        <Causes loaded={causes} />
+        <Causes service={service} loaded={causes} />
         <Traces loaded={exemplars} />
       </div>
       {scope && <Graphs scope={scope} offset={offset} exemplars={exemplars.isStale ? [] : (exemplars.data ?? [])} />}
+      {overview && <Neighbours service={service} overview={overview} isStale={isStale} />}
+      {scope && comparison && <Operations scope={scope} comparison={comparison} />}
+      {overview && comparison && (
+        <DependencyOperations service={service} calls={overview.calls} comparison={comparison} />
+      )}
       {scope && scope.regions.length > 1 && (
         <Regions scope={scope} offset={offset} suggested={causes.data?.causes[0]?.kind} />
       )}
-      {scope?.dimensions.includes(MODEL) && <Models matchers={unfiltered} regions={scope.regions} />}
-      {scope && <Operations scope={scope} />}
-      <Instances matchers={unfiltered} />
+      {/* Tokens and instances lack the labels by which the graphs are filtered. */}
+      {scope && <Models matchers={[...serviceMatchers(service), ...regionMatchers()]} regions={scope.regions} />}
+      <Instances matchers={[...requestMatchers(service), ...regionMatchers()]} />
       <Alerts service={service} />
     </>
   );
 }
 
-function Heading({ service }: { service: string }) {
-  const row = useOverview().data?.services.find((row) => row.service === service);
+function Heading({ service, row }: { service: string; row?: Service }) {
   const budgets = useBudgets().data?.budgets.filter((budget) => budget.service === service) ?? [];
   return (
     <div class="service-head">
       <h1>{service || "(no name)"}</h1>
-      <div class={row && toneOf(row)}>
-        {row?.changes.map((change) => (
-          <div>{describeChange(change)}</div>
-        ))}
+      <div>
+        {[...(row?.changes ?? [])]
+          .sort(ongoingFirst)
+          .slice(0, MAX_CHANGES)
+          .map((change) => (
+            <div class={toneOf([change])}>{describeChange(change)}</div>
+          ))}
         {row && <div class="note">{describeSampling(row)}</div>}
       </div>
       {budgets.length > 0 && (
-        <div class="tools">
-          <span class="note wide-only">Error budget left:</span>
-          {budgets.map((budget) => (
-            <BudgetMeter budget={budget} />
-          ))}
+        <div class="service-budgets">
+          <div class="tools">
+            <span class="note wide-only">Error budget left:</span>
+            {budgets.map((budget) => (
+              <BudgetMeter budget={budget} />
+            ))}
+          </div>
+          {budgets
+            .filter(({ isDerived }) => isDerived)
+            .map((budget) => (
+              <div class="note">Objective: {goalOf(budget)}</div>
+            ))}
         </div>
       )}
     </div>
@@ -72,7 +100,7 @@ function Heading({ service }: { service: string }) {
 }
 
 function Alerts({ service }: { service: string }) {
-  const alerts = useAlerts().data?.firing.filter(({ labels }) => labels[settings.names.service] === service) ?? [];
+  const alerts = useAlerts().data?.firing.filter((alert) => serviceOf(alert) === service) ?? [];
   return alerts.length ? (
     <Card title="Firing">
       <AlertList alerts={alerts.slice(0, MAX_ALERTS)} isDetailed />

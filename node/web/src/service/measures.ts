@@ -1,4 +1,4 @@
-import { instant } from "../core/api";
+import { type Labels, instant } from "../core/api";
 import { type Format, millis, perSecond, percent } from "../core/format";
 import { equal, labelName, rateRange, selector } from "../core/promql";
 import { settings } from "../core/status";
@@ -24,7 +24,7 @@ export const MEASURES = {
   traffic: {
     title: "Requests",
     line: "requests",
-    color: "--series-0",
+    color: "var(--series-0)",
     format: perSecond,
     top: 0,
     query: (matchers, by) => sum(settings.names.calls, matchers, by),
@@ -32,7 +32,7 @@ export const MEASURES = {
   failures: {
     title: "Failed requests",
     line: "failed",
-    color: "--bad",
+    color: "var(--bad)",
     format: percent,
     top: 0.01,
     query(matchers, by) {
@@ -43,7 +43,7 @@ export const MEASURES = {
   slow: {
     title: "Latency",
     line: "p95",
-    color: "--series-3",
+    color: "var(--series-3)",
     format: millis,
     top: 0,
     query: (matchers, by) => quantile(0.95, buckets(matchers, by)),
@@ -59,14 +59,18 @@ export const TOTALS = {
 
 export const total = (query: string, signal: AbortSignal) => instant(query, period.value.end * 1000, { signal });
 
-/** The totals of several queries, as one row for each label set of the first. */
-export async function totalsTable<Column extends string>(queries: Record<Column, string>, signal: AbortSignal) {
+/** Adds a column to the rows for each query, with the total of the row's label set. */
+export async function withTotals<Row extends { labels: Labels }, Column extends string>(
+  rows: Row[],
+  queries: Record<Column, string>,
+  signal: AbortSignal,
+) {
   const columns = Object.keys(queries) as Column[];
   const found = await Promise.all(columns.map((column) => total(queries[column], signal)));
   const values = found.map((series) => new Map(series.map(({ labels, value }) => [JSON.stringify(labels), value])));
-  return found[0].map(({ labels }) => {
-    const cells = columns.map((column, i) => [column, values[i].get(JSON.stringify(labels)) ?? NaN]);
-    return { labels, ...(Object.fromEntries(cells) as Record<Column, number>) };
+  return rows.map((row) => {
+    const cells = columns.map((column, i) => [column, values[i].get(JSON.stringify(row.labels)) ?? NaN]);
+    return { ...row, ...(Object.fromEntries(cells) as Record<Column, number>) };
   });
 }
 
@@ -101,15 +105,27 @@ export function mean(matchers: string[]): string {
   return inMillis(`${sum(`${latency}_sum`, matchers, [])} / ${sum(`${latency}_count`, matchers, [])}`);
 }
 
-const inMillis = (query: string) => (settings.names.unitMs === 1 ? query : `${query} * ${settings.names.unitMs}`);
+export const inMillis = (query: string) =>
+  settings.names.unitMs === 1 ? query : `${query} * ${settings.names.unitMs}`;
 
 export const onlyFailed = (matchers: string[]) => [...matchers, ...equal({ [settings.names.status]: FAILED })];
 
+/** The names of the calls and the latency in the instance or the dependency metrics. */
+export function metricsOf(family: "instance" | "dependency") {
+  const { prefix, calls, latency } = settings.names;
+  const rename = (name: string) => `${prefix}${family}_${name.startsWith(prefix) ? name.slice(prefix.length) : name}`;
+  return { calls: rename(calls), latency: rename(latency) };
+}
+
 export function sum(metric: string, matchers: string[], by: string[], isTotal = false): string {
   const { start, end } = period.value;
-  const series = selector(metric, matchers);
-  const change = isTotal
-    ? `increase(${series}[${toDuration((end - start) * 1000)}])`
-    : `rate(${series}[${rateRange()}])`;
-  return `sum${by.length ? ` by (${by.map(labelName).join(", ")}) ` : ""}(${change})`;
+  if (isTotal) return increase(metric, matchers, by, (end - start) * 1000);
+  return sumBy(by, `rate(${selector(metric, matchers)}[${rateRange()}])`);
 }
+
+export function increase(metric: string, matchers: string[], by: string[], lengthMs: number): string {
+  return sumBy(by, `increase(${selector(metric, matchers)}[${toDuration(lengthMs)}])`);
+}
+
+const sumBy = (by: string[], query: string) =>
+  `sum${by.length ? ` by (${by.map(labelName).join(", ")}) ` : ""}(${query})`;

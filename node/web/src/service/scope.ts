@@ -1,8 +1,8 @@
-// The spans that the graphs of a service show. The URL has a parameter `is.LABEL` for each label that narrows them.
+// The requests that the graphs of a service show. The URL has a parameter `is.LABEL` for each label that narrows them.
 import { type Labels, api } from "../core/api";
 import { completeTo } from "../core/completeness";
 import { useLoad } from "../core/load";
-import { equal, regionMatchers, selector } from "../core/promql";
+import { IS_REQUEST, equal, regionMatchers, selector } from "../core/promql";
 import { settings } from "../core/status";
 import { HOUR, MINUTE, floorTo, range } from "../core/time";
 import { hrefWith, parameters, region } from "../core/url";
@@ -35,6 +35,7 @@ export function filterHref(labels: Labels): string {
 }
 
 export const serviceMatchers = (service: string) => equal({ [settings.names.service]: service });
+export const requestMatchers = (service: string) => [...serviceMatchers(service), IS_REQUEST];
 
 export function useScope(service: string): { scope?: Scope; error?: Error } {
   const { calls, spanName } = settings.names;
@@ -42,7 +43,7 @@ export function useScope(service: string): { scope?: Scope; error?: Error } {
     // A region that has been lagging for the whole range still belongs to the service.
     const start = floorTo(Math.min(range.value.start, completeTo() - MINUTE), HOUR) / 1000;
     const end = (floorTo(range.value.end, MINUTE) + MINUTE) / 1000;
-    const common = { "match[]": selector(calls, serviceMatchers(service)), start, end };
+    const common = { "match[]": selector(calls, requestMatchers(service)), start, end };
     const list = async (path: string, limit?: number) =>
       (await api<string[]>(path, { ...common, limit }, { signal })).data;
     return Promise.all([
@@ -56,7 +57,7 @@ export function useScope(service: string): { scope?: Scope; error?: Error } {
   const chosenRegion = filters().region ?? region.value;
   const scope = {
     service,
-    matchers: [...serviceMatchers(service), ...regionMatchers(), ...equal(filters())],
+    matchers: [...requestMatchers(service), ...regionMatchers(), ...equal(filters())],
     regions: chosenRegion === undefined ? regions : [chosenRegion],
     dimensions: labels.filter((label) => label !== "__name__" && label !== settings.names.service),
     hasManyOperations: operations.length === MANY_OPERATIONS && !(spanName in filters()),

@@ -1,10 +1,15 @@
+import { type Alert, isCritical, serviceOf } from "../alerts/alerts";
 import { type Budget, BudgetMeter } from "../alerts/budgets";
 import { count, millis, percent } from "../core/format";
 import { parameters, serviceHref } from "../core/url";
 import { Card } from "../ui/Card";
 import { Pager, Search, SortHeader, isReversed, rowsOfPage, searchText } from "../ui/list";
 import { Sparkline } from "./Sparkline";
-import { type Overview, type Service, describeSampling, toneOf } from "./services";
+import { describeChange, isOngoing, toneOf } from "./changes";
+import { type Overview, type Service, describeSampling } from "./services";
+
+/** The sparkline of failures reaches its full height at this share, or at a higher one. */
+const FAILURES_TOP = 0.05;
 
 const failureShare = ({ failures, requests }: Service) => failures / requests;
 
@@ -17,11 +22,12 @@ const ORDERS = new Map<string | undefined, (a: Service, b: Service) => number>([
 
 interface Props {
   overview: Overview;
+  alerts: Alert[];
   budgets: Budget[];
   isStale: boolean;
 }
 
-export function ServiceTable({ overview, budgets, isStale }: Props) {
+export function ServiceTable({ overview, alerts, budgets, isStale }: Props) {
   const { sort } = parameters.value;
   const wanted = searchText().toLowerCase();
   const services = overview.services.filter(({ service }) => service.toLowerCase().includes(wanted));
@@ -31,7 +37,7 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
   return (
     <Card
       title="All services"
-      note={`Every span counts as a request.${services.some(describeSampling) ? " ≈ marks estimates from sampled spans." : ""}`}
+      note={services.some(describeSampling) && "≈ marks estimates from sampled spans."}
       tools={<Search label="Search services" />}
       isStale={isStale}
     >
@@ -39,12 +45,18 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
         <thead>
           <tr>
             <SortHeader title="Service" column="name" sort={sort} />
-            <th scope="col" class="wide-only">
+            <SortHeader title="Requests" column="requests" sort={sort} />
+            <th scope="col" class="trend wide-only">
               Traffic
             </th>
-            <SortHeader title="Requests" column="requests" sort={sort} />
             <SortHeader title="Failed" column="failures" sort={sort} />
+            <th scope="col" class="trend wide-only">
+              Failures
+            </th>
             <SortHeader title="p95" column="latency" sort={sort} />
+            <th scope="col" class="trend wide-only">
+              Mean latency
+            </th>
             <th scope="col" class="budget-column">
               Error budget left
             </th>
@@ -54,18 +66,29 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
           {rowsOfPage(services).map((row) => (
             <tr key={row.service}>
               <th scope="row" class="clip" title={row.service}>
-                <i class={`dot ${row.changes.length ? toneOf(row) : "usual"}`} />
+                <StatusDot row={row} alerts={alerts.filter((alert) => serviceOf(alert) === row.service)} />
                 <a href={serviceHref(row.service)}>{row.service || "(no name)"}</a>
               </th>
-              <td class="wide-only">
-                <Sparkline overview={overview} counts={row.counts} />
-              </td>
               <td class="number" title={describeSampling(row)}>
                 {describeSampling(row) && "≈ "}
                 {count(row.requests)}
               </td>
+              <td class="wide-only">
+                <Sparkline overview={overview} values={row.counts} color="var(--series-0)" />
+              </td>
               <td class={`number ${row.failures ? "" : "muted"}`}>{percent(failureShare(row))}</td>
+              <td class="wide-only">
+                <Sparkline
+                  overview={overview}
+                  values={row.counts.map((all, i) => (all ? row.failureCounts[i] / all : null))}
+                  color={row.changes.some(({ kind }) => kind === "failures") ? "var(--bad)" : "var(--series-7)"}
+                  top={FAILURES_TOP}
+                />
+              </td>
               <td class="number">{millis(row.p95Ms ?? NaN)}</td>
+              <td class="wide-only">
+                <Sparkline overview={overview} values={row.meansMs} color="var(--series-3)" />
+              </td>
               <td class="budget-column">
                 {budgets
                   .filter(({ service }) => service === row.service)
@@ -79,5 +102,23 @@ export function ServiceTable({ overview, budgets, isStale }: Props) {
       </table>
       <Pager total={services.length} />
     </Card>
+  );
+}
+
+/** Has the colour of the service's worst firing alert or ongoing change. */
+function StatusDot({ row: { changes }, alerts }: { row: Service; alerts: Alert[] }) {
+  const reasons = [
+    ...alerts.map(({ annotations, rule }) => annotations?.summary ?? rule.name),
+    ...changes.filter(isOngoing).map((change) => describeChange(change)),
+  ];
+  if (!reasons.length) return <i class="dot usual" />;
+  const tone = alerts.some(isCritical) || toneOf(changes) === "bad" ? "bad" : "warn";
+  return (
+    <i
+      class={`dot ${tone}`}
+      role="img"
+      aria-label={tone === "bad" ? "Critical:" : "Warning:"}
+      title={reasons.join("\n")}
+    />
   );
 }

@@ -1,20 +1,32 @@
 import { isBehind } from "../core/completeness";
 import type { Overview } from "./services";
 
-/** Requests over time. The line leaves out incomplete steps, which would look like a drop. */
-export function Sparkline({ overview, counts }: { overview: Overview; counts: number[] }) {
+interface Props {
+  overview: Overview;
+  /** One value for each step, or `null` where there is none. */
+  values: (number | null)[];
+  color: string;
+  /** The height stands for at least this value, so that noise stays flat. */
+  top?: number;
+}
+
+/** A small graph without axes. It leaves out incomplete steps, which would look like a drop. */
+export function Sparkline({ overview, values, color, top = 0 }: Props) {
   const { start, step } = overview;
   const completeTo = overview.completeTo ?? Infinity;
-  const complete = counts.filter((_, i) => start + (i + 1) * step <= completeTo);
-  const most = Math.max(1, ...complete);
-  const line = complete.map((value, i) => `${i + 0.5},${(19 - (17 * value) / most).toFixed(1)}`).join(" ");
+  const complete = values.filter((_, i) => start + (i + 1) * step <= completeTo);
+  const most = Math.max(top, ...complete.map((value) => value ?? 0)) || 1;
+  const points = complete.flatMap((value, i) =>
+    value === null ? [] : { x: i + 0.5, y: (19 - (17 * value) / most).toFixed(1) },
+  );
+  const line = points.map(({ x, y }) => `${x},${y}`).join(" ");
   return (
-    <div class="sparkline">
-      <svg viewBox={`0 0 ${counts.length} 20`} preserveAspectRatio="none" aria-hidden="true">
-        <polygon points={`0.5,20 ${line} ${complete.length - 0.5},20`} />
+    <div class="sparkline" style={{ color }}>
+      <svg viewBox={`0 0 ${values.length} 20`} preserveAspectRatio="none" aria-hidden="true">
+        {points.length > 0 && <polygon points={`${points[0].x},20 ${line} ${points.at(-1)!.x},20`} />}
         <polyline points={line} />
       </svg>
-      {isBehind(completeTo) && <i style={{ left: `${(100 * complete.length) / counts.length}%` }} />}
+      {isBehind(completeTo) && <i style={{ left: `${(100 * complete.length) / values.length}%` }} />}
     </div>
   );
 }

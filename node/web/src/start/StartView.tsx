@@ -8,11 +8,13 @@ import { regionMatchers } from "../core/promql";
 import { to } from "../core/time";
 import { href, region, serviceHref } from "../core/url";
 import { FirstMinutes } from "../first-minutes/FirstMinutes";
+import { IncidentList } from "../incidents/IncidentList";
 import { Models } from "../service/Models";
 import { Card, Problem, Warnings } from "../ui/Card";
+import { describeChange, isOngoing, toneOf } from "./changes";
 import { useRejections } from "./rejections";
 import { ServiceTable } from "./ServiceTable";
-import { type Overview, describeChange, describeOffset, isOngoing, toneOf, useOverview } from "./services";
+import { type Overview, type Service, describeOffset, useOverview } from "./services";
 import "./start.css";
 
 const MAX_ALERTS = 5;
@@ -46,10 +48,11 @@ export function StartView() {
         />
       )}
       <Warnings texts={[...rejected, ...unreadableRules]} />
+      {overview && <IncidentList incidents={overview.incidents} calls={overview.calls} isStale={isStale} />}
       {(firing.length > 0 || exhausted.length > 0) && <Firing alerts={firing} exhausted={exhausted} />}
       {overview && <Findings overview={overview} isStale={isStale} />}
       {overview && !isEmpty && (
-        <ServiceTable overview={overview} budgets={budgets.data?.budgets ?? []} isStale={isStale} />
+        <ServiceTable overview={overview} alerts={firing} budgets={budgets.data?.budgets ?? []} isStale={isStale} />
       )}
       {overview && !isEmpty && (
         <Models matchers={regionMatchers()} regions={region.value === undefined ? undefined : [region.value]} />
@@ -70,8 +73,10 @@ interface VerdictProps {
 
 function Verdict({ overview, firing, failedRules, exhausted, unreadableRules, hasRejected }: VerdictProps) {
   const { services, offset, completeTo } = overview;
-  const unusual = services.filter(({ changes }) => changes.some(isOngoing)).length;
+  const incidents = overview.incidents.filter(isOngoing);
+  const unusual = outsideIncidents(overview).filter(({ changes }) => changes.some(isOngoing)).length;
   const problems = [
+    incidents.length && plural(incidents.length, "incident"),
     firing && `${plural(firing, "alert")} firing${to.value === "now" ? "" : " now"}`,
     unusual && plural(unusual, "unusual service"),
     exhausted && `${plural(exhausted, "error budget")} used up`,
@@ -84,7 +89,9 @@ function Verdict({ overview, firing, failedRules, exhausted, unreadableRules, ha
   return (
     <p class="verdict">
       <strong role="status">
-        <i class={`dot ${firing ? "bad" : problems.length || isPartial ? "warn" : "good"}`} />
+        <i
+          class={`dot ${firing || toneOf(incidents) === "bad" ? "bad" : problems.length || isPartial ? "warn" : "good"}`}
+        />
         {problems.join(", ") || calm}
       </strong>
       <span class="muted">
@@ -117,7 +124,7 @@ function Firing({ alerts, exhausted }: { alerts: Alert[]; exhausted: Budget[] })
 
 function Findings({ overview, isStale }: { overview: Overview; isStale: boolean }) {
   const [shown, setShown] = useState(FINDINGS_AT_ONCE);
-  const services = overview.services.filter(({ changes }) => changes.length);
+  const services = outsideIncidents(overview);
   if (!services.length) return null;
   return (
     <Card title={`Different from ${describeOffset(overview.offset)}`} isStale={isStale}>
@@ -126,7 +133,7 @@ function Findings({ overview, isStale }: { overview: Overview; isStale: boolean 
           <li key={row.service} class="finding">
             <a class="row-link" href={serviceHref(row.service)}>
               <strong>
-                <i class={`dot ${toneOf(row)}`} />
+                <i class={`dot ${toneOf(row.changes)}`} />
                 {row.service || "(no name)"}
                 <span class="unseen">: </span>
               </strong>
@@ -142,4 +149,10 @@ function Findings({ overview, isStale }: { overview: Overview; isStale: boolean 
       {services.length > shown && <button onClick={() => setShown(shown + FINDINGS_AT_ONCE)}>Show more</button>}
     </Card>
   );
+}
+
+/** The services with a change that no incident covers. */
+function outsideIncidents({ services, incidents }: Overview): Service[] {
+  const covered = new Set(incidents.flatMap((incident) => incident.services));
+  return services.filter(({ service, changes }) => changes.length && !covered.has(service));
 }

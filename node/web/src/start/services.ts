@@ -1,17 +1,12 @@
+import type { Call } from "../calls/calls";
 import { api } from "../core/api";
-import { clock, count, millis, number, percent } from "../core/format";
+import { count, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { regionMatch } from "../core/promql";
+import { now } from "../core/status";
 import { DAY, HOUR, type Range, period } from "../core/time";
-
-export interface Change {
-  kind: "failures" | "slow" | "traffic" | "stopped";
-  since: number;
-  until: number | null;
-  now: number;
-  usual: number;
-  slowerThanMs?: number;
-}
+import type { Incident } from "../incidents/incidents";
+import { type Change, ongoingFirst } from "./changes";
 
 export interface Service {
   service: string;
@@ -20,7 +15,10 @@ export interface Service {
   seenSpans: number;
   failures: number;
   p95Ms: number | null;
+  /** This list and the next two have one value for each step. */
   counts: number[];
+  failureCounts: number[];
+  meansMs: (number | null)[];
   changes: Change[];
 }
 
@@ -28,28 +26,23 @@ export interface Overview extends Range {
   offset: number | null;
   completeTo: number | null;
   services: Service[];
+  calls: Call[];
+  incidents: Incident[];
   warnings?: string[];
 }
 
 export function useOverview() {
   return useLoad("services", async (signal): Promise<Overview> => {
     const { data, warnings } = await api<Overview>("services", { ...period.value, match: regionMatch() }, { signal });
-    return { ...data, warnings };
+    return { ...data, incidents: data.incidents.sort(ongoingFirst), warnings };
   });
 }
 
-export function describeChange({ kind, since, until, now, usual, slowerThanMs = 0 }: Change): string {
-  const isOver = until !== null;
-  const when = isOver ? `from ${clock(since)} to ${clock(until)}` : `since ${clock(since)}`;
-  if (kind === "stopped") return `no spans ${when}`;
-  if (kind === "traffic") return `${number(now)} requests/s ${when}, usually ${number(usual)}`;
-  const what =
-    kind === "failures"
-      ? isOver
-        ? "failed"
-        : "fail"
-      : `${isOver ? "took" : "take"} more than ${millis(slowerThanMs)}`;
-  return `${percent(now)} of requests ${what} ${when}, usually ${percent(usual)}`;
+/** The seconds from the first step with a request to the end of the range. Rates are averages over this time. */
+export function secondsWithData({ services, start, end, step }: Overview): number {
+  const firsts = services.map(({ counts }) => counts.findIndex(Boolean)).filter((index) => index >= 0);
+  const first = start + step * (firsts.length ? Math.min(...firsts) : 0);
+  return Math.max(step, Math.min(end, now.value) - first) / 1000;
 }
 
 /** Says that counts are estimates. `undefined` if they are exact. */
@@ -61,13 +54,4 @@ export function describeSampling({ requests, seenSpans }: Pick<Service, "request
 export function describeOffset(offset: number | null): string {
   const names = { [7 * DAY]: "the same time last week", [DAY]: "the same time yesterday", [HOUR]: "an hour earlier" };
   return names[offset ?? 0] ?? "the time before";
-}
-
-export const isOngoing = (change: Change) => change.until === null;
-
-/** The class that colours a service by its worst change. */
-export function toneOf({ changes }: Service): string {
-  const ongoing = changes.filter(isOngoing);
-  if (ongoing.some(({ kind }) => kind === "failures" || kind === "stopped")) return "bad";
-  return ongoing.length ? "warn" : "muted";
 }

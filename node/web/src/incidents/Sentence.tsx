@@ -1,0 +1,25 @@
+import { clock } from "../core/format";
+import { DAY } from "../core/time";
+import type { Incident } from "./incidents";
+
+const CODE = /`([^`]*)`/;
+const UTC_TIME = /(?:(\d{4}-\d\d-\d\d) )?(\d\d:\d\d) UTC/g;
+
+/** The server's description of an incident, with its times in the time zone of the graphs. */
+export function Sentence({ incident }: { incident: Incident }) {
+  const parts = incident.text.split(CODE);
+  return <p class="sentence">{parts.map((part, i) => (i % 2 ? <code>{part}</code> : localize(part, incident)))}</p>;
+}
+
+function localize(text: string, { since, until }: Incident): string {
+  return text.replace(UTC_TIME, (original, date: string | undefined, time: string) => {
+    const parsed = Date.parse(`${date ?? "1970-01-01"}T${time}Z`);
+    if (Number.isNaN(parsed)) return original;
+    if (date) return clock(parsed);
+    // A time without a date is on the day that brings it closest to the incident's beginning or end.
+    const [closest] = [since, until ?? since]
+      .map((anchor) => ({ anchor, ms: parsed + Math.round((anchor - parsed) / DAY) * DAY }))
+      .sort((a, b) => Math.abs(a.ms - a.anchor) - Math.abs(b.ms - b.anchor));
+    return clock(closest.ms);
+  });
+}

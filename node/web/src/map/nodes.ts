@@ -1,0 +1,38 @@
+import type { Call, NodeKind } from "../calls/calls";
+import type { Change } from "../start/changes";
+import type { Overview } from "../start/services";
+
+export interface MapNode {
+  name: string;
+  kind: NodeKind;
+  requests: number;
+  failures: number;
+  totalMs: number;
+  changes: Change[];
+}
+
+/** All nodes by name. Services are measured by their own spans, and other callees by those of their callers. */
+export function nodesByName({ services, calls }: Overview): Map<string, MapNode> {
+  const nodes = new Map<string, MapNode>();
+  for (const { service: name, requests, failures, counts, meansMs, changes } of services) {
+    const totalMs = counts.reduce((sum, count, i) => sum + count * (meansMs[i] ?? 0), 0);
+    nodes.set(name, { name, kind: "service", requests, failures, totalMs, changes });
+  }
+  const measured = new Set(nodes.keys());
+  function nodeOf(name: string, kind: NodeKind): MapNode {
+    if (!nodes.has(name)) nodes.set(name, { name, kind, requests: 0, failures: 0, totalMs: 0, changes: [] });
+    return nodes.get(name)!;
+  }
+  for (const call of calls) {
+    nodeOf(call.caller, call.callerKind);
+    if (!measured.has(call.callee)) add(nodeOf(call.callee, call.calleeKind), call);
+  }
+  return nodes;
+}
+
+function add(node: MapNode, { requests, failures, meanMs, changes }: Call) {
+  node.requests += requests;
+  node.failures += failures;
+  node.totalMs += requests * (meanMs ?? 0);
+  node.changes.push(...changes);
+}

@@ -1,0 +1,57 @@
+// The part of the map that the URL selects: by `search`, by `focus` on a node, or by the `root` of an incident.
+import { type Call, callId } from "../calls/calls";
+import { parameters } from "../core/url";
+import { type Incident, nodesOf } from "../incidents/incidents";
+import { isOngoing } from "../start/changes";
+import type { Overview } from "../start/services";
+import { searchText } from "../ui/list";
+
+/** A map with more nodes begins with the paths of the ongoing incidents, if there are any. */
+const MAX_NODES_AT_FIRST = 40;
+
+export interface Selection {
+  kind: "search" | "focus" | "root" | "incidents" | "all";
+  names: string[];
+  calls: Call[];
+  /** The incidents whose paths are marked. */
+  incidents: Incident[];
+}
+
+/** The changes of the URL that remove any selection. */
+export const NO_SELECTION = { search: undefined, focus: undefined, root: undefined, show: undefined, page: undefined };
+
+export function select({ calls, incidents }: Overview, names: string[]): Selection {
+  const { focus, root, show } = parameters.value;
+  const ongoing = incidents.filter(isOngoing);
+
+  function around(kind: Selection["kind"], isWanted: (name: string) => boolean): Selection {
+    const own = calls.filter(({ caller, callee }) => isWanted(caller) || isWanted(callee));
+    const ends = new Set(own.flatMap(({ caller, callee }) => [caller, callee]));
+    const shown = names.filter((name) => isWanted(name) || ends.has(name));
+    const related = ongoing.filter((incident) => nodesOf(incident).some((name) => shown.includes(name)));
+    return { kind, names: shown, calls: own, incidents: related };
+  }
+  function along(kind: Selection["kind"], incidents: Incident[]): Selection {
+    const [nodes, path] = [new Set(incidents.flatMap(nodesOf)), pathOf(incidents)];
+    const own = calls.filter(({ caller, callee }) => path.has(callId(caller, callee)));
+    return { kind, names: names.filter((name) => nodes.has(name)), calls: own, incidents };
+  }
+
+  const wanted = searchText().toLowerCase();
+  const ofRoot = incidents.filter((incident) => incident.root === root);
+  if (wanted) return around("search", (name) => name.toLowerCase().includes(wanted));
+  if (focus !== undefined) return around("focus", (name) => name === focus);
+  if (ofRoot.length) return along("root", ofRoot);
+  const prefersIncidents = show === undefined ? names.length > MAX_NODES_AT_FIRST : show === "incidents";
+  if (prefersIncidents && ongoing.length) return along("incidents", ongoing);
+  return { kind: "all", names, calls, incidents: ongoing };
+}
+
+/** The incidents that run through each call, by the call's id. */
+export function pathOf(incidents: Incident[]): Map<string, Incident[]> {
+  const path = new Map<string, Incident[]>();
+  for (const incident of incidents) {
+    for (const id of incident.calls.map((call) => callId(...call))) path.set(id, [...(path.get(id) ?? []), incident]);
+  }
+  return path;
+}
