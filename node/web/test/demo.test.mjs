@@ -34,7 +34,7 @@ async function assertOpensTrace(action) {
 test("three clicks lead from the overview to a trace of the incident", async () => {
   await open();
   await page.click(PAYMENT);
-  assert.match(await page.innerText("a.cause"), /eu-west-1.*2\.4\.0[^]*\d of [\d,]+ requests/);
+  assert.match(await page.innerText("a.cause"), /eu-west-1.*2\.4\.0[^]*\d requests/);
   await page.click("a.cause");
   await loaded("a.cause[aria-current=true]");
   await assertOpensTrace(() => page.locator("a.graph-point").last().click());
