@@ -69,6 +69,22 @@ test("a service has its quantiles, a heatmap, and its bad instances first", asyn
   assert.match(await first.innerText(), /payment-\S+[^]*eu-west-1\s+2\.4\.0/);
 });
 
+test("the demo's incident runs through three services to payment", async () => {
+  await open();
+  assert.match(await page.innerText(".sentence"), /^payment: .*2\.4\.0[^]*checkout/);
+  await page.getByRole("link", { name: "Show on the map" }).first().click();
+  await loaded(".map-node");
+  assert.deepEqual(await page.locator(".map-node strong").allInnerTexts(), ["frontend", "checkout", "payment"]);
+});
+
+test("a service's client spans are its dependencies, and not its requests", async () => {
+  await open("service?name=checkout");
+  const calls = page.getByRole("group", { name: "Calls to dependencies by operation" });
+  assert.match(await calls.getByRole("row", { name: /Payment\/Charge/ }).innerText(), /payment[^]*\d\sms →/);
+  await loaded(".operations a");
+  assert.deepEqual(await page.locator(".operations a").allInnerTexts(), ["Checkout/PlaceOrder"]);
+});
+
 test("a filter recomputes the causes", async () => {
   await open("service?name=payment&is.region=us-east-1");
   await page.locator(".filtered-causes").getByText("do not differ").waitFor();
@@ -79,13 +95,13 @@ test("a cause without labels has no share, and an instance does not become a fil
   await rewrite("causes*", (data) => {
     const cause = { ...data.causes[0], implied: {}, outcome: {}, share: 1 };
     data.causes = [
-      { ...cause, kind: "slow", labels: {}, meanMs: 40, earlierMeanMs: 12.0004, earlierRequests: 100 },
+      { ...cause, kind: "slow", labels: {}, meanMs: 40, earlierMeanMs: 12.0004 },
       { ...cause, kind: "failures", labels: { instance: "payment-7", region: "eu-west-1" } },
     ];
   });
   await open("service?name=payment");
   const text = await page.innerText(".cause.unexplained");
-  assert.match(text, /^No label explains the added latency\.\s+mean from 12\sms to 40\sms/);
+  assert.match(text, /^No label explains the additional slow requests\.\s+mean latency from 12\sms to 40\sms/);
   assert.match(await page.getAttribute("a.cause", "href"), /^service\?name=payment&is\.region=eu-west-1$/);
 });
 

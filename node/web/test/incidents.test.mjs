@@ -32,13 +32,13 @@ test("ongoing incidents come first, with code as code and times in the zone of t
   await invent(SHOP, [ended, SLOW_DATABASE]);
   await open();
   await page.getByRole("status").getByText("1 incident").waitFor();
-  const [first, second] = await page.locator(".sentence").allInnerTexts();
+  const [first, second] = await page.locator(".sentence strong").allInnerTexts();
   assert.match(first, /310 ms at Mar 1, 20:02\.$/);
   assert.equal(second, "It began at Feb 28, 05:20.");
   assert.equal(await page.innerText(".sentence code"), "SELECT <b>stock</b>, '09:00 UTC'");
 
   await open("?tz=utc");
-  assert.match(await page.innerText(".sentence"), /at Mar 1, 14:32\.$/);
+  assert.match(await page.innerText(".sentence strong"), /at Mar 1, 14:32\.$/);
 });
 
 test("an incident leads to its path on the map, and to its services", async () => {

@@ -59,5 +59,5 @@ export const SLOW_DATABASE = {
     ["orders", "inventory"],
     ["inventory", "postgresql/shop"],
   ],
-  text: "inventory: `SELECT <b>stock</b>, '09:00 UTC'` in postgresql/shop went from 4 ms to 310 ms at 14:32 UTC.",
+  text: "inventory: `SELECT <b>stock</b>, '09:00 UTC'` in postgresql/shop went from 4 ms to 310 ms at 14:32 UTC. It accounts for 96 % of the added latency of orders and gateway.",
 };

@@ -25,7 +25,8 @@ function AlertRow({ alert, isDetailed }: { alert: Alert; isDetailed: boolean }) 
       </span>
       <div>
         <a href={service === undefined ? queryHref(alert.rule.query) : serviceHref(service)}>{title}</a>{" "}
-        <span class="muted">{description}</span> {window && <span class="badge muted">{window} window</span>}
+        <span class="muted">{description}</span>{" "}
+        {window && !description?.includes(window) && <span class="badge muted">{window} window</span>}
         {late_edges && <div class="warn">Data of these edges is missing: {late_edges}</div>}
         {isDetailed && (
           <div class="note">

@@ -3,12 +3,21 @@ import { DAY } from "../core/time";
 import type { Incident } from "./incidents";
 
 const CODE = /`([^`]*)`/;
+/** The first sentence ends at the first full stop that is followed by a space and is not in code or in quotes. */
+const FIRST_SENTENCE = /^(?:`[^`]*`|"[^"]*"|[^`"])*?\.(?= )/;
 const UTC_TIME = /(?:(\d{4}-\d\d-\d\d) )?(\d\d:\d\d) UTC/g;
 
 /** The server's description of an incident, with its times in the time zone of the graphs. */
 export function Sentence({ incident }: { incident: Incident }) {
-  const parts = incident.text.split(CODE);
-  return <p class="sentence">{parts.map((part, i) => (i % 2 ? <code>{part}</code> : localize(part, incident)))}</p>;
+  const { text } = incident;
+  const first = FIRST_SENTENCE.exec(text)?.[0] ?? text;
+  const render = (text: string) =>
+    text.split(CODE).map((part, i) => (i % 2 ? <code>{part}</code> : localize(part, incident)));
+  return (
+    <p class="sentence">
+      <strong>{render(first)}</strong> {render(text.slice(first.length).trim())}
+    </p>
+  );
 }
 
 function localize(text: string, { since, until }: Incident): string {

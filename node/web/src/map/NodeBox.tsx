@@ -29,7 +29,7 @@ export function NodeBox({ node, place, height, seconds, incidents, isDimmed, isT
   const { name, kind, requests, failures, totalMs, changes } = node;
   const own = incidents.filter((incident) => nodesOf(incident).includes(name));
   const isRoot = own.some(({ root }) => root === name);
-  const change = changes.find(isOngoing);
+  const change = changes.find((change) => toneOf([change]) === "bad") ?? changes.find(isOngoing);
   const figures = requests
     ? [perSecond(requests / seconds), millis(totalMs / requests), `${percent(failures / requests)} failed`]
     : ["serves no requests"];

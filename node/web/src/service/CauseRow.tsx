@@ -48,7 +48,7 @@ const areEqual = (a: Labels, b: Labels) => Object.keys({ ...a, ...b }).every((na
 
 function describeKind(cause: Cause): string {
   if (cause.kind === "failures") return "additional failures";
-  if (cause.kind === "slow") return "added latency";
+  if (cause.kind === "slow") return "additional slow requests";
   const isMore =
     cause.requests / (cause.end - cause.start) > cause.earlierRequests / (cause.earlierEnd - cause.earlierStart);
   return isMore ? "additional traffic" : "lost traffic";
@@ -57,12 +57,8 @@ function describeKind(cause: Cause): string {
 function describeFigures(cause: Cause): string {
   const { kind, requests, earlierRequests, meanMs = NaN, earlierMeanMs = NaN } = cause;
   const about = cause.isEstimated ? "about " : "";
-  if (kind === "slow") {
-    const sample = `${about}${count(requests)} requests`;
-    return earlierRequests
-      ? `mean from ${millis(earlierMeanMs)} to ${millis(meanMs)} in ${sample}`
-      : `mean of ${millis(meanMs)} in ${sample}, no such requests before`;
-  }
+  if (kind === "slow")
+    return `mean latency from ${millis(earlierMeanMs)} to ${millis(meanMs)} in ${about}${count(requests)} requests`;
   const ratio = (part: number, all: number) => (kind === "traffic" ? count(all) : `${count(part)} of ${count(all)}`);
   const before = earlierRequests ? `before ${ratio(cause.earlierCount, earlierRequests)}` : "no such requests before";
   return `${about}${ratio(cause.count, requests)} requests, ${before}`;
