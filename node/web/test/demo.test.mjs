@@ -89,6 +89,8 @@ test("a filter recomputes the causes", async () => {
   await open("service?name=payment&is.region=us-east-1");
   await page.locator(".filtered-causes").getByText("do not differ").waitFor();
   await page.locator("a.cause", { hasText: "eu-west-1" }).first().waitFor();
+  await open("service?name=payment&is.service_version=2.4.0&is.region=eu-west-1");
+  await page.getByText("These requests began with the change.").waitFor();
 });
 
 test("a cause without labels has no share, and an instance does not become a filter", async () => {

@@ -33,7 +33,7 @@ test("ongoing incidents come first, with code as code and times in the zone of t
   await open();
   await page.getByRole("status").getByText("1 incident").waitFor();
   const [first, second] = await page.locator(".sentence strong").allInnerTexts();
-  assert.match(first, /310 ms at Mar 1, 20:02\.$/);
+  assert.match(first, /310\sms at Mar 1, 20:02\.$/);
   assert.equal(second, "It began at Feb 28, 05:20.");
   assert.equal(await page.innerText(".sentence code"), "SELECT <b>stock</b>, '09:00 UTC'");
 

@@ -5,6 +5,7 @@ import type { Incident } from "./incidents";
 const CODE = /`([^`]*)`/;
 /** The first sentence ends at the first full stop that is followed by a space and is not in code or in quotes. */
 const FIRST_SENTENCE = /^(?:`[^`]*`|"[^"]*"|[^`"])*?\.(?= )/;
+const SPACE_BEFORE_UNIT = /(\d) (?=%|m?s\b)/g;
 const UTC_TIME = /(?:(\d{4}-\d\d-\d\d) )?(\d\d:\d\d) UTC/g;
 
 /** The server's description of an incident, with its times in the time zone of the graphs. */
@@ -12,7 +13,11 @@ export function Sentence({ incident }: { incident: Incident }) {
   const { text } = incident;
   const first = FIRST_SENTENCE.exec(text)?.[0] ?? text;
   const render = (text: string) =>
-    text.split(CODE).map((part, i) => (i % 2 ? <code>{part}</code> : localize(part, incident)));
+    text
+      .split(CODE)
+      .map((part, i) =>
+        i % 2 ? <code>{part}</code> : localize(part, incident).replace(SPACE_BEFORE_UNIT, "$1\u00a0"),
+      );
   return (
     <p class="sentence">
       <strong>{render(first)}</strong> {render(text.slice(first.length).trim())}

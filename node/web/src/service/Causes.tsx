@@ -1,8 +1,9 @@
+import type { Labels } from "../core/api";
 import type { Loaded } from "../core/load";
 import { describeOffset } from "../start/services";
 import { Card, Problem } from "../ui/Card";
 import { CauseRow } from "./CauseRow";
-import { type Explanation, useExplanation } from "./explanation";
+import { type Cause, type Explanation, useExplanation } from "./explanation";
 import { filters } from "./scope";
 
 /** The causes in the whole service, and above them those among the filtered requests. */
@@ -12,15 +13,22 @@ export function Causes({ service, loaded }: { service: string; loaded: Loaded<Ex
   return (
     <Card title="What explains the change" note={hasLabels && "Click a row to filter the graphs and traces."}>
       {isFiltered && <h3>Within the filter</h3>}
-      {isFiltered && <FilteredCauses service={service} />}
+      {isFiltered && <FilteredCauses service={service} causes={loaded.data?.causes ?? []} />}
       {isFiltered && <h3>In the whole service</h3>}
       <CauseList loaded={loaded} />
     </Card>
   );
 }
 
-function FilteredCauses({ service }: { service: string }) {
-  return <CauseList loaded={useExplanation(service, filters())} isFiltered />;
+function FilteredCauses({ service, causes }: { service: string; causes: Cause[] }) {
+  const chosen = filters();
+  const loaded = useExplanation(service, chosen);
+  const isSelected = (labels: Labels) => Object.entries(labels).every(([name, value]) => chosen[name] === value);
+  // The requests of a new version have no earlier ones from which they could differ.
+  const areNew = causes.some((cause) => !cause.earlierRequests && isSelected(cause.labels));
+  if (areNew && loaded.data?.requests && !loaded.data.causes.length)
+    return <p class="muted">These requests began with the change. No further label explains it.</p>;
+  return <CauseList loaded={loaded} isFiltered />;
 }
 
 function CauseList({ loaded, isFiltered = false }: { loaded: Loaded<Explanation>; isFiltered?: boolean }) {

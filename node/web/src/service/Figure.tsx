@@ -13,7 +13,7 @@ export function Figure({ name, of: { before, after } }: { name: keyof Figures; o
   return (
     <span class="figure">
       <span class="muted">
-        {FORMATS[name](before[name])} <span aria-hidden="true">→</span>
+        {before.rate ? FORMATS[name](before[name]) : "none"} <span aria-hidden="true">→</span>
         <span class="unseen">before, and after </span>
       </span>
       {isMarked(name, before[name], after[name]) ? (
