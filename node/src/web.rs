@@ -26,6 +26,7 @@ pub fn routes() -> Routes {
     Routes::default()
         .route(Methods::Get, "/", None, page, "Web UI: the overview.")
         .route(Methods::Get, "/service", None, page, "Web UI: one service.")
+        .route(Methods::Get, "/map", None, page, "Web UI: the map of services.")
         .route(Methods::Get, "/alerts", None, page, "Web UI: alerts and rules.")
         .route(Methods::Get, "/query", None, page, "Web UI: PromQL queries.")
         .route(Methods::Get, "/graph", None, page, "Web UI: PromQL queries, under the path that Prometheus's links use.")

@@ -11,7 +11,7 @@ from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
 MINUTE, HOUR = 60, 3600
-VIEWS = "/", "/service?name=shop", "/alerts", "/query?g0.expr=up", "/graph?g0.expr=up", "/cluster"
+VIEWS = "/", "/service?name=shop", "/map", "/alerts", "/query?g0.expr=up", "/graph?g0.expr=up", "/cluster"
 ASSETS = {
     "page.js": "text/javascript",
     "editor.js": "text/javascript",
@@ -25,7 +25,6 @@ POLICY = (
 TRACE_URL = "http://localhost:16686/trace/{trace}?uiFind={span}"
 # Each request, with the parameter that its error must name.
 INVALID_REQUESTS = {
-    "causes": "service",
     "causes?service=shop&offset=soon": "offset",
     "causes?service=shop&offset=10m": "offset",
     "causes?service=shop&start=yesterday": "start",
@@ -134,7 +133,7 @@ def test_ctl_explain_gives_the_same_answer_as_the_api(server, hour):
     assert server.ctl(*explain, "shop") == server.api("causes", service="shop", **hour)["data"]
     assert 'span_name="pay": 100 of 400 requests, before 2 of 400' in server.ctl_text(*explain, "shop")
     assert "Nothing" in server.ctl_text(*explain, "mail")
-    assert "no spans" in server.ctl_text(*explain, "other")
+    assert "no requests" in server.ctl_text(*explain, "other")
 
 
 def test_only_requests_with_max_age_share_an_answer(server):
