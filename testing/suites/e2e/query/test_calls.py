@@ -22,7 +22,7 @@ def config():
 
 @pytest.fixture(scope="module")
 def period(server):
-    """Sends gateway → a proxy → inventory → a database, which is slow in the last minutes. The gateway gets some 404s."""
+    """Sends gateway → a proxy → inventory → a database, which gets slow. The gateway gets some 404s."""
     draw, end, spans = random.Random(1), int(time.time()) // 60 * 60 - 60, {"gateway": [], "inventory": []}
     for number in range(REQUESTS_PER_MINUTE * MINUTES):
         end_ns = (end - 60 * MINUTES) * 10**9 + (2 * number + 1) * 30 * 10**9 // REQUESTS_PER_MINUTE
