@@ -64,6 +64,7 @@ SCENARIOS = {
         Query("error ratio by service, instant", f"{ERROR_RATE} / {RATE}"),
         Query("number of groups, instant", f"count({CALLS})"),
     ]),
+    "overview": (history.Shape(200, 8151, 2 * HOUR, range(1, 5), callees=5), [LAST_HOUR]),
     "long": (history.Shape(6, 60, 11 * HOUR, range(5, 16)), [
         Query("p99 by service, 11h at 1m", p99(), 11 * HOUR, MINUTE),
         Query("p99 by service and operation, 11h at 1m", p99("service_name, span_name"), 11 * HOUR, MINUTE),
