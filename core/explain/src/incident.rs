@@ -168,18 +168,23 @@ fn until_ms(symptoms: &[Symptom<'_>]) -> Option<i64> {
     symptoms.iter().try_fold(i64::MIN, |latest, symptom| Some(latest.max(symptom.change.until_ms?)))
 }
 
-/// Describes the first root, and its latency too if it fails.
+/// Describes the first root, and its latency too if it fails or makes more calls.
 fn descriptions<'a>(graph: &'a Graph, symptoms: &[Symptom<'a>]) -> Vec<Description<'a>> {
     let (class, kind) = rank(symptoms[0].finding.root);
     let is_also_slow = |symptom: &&Symptom<'_>| {
         kind == ChangeKind::Failures && rank(symptom.finding.root) == (class, ChangeKind::Slow)
     };
     let described = [&symptoms[0]].into_iter().chain(symptoms.iter().find(is_also_slow));
-    described
-        .map(|symptom| {
-            Description::new(graph, symptom.finding.root, symptom.change, &symptom.window)
-        })
-        .collect()
+    let described = described.map(|symptom| {
+        Description::new(graph, symptom.finding.root, symptom.change, &symptom.window)
+    });
+    let slowed_by_its_calls = symptoms.iter().find_map(|symptom| {
+        let Root::Call(call, ChangeKind::Traffic) = symptoms[0].finding.root else { return None };
+        let caller = symptom.service.filter(|service| *service == call.caller.name)?;
+        (symptom.change.kind == ChangeKind::Slow)
+            .then(|| Description::of_slowed_caller(graph, caller, symptom.change, &symptom.window))
+    });
+    described.chain(slowed_by_its_calls).collect()
 }
 
 impl Incident {

@@ -135,6 +135,16 @@ fn a_callee_that_fails_is_told_from_a_caller_that_floods_it() {
 }
 
 #[test]
+fn more_queries_for_each_request_come_with_the_latency_that_they_cause() {
+    assert_eq!(
+        texts(&[("inventory>postgres", [20_000, 0, 4]), ("inventory", [1000, 0, 86])]),
+        [
+            "inventory: Its calls to postgres went from 17 to 333 per second at 00:40 UTC: it makes 20 for each request, before 1. Requests went from 10 ms to 86 ms at 00:40 UTC."
+        ]
+    );
+}
+
+#[test]
 fn a_dead_callee_also_explains_the_silence_behind_a_queue() {
     let stopped = ["payment", "orders>queue", "queue>worker", "worker"].map(|name| (name, [0; 3]));
     let failing = [("orders>payment", [500, 500, 1]), ("orders", [1000, 500, 24])];

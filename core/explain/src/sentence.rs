@@ -28,6 +28,8 @@ pub(crate) struct Description<'a> {
     operation: Option<String>,
     /// The other labels of the cause. `None` unless they were searched.
     labels: Option<Labels>,
+    /// Whether an earlier sentence has said where the time is lost.
+    is_consequence: bool,
 }
 
 impl<'a> Description<'a> {
@@ -49,6 +51,20 @@ impl<'a> Description<'a> {
             cause: None,
             operation: None,
             labels: None,
+            is_consequence: false,
+        }
+    }
+
+    /// The latency of a service that makes more calls for each request. Its labels can name the version that does so.
+    pub(crate) fn of_slowed_caller(
+        graph: &'a Graph,
+        caller: &'a str,
+        change: &Change,
+        window: &Window,
+    ) -> Self {
+        Description {
+            is_consequence: true,
+            ..Self::new(graph, Root::Service(caller, Slow), change, window)
         }
     }
 
@@ -122,6 +138,7 @@ impl<'a> Description<'a> {
             self.operation.is_none() && self.labels.as_ref().is_some_and(Labels::is_empty);
         let unexplained = if is_unexplained { " No label explains the change." } else { "" };
         match self.root {
+            _ if self.is_consequence => ".".into(),
             Root::Service(_, Slow) => format!(", in the service itself.{unexplained}"),
             Root::Service(..) => format!(".{unexplained}"),
             Root::Call(call, kind) if self.graph.services.contains_key(&call.callee.name) => {
