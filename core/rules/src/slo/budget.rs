@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, Naming, Tenant};
+use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
@@ -10,7 +10,7 @@ use tributary_query::source::{
 use tributary_query::{FineHistogram, FineHistograms, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
 
-use super::{FAILED, KINDS, Objective, Objectives, nanoseconds};
+use super::{FAILED, Objective, Objectives, nanoseconds};
 
 pub const PERIOD_MS: i64 = 30 * DAY_MS;
 
@@ -44,8 +44,7 @@ pub async fn budgets(
     to_ms: i64,
 ) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
     let request = |metric: &str, label: &str| {
-        let matchers =
-            [(METRIC_NAME, MatchOp::Equal, metric), (&naming.kind, MatchOp::Regex, KINDS)];
+        let matchers = [(METRIC_NAME, MatchOp::Equal, metric), (NESTED, MatchOp::Equal, "")];
         let mut by = vec![naming.service.clone(), label.into()];
         by.sort();
         AggregateRequest {

@@ -17,8 +17,6 @@ pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
 use crate::definition::read_yaml;
 use crate::duration::parse_duration;
 
-/// The kinds of the spans that stand for requests to a service.
-const KINDS: &str = "SPAN_KIND_SERVER|SPAN_KIND_CONSUMER";
 const FAILED: &str = "STATUS_CODE_ERROR";
 /// The threshold of a latency objective, unless one is given or derived.
 const USUAL_WITHIN_MS: i64 = 1000;

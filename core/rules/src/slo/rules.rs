@@ -1,9 +1,9 @@
 //! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and the alerts of Google's SRE workbook.
 
 use serde_json::{Value, json};
-use tributary_model::{Family, Metric, Naming};
+use tributary_model::{Family, Metric, NESTED, Naming};
 
-use super::{FAILED, KINDS, Objective, Objectives, OfService, nanoseconds};
+use super::{FAILED, Objective, Objectives, OfService, nanoseconds};
 use crate::duration::format_duration;
 
 /// The rule group of the alerts that send no notifications.
@@ -94,22 +94,20 @@ fn classes<T: Copy + PartialEq>(
 }
 
 fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Value> {
-    let Naming { calls, latency, service, kind, status, .. } = naming;
+    let Naming { calls, latency, service, status, .. } = naming;
     let requests = format!("slo:requests:rate{window}");
     let mut rules = Vec::new();
     if !classes.is_empty() {
-        let expr = format!(
-            r#"sum by ({service}, {status}) (rate({calls}{{{kind}=~"{KINDS}"}}[{window}]))"#
-        );
+        let expr =
+            format!(r#"sum by ({service}, {status}) (rate({calls}{{{NESTED}=""}}[{window}]))"#);
         rules.push(json!({ "record": requests, "expr": expr }));
     }
     if !classes.is_empty()
         && ALERTS.iter().flat_map(|(_, pairs)| pairs).any(|(long, ..)| *long == window)
     {
         let seen = naming.metric(&Family::Spans, Metric::Seen);
-        let expr = format!(
-            r#"sum by ({service}, {status}) (increase({seen}{{{kind}=~"{KINDS}"}}[{window}]))"#
-        );
+        let expr =
+            format!(r#"sum by ({service}, {status}) (increase({seen}{{{NESTED}=""}}[{window}]))"#);
         rules.push(json!({ "record": format!("slo:seen_spans:increase{window}"), "expr": expr }));
     }
     for Class { objective, matcher } in classes {
@@ -121,7 +119,7 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
             }
             Some(within_ms) => {
                 let within = naming.le(Some(nanoseconds(within_ms)));
-                let buckets = format!(r#"{latency}_bucket{{{kind}=~"{KINDS}", {matcher}}}"#);
+                let buckets = format!(r#"{latency}_bucket{{{NESTED}="", {matcher}}}"#);
                 // The comparison drops the NaN of a service without requests.
                 format!(
                     "histogram_fraction({within}, +Inf, sum by ({service}, le) (rate({buckets}[{window}]))) >= 0"
@@ -181,12 +179,9 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
 
 /// Fires for up to a day after a service's last request.
 fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
-    let (Naming { calls, service, kind, .. }, silent_for) =
-        (naming, format_duration(silent_for_ms));
+    let (Naming { calls, service, .. }, silent_for) = (naming, format_duration(silent_for_ms));
     let has_requests = |range: &str| {
-        format!(
-            r#"sum by ({service}) (rate({calls}{{{kind}=~"{KINDS}", {matcher}}}[{range}])) > 0"#
-        )
+        format!(r#"sum by ({service}) (rate({calls}{{{NESTED}="", {matcher}}}[{range}])) > 0"#)
     };
     json!({
         "alert": "ServiceSilent",

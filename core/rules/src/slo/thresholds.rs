@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join;
-use tributary_model::{Family, METRIC_NAME, Metric, Naming, Tenant};
+use tributary_model::{Family, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
 use tributary_query::{HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
 
-use super::{KINDS, USUAL_WITHIN_MS};
+use super::USUAL_WITHIN_MS;
 
 /// The thresholds that are above the usual one, in milliseconds, by service.
 pub(crate) type Thresholds = BTreeMap<String, i64>;
@@ -59,8 +59,7 @@ async fn p99s_ms(
     length_ms: i64,
 ) -> Result<Option<BTreeMap<String, Vec<f64>>>, SourceError> {
     let buckets = naming.metric(&Family::Spans, Metric::Buckets);
-    let matchers =
-        [(METRIC_NAME, MatchOp::Equal, &*buckets), (&naming.kind, MatchOp::Regex, KINDS)];
+    let matchers = [(METRIC_NAME, MatchOp::Equal, &*buckets), (NESTED, MatchOp::Equal, "")];
     let end = (now_ms / step_ms + 1) * step_ms;
     let request = AggregateRequest {
         tenant: tenant.clone(),
