@@ -43,15 +43,22 @@ pub async fn explain(
             .fold(0.0, |sum, count| sum + count),
         causes: Vec::new(),
         calls: calls.map(Call::summary).collect(),
-        incidents: incidents(reader, &graph, |incident| incident.services.iter().any(is_meant))
-            .await?,
+        incidents: incidents(reader, &graph, |incident| {
+            incident.services.iter().chain([&incident.root]).any(is_meant)
+        })
+        .await?,
     };
     let Some((service, observed)) =
         service.and_then(|service| graph.services.get_key_value(service))
     else {
         return Ok(explanation);
     };
-    for question in questions(&graph, observed, offset_ms.map(|_| period), reader.complete_to_ms) {
+    for question in questions(
+        &graph,
+        observed,
+        offset_ms.and(graph.offset_ms).map(|_| period),
+        reader.complete_to_ms,
+    ) {
         if question.now.length_ms() > 0
             && explanation.causes.iter().all(|cause| cause.kind != question.kind)
         {

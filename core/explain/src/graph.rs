@@ -77,7 +77,8 @@ pub struct CallSummary {
 }
 
 impl Graph {
-    /// Without an offset, the earlier period is the first one that has data for at least half as many steps.
+    /// Without an offset, the earlier period is the first one that has data for at least half as many steps. An offset at which
+    /// there is no data at all is ignored.
     pub(crate) async fn read(
         reader: &Reader<'_>,
         period: Period,
@@ -105,7 +106,8 @@ impl Graph {
             .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
         for candidate_ms in offset_ms.map_or(usual.collect(), |given_ms| vec![given_ms]) {
             let found = read(candidate_ms).await?;
-            if offset_ms.is_some() || 2 * steps_with_data(&found) > steps_with_data(&now) {
+            let least = if offset_ms.is_some() { 0 } else { steps_with_data(&now) };
+            if 2 * steps_with_data(&found) > least {
                 (earlier, chosen_ms) = (found, Some(candidate_ms));
                 break;
             }

@@ -12,7 +12,7 @@ use crate::rules::{TenantArgs, time_ms};
 
 #[derive(Args)]
 pub struct ExplainArgs {
-    /// The service whose incidents and changes are shown [default: the incidents of all services]
+    /// The service whose incidents and changes are shown, or a database, queue or model [default: the incidents of all services]
     service: Option<String>,
     /// Start of the range: a duration before now, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
@@ -38,7 +38,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         ("start", start),
         ("end", end),
         ("match", labels),
-        ("offset", offset),
+        ("offset", offset.clone()),
     ];
     let parameters =
         given.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect();
@@ -53,6 +53,11 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let service = service.as_deref().unwrap_or("any service");
     let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
     let text = |of: &Value| of["text"].as_str().unwrap_or_default().to_owned();
+    if let Some(offset) = offset.filter(|_| answer["offset"].is_null()) {
+        eprintln!(
+            "There is no data {offset} earlier, so the end of the range is compared with its beginning."
+        );
+    }
     match admin.output {
         Output::Json => print_json(&answer),
         Output::Table if !incidents.is_empty() || !causes.is_empty() => {
@@ -61,7 +66,11 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
                 println!("{}{}", text(incident), end.unwrap_or_default());
             }
             for cause in causes {
-                println!("From {}: {}", time(&cause["start"]).unwrap_or_default(), text(cause));
+                println!(
+                    "In the requests of {service} from {}: {}",
+                    time(&cause["start"]).unwrap_or_default(),
+                    text(cause)
+                );
             }
         }
         Output::Table if answer["requests"] == 0.0 => {

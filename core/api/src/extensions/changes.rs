@@ -108,16 +108,17 @@ fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> 
 
 fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
     let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
+    const EXPECTED: &str = "labels of spans are expected, such as {region=\"eu-1\"}";
+    if !text.starts_with('{') {
+        return Err(ApiError::bad_parameter("match", EXPECTED));
+    }
     // PromQL requires a matcher that empty values do not satisfy.
     let selector = format!("spans{text}");
     let mut matchers =
         parse_selector(&selector).map_err(|error| ApiError::bad_parameter("match", error))?;
     matchers.retain(|matcher| matcher.name() != METRIC_NAME);
-    if !text.starts_with('{') || matchers.iter().any(|matcher| matcher.name() == "le") {
-        return Err(ApiError::bad_parameter(
-            "match",
-            "labels of spans are expected, such as {region=\"eu-1\"}",
-        ));
+    if matchers.iter().any(|matcher| matcher.name() == "le") {
+        return Err(ApiError::bad_parameter("match", EXPECTED));
     }
     Ok(matchers)
 }
