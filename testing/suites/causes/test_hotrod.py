@@ -13,6 +13,8 @@ from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
 SLOW_QUERY_SECONDS = 3
+# A change of latency is reported only if it lasts for 30 seconds.
+PHASE_SECONDS = 50
 
 
 @pytest.fixture
@@ -29,15 +31,18 @@ def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, ho
     ):
         server.start()
         began = int(time.time()) // 10 * 10
-        start = order_cars(120 * [old])
-        end = order_cars(60 * [old, new])
+        start, first_orders = order_cars([old])
+        end, more_orders = order_cars([old, new])
         seconds = max(start - began, end - start)
         period = {"start": start, "end": start + seconds}
         time.sleep(max(0, period["end"] - time.time()))
-        eventually(lambda: server.query(f'sum({CALLS}{{service_name="mysql"}}) >= 240', period["end"]))
+        has_all = f'sum({CALLS}{{service_name="mysql"}}) >= {first_orders + more_orders}'
+        eventually(lambda: server.query(has_all, period["end"]))
 
         causes = server.api("causes", service="customer", offset=f"{seconds}s", **period)["data"]["causes"]
         assert [(one["kind"], one["labels"]) for one in causes[:1]] == [("slow", {"service_version": "2"})], causes
+        overview = server.api("services", **period)["data"]
+        print(overview["calls"], overview["incidents"])
         calls = {(call["caller"], call["callee"]) for call in server.api("services", **period)["data"]["calls"]}
         assert {("frontend", callee) for callee in ("customer", "driver", "route")} <= calls
         found = server.api("query_exemplars", query=f'{LATENCY}{{service_name="mysql",service_version="2"}}', **period)
@@ -46,13 +51,18 @@ def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, ho
 
 
 def order_cars(frontends):
-    """Orders a car from each frontend in the list. Waits for the next multiple of 10 seconds, and returns it."""
-    with concurrent.futures.ThreadPoolExecutor(25) as pool:
-        # HotROD's own timeouts fail some orders on a busy machine.
-        list(pool.map(lambda frontend: eventually(lambda: frontend.is_up("/dispatch?customer=123")), frontends))
+    """Orders cars for a while, from each frontend in turn. Returns the next multiple of 10 seconds once it has come,
+    and the number of orders."""
+    until, orders = time.time() + PHASE_SECONDS, 0
+    with concurrent.futures.ThreadPoolExecutor(10) as pool:
+        while time.time() < until:
+            batch = 10 // len(frontends) * frontends
+            # HotROD's own timeouts fail some orders on a busy machine.
+            list(pool.map(lambda frontend: eventually(lambda: frontend.is_up("/dispatch?customer=123")), batch))
+            orders += len(batch)
     end = int(time.time()) // 10 * 10 + 10
     time.sleep(max(0, end - time.time()))
-    return end
+    return end, orders
 
 
 @contextlib.contextmanager
