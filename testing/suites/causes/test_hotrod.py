@@ -41,8 +41,6 @@ def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, ho
 
         causes = server.api("causes", service="customer", offset=f"{seconds}s", **period)["data"]["causes"]
         assert [(one["kind"], one["labels"]) for one in causes[:1]] == [("slow", {"service_version": "2"})], causes
-        overview = server.api("services", **period)["data"]
-        print(overview["calls"], overview["incidents"])
         calls = {(call["caller"], call["callee"]) for call in server.api("services", **period)["data"]["calls"]}
         assert {("frontend", callee) for callee in ("customer", "driver", "route")} <= calls
         found = server.api("query_exemplars", query=f'{LATENCY}{{service_name="mysql",service_version="2"}}', **period)
