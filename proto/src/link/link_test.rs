@@ -103,7 +103,7 @@ fn exchanges() -> Vec<Exchange> {
         exchange(Usage::default(), AnswerKind::Usage, [UsageAnswer::default()]),
         exchange(append, AnswerKind::AppendEntries, appended),
         exchange(
-            RequestVote { raft_group: 3, vote, last: ENTRY },
+            RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },
             AnswerKind::RequestVote,
             [voted],
         ),
@@ -116,8 +116,11 @@ fn exchanges() -> Vec<Exchange> {
         ),
         exchange(file, AnswerKind::ReadFile, [BYTES, Bytes::new()]),
         exchange(ReleaseExport { export: "e".into() }, AnswerKind::ReleaseExport, [Empty {}]),
-        exchange(PreVote { raft_group: 3, last: ENTRY }, AnswerKind::PreVote, [true, false]),
-        exchange(Elect { raft_group: 3, vote }, AnswerKind::Elect, [Empty {}]),
+        exchange(
+            TransferLeadership { raft_group: 3, vote, last: ENTRY },
+            AnswerKind::TransferLeadership,
+            [Empty {}],
+        ),
     ]
 }
 

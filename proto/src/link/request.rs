@@ -85,8 +85,7 @@ requests! {
     Export(Export) -> ExportAnswer = |_, answer| answer.vote.is_some().then_some(answer);
     ReadFile(ReadFile) -> Bytes = |_, answer| Some(answer);
     ReleaseExport(ReleaseExport) -> Empty = |_, answer| Some(answer);
-    PreVote(PreVote) -> bool = |_, answer| Some(answer);
-    Elect(Elect) -> Empty = |_, answer| Some(answer);
+    TransferLeadership(TransferLeadership) -> Empty = |_, answer| Some(answer);
 }
 
 /// What a core tells an edge about the cluster.

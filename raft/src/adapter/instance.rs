@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftServerMetrics;
-use openraft::{Config, EmptyNode, ServerState, SnapshotPolicy, Vote};
+use openraft::raft::{ClientWriteResponse, TransferLeaderRequest};
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Config, ServerState, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::watch;
 use tracing::error;
 use tributary_journal::log::streams::StreamError;
@@ -13,10 +18,9 @@ use tributary_store::{LogPosition, ReplicaState};
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
-use crate::adapter::machine::Machine;
+use crate::adapter::machine::{Machine, Raft};
 use crate::adapter::network::Network;
-use crate::adapter::runtime::NEVER;
-use crate::adapter::types::{Raft, StoredMembers};
+use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
 use crate::node::raft_node::RaftNode;
 
 pub(crate) struct Instance {
@@ -24,7 +28,9 @@ pub(crate) struct Instance {
     pub(crate) log: RaftLog,
     pub(crate) replica: LocalReplica,
     /// The vote, the role and the members. The channel closes when openraft ends, as it does after any error of its storage.
-    pub(crate) server: watch::Receiver<RaftServerMetrics<u64, EmptyNode>>,
+    pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    /// The vote by which a sole member leads from the start, without an election.
+    pub(crate) restored_vote: Option<Vote>,
     stop_machine: watch::Sender<bool>,
 }
 
@@ -48,13 +54,28 @@ impl Instance {
             }
         };
         let members = log.members().map_err(|error| error.to_string())?;
+        // A leader that has lost the end of its log must not lead on in its term: it would give the lost indexes to other
+        // entries. So it has to win an election first, unless it is the sole member.
+        let has_others = members.nodes().count() > 1 || log.index().has_membership();
+        let restored_vote = log
+            .vote()
+            .map_err(|error| error.to_string())?
+            .filter(|vote| vote.committed && vote.leader_id.node_id == node.id && !has_others);
+        let config = Arc::new(config(restored_vote.is_some()));
         let (stop_machine, shutdown) = Shutdown::channel();
         let network = Network { id: replica.id(), node: node.clone(), activity: activity.clone() };
         let machine =
             Machine { replica: replica.clone(), log: log.clone(), members, activity, shutdown };
-        let raft = Raft::new(node.id, Arc::new(config()), network, log.clone(), machine).await;
+        let raft = Raft::new(node.id, config, network, log.clone(), machine).await;
         let raft = raft.map_err(|error| error.to_string())?;
-        Ok(Arc::new(Instance { server: raft.server_metrics(), raft, log, replica, stop_machine }))
+        Ok(Arc::new(Instance {
+            server: raft.server_metrics(),
+            raft,
+            log,
+            replica,
+            restored_vote,
+            stop_machine,
+        }))
     }
 
     /// Waits until neither openraft nor its state machine touch the replica any more.
@@ -66,20 +87,54 @@ impl Instance {
         self.stop_machine.closed().await;
     }
 
-    pub(crate) fn vote(&self) -> Vote<u64> {
-        self.server.borrow().vote
+    /// Appends an entry as the leader, and waits until it is applied.
+    pub(crate) async fn write(
+        &self,
+        content: Bytes,
+    ) -> Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>
+    {
+        let mut metrics = self.raft.metrics();
+        let acknowledged = metrics.borrow_watched().last_quorum_acked;
+        match self.raft.client_write(Proposal::Inline(content.clone())).await {
+            // The leader has no lease, because it is new or has been idle for a day. It gets one when a majority answers.
+            Err(error) if error.forward_to_leader().is_some_and(|to| to.leader_id.is_none()) => {
+                self.raft.trigger().heartbeat().await?;
+                let _ = metrics
+                    .wait_until(|now| {
+                        now.last_quorum_acked != acknowledged || !now.state.is_leader()
+                    })
+                    .await;
+                self.raft.client_write(Proposal::Inline(content)).await
+            }
+            written => written,
+        }
+    }
+
+    /// Tells openraft that the leader's heartbeats have stopped, so that it takes part in a pre-vote. The announcement of a
+    /// leadership transfer to any other node has that effect.
+    pub(crate) async fn end_leader_lease(&self) {
+        let another_node = !self.server.borrow_watched().id;
+        // If openraft has ended, the runner notices it.
+        let _ = self
+            .raft
+            .handle_transfer_leader(TransferLeaderRequest::new(self.vote(), another_node, None))
+            .await;
+    }
+
+    pub(crate) fn vote(&self) -> Vote {
+        self.server.borrow_watched().vote
     }
 
     /// The vote by which this core leads, if it does.
-    pub(crate) fn leading_vote(&self) -> Option<Vote<u64>> {
-        let server = self.server.borrow();
+    pub(crate) fn leading_vote(&self) -> Option<Vote> {
+        let server = self.server.borrow_watched();
         let is_own = server.vote.committed && server.vote.leader_id.node_id == server.id;
         (is_own && server.state == ServerState::Leader).then_some(server.vote)
     }
 
     /// The latest members in the log, which may not be committed.
     pub(crate) fn members(&self) -> Arc<StoredMembers> {
-        self.server.borrow().membership_config.clone()
+        self.server.borrow_watched().membership_config.clone()
     }
 
     pub(crate) fn applied(&self) -> LogPosition {
@@ -87,22 +142,28 @@ impl Instance {
     }
 }
 
-/// The settings of openraft. None of its timers is used: cores send their own heartbeats, call their own elections, and
-/// leave timeouts to the link (decision 0032). `Config::validate` would refuse these values.
-fn config() -> Config {
-    Config {
+/// The settings of openraft. Two cores share one heartbeat for all Raft groups, which openraft does not see. So its timers are
+/// off, and its timeouts are longer than those of the link (decision 0032).
+fn config(restores_leader: bool) -> Config {
+    const MINUTE_MS: u64 = 60_000;
+    let config = Config {
         enable_tick: false,
         // This is also the timeout of an append.
-        heartbeat_interval: NEVER.as_millis() as u64,
-        // This is also the timeout of a vote. It must be below the maximum, so `Runtime` takes zero for no timeout.
-        election_timeout_min: 0,
-        // This is also the time for which a follower refuses candidates after a message of its leader. It would delay each
-        // leadership transfer, and the pre-vote protects the leader instead.
-        election_timeout_max: 1,
+        heartbeat_interval: MINUTE_MS,
+        // This is also the timeout of a vote.
+        election_timeout_min: 2 * MINUTE_MS,
+        // This is also the leader's lease. It has to outlast an idle time, and `end_leader_lease` ends it.
+        election_timeout_max: 24 * 60 * MINUTE_MS,
+        enable_leader_restore: Some(restores_leader),
+        // A member may have lost the end of its log to damage, which the leader learns only from its next append.
+        allow_log_reversion: Some(true),
+        // A leader transfers its leadership before it is removed.
+        removed_leader_step_down: StepDownPolicy::Never,
+        backoff: "100ms ...500ms".into(),
         // The runner triggers each snapshot, and decides which entries it covers.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,
-        replication_lag_threshold: u64::MAX,
         ..Config::default()
-    }
+    };
+    config.validate().expect("the values are constants")
 }

@@ -10,11 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    AnyError, Entry, EntryPayload, LogId, LogState, OptionalSend, RaftLogReader, StorageIOError,
-    Vote,
-};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamError, StreamId, StreamsHandle};
@@ -24,8 +21,8 @@ use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::{LogIndex, READ_BYTES};
 use crate::adapter::types::{
-    Proposal, StorageError, StoredMembers, TypeConfig, decode_members, decode_vote, encode_members,
-    encode_vote, first_members, leader_of, log_id, sole_vote,
+    Entry, LogId, Proposal, StoredMembers, TypeConfig, Vote, decode_members, decode_vote,
+    encode_members, encode_vote, first_members, leader_of, log_id, sole_vote,
 };
 use crate::node::raft_node::RaftNode;
 
@@ -42,8 +39,6 @@ pub(crate) struct RaftLog {
     replica: LocalReplica,
     activity: Arc<Activity>,
     index: Arc<Mutex<LogIndex>>,
-    /// The vote with which openraft starts.
-    pub(crate) first_vote: Option<Vote<u64>>,
 }
 
 impl RaftLog {
@@ -73,25 +68,14 @@ impl RaftLog {
             streams.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
         }
         let index = Arc::new(Mutex::new(index));
-        let mut log = RaftLog { streams, stream, replica, activity, index, first_vote: None };
-        log.first_vote = log.vote()?;
-        let has_others = log.members()?.nodes().count() > 1 || log.index().has_membership();
-        // A leader that has lost the end of its log must not lead on in its term: it would give the lost indexes to other
-        // entries. So it has to win an election first.
-        if let Some(vote) = &mut log.first_vote
-            && vote.leader_id.node_id == node.id
-            && has_others
-        {
-            vote.committed = false;
-        }
-        Ok(log)
+        Ok(RaftLog { streams, stream, replica, activity, index })
     }
 
-    pub(crate) fn last(&self) -> Option<LogId<u64>> {
+    pub(crate) fn last(&self) -> Option<LogId> {
         self.index().last()
     }
 
-    pub(crate) fn vote(&self) -> Result<Option<Vote<u64>>, StreamError> {
+    pub(crate) fn vote(&self) -> Result<Option<Vote>, StreamError> {
         let encoded = self.streams.reader().metadata(self.stream, VOTE)?;
         let damaged = StreamError::Unfit { what: "the vote of a Raft group is damaged" };
         encoded.map(|encoded| decode_vote(&encoded).ok_or(damaged)).transpose()
@@ -110,7 +94,7 @@ impl RaftLog {
         })
     }
 
-    pub(crate) async fn save_members(&self, members: &StoredMembers) -> Result<(), StorageError> {
+    pub(crate) async fn save_members(&self, members: &StoredMembers) -> io::Result<()> {
         let encoded = encode_members(members);
         self.persist(|| self.streams.put_metadata(self.stream, MEMBERS, encoded.clone())).await
     }
@@ -120,7 +104,7 @@ impl RaftLog {
     }
 
     /// Writes until it succeeds, unless trying again does not help: openraft ends after any error.
-    async fn persist<W>(&self, write: impl Fn() -> W) -> Result<(), StorageError>
+    async fn persist<W>(&self, write: impl Fn() -> W) -> io::Result<()>
     where
         W: Future<Output = Result<(), StreamError>>,
     {
@@ -142,7 +126,7 @@ impl RaftLog {
             }
         };
         self.activity.writing.clear();
-        written.map_err(write_error)
+        written.map_err(io::Error::other)
     }
 
     /// Purges what the shard's last checkpoint contains, and asks for the next one. openraft cannot purge meanwhile: it
@@ -159,19 +143,8 @@ impl RaftLog {
     }
 }
 
-fn read_error(error: impl std::error::Error + 'static) -> StorageError {
-    StorageIOError::read_logs(AnyError::error(error)).into()
-}
-
-fn write_error(error: impl std::error::Error + 'static) -> StorageError {
-    StorageIOError::write_logs(AnyError::error(error)).into()
-}
-
 impl RaftLogReader<TypeConfig> for RaftLog {
-    async fn try_get_log_entries<R>(
-        &mut self,
-        range: R,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError>
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -199,24 +172,24 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         Ok(entries)
     }
 
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        self.vote().map_err(io::Error::other)
+    }
+
     /// Reads entries for another member, with their commands, but not much more than `READ_BYTES`.
-    async fn limited_get_log_entries(
-        &mut self,
-        from: u64,
-        to: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, StorageError> {
+    async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let read = self.streams.reader().read(self.stream, Index(from)..Index(to), READ_BYTES);
-        let records = read.await.map_err(read_error)?;
+        let records = read.await.map_err(io::Error::other)?;
         let entries = records.into_iter().map(|(index, record)| decode_entry(index.0, &record));
         let entries: Option<Vec<_>> = entries.collect();
-        entries.ok_or_else(|| read_error(io::Error::other("an entry of the log cannot be read")))
+        entries.ok_or_else(|| io::Error::other("an entry of the log cannot be read"))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let index = self.index();
         Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.last() })
     }
@@ -225,48 +198,50 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        // The election that is under way gets time to finish.
+        self.activity.leader.record();
         let encoded = encode_vote(vote);
         self.persist(|| self.streams.put_metadata(self.stream, VOTE, encoded.clone())).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError> {
-        Ok(self.first_vote)
-    }
-
     /// The saved members are committed, so openraft applies the log up to them at its start. Otherwise a leader that needs a
     /// lagging member for its majority could not export a replica that fits its members.
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError> {
-        Ok(self.members().map_err(read_error)?.log_id().filter(|saved| Some(*saved) <= self.last()))
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self
+            .members()
+            .map_err(io::Error::other)?
+            .log_id()
+            .filter(|saved| Some(*saved) <= self.last()))
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let first = Index(self.index().next());
-        let records = entries.into_iter().map(encode_entry).collect::<io::Result<Vec<_>>>();
-        let records = records.map_err(write_error)?;
+        let records = entries.into_iter().map(encode_entry).collect::<io::Result<Vec<_>>>()?;
+
         let append = || self.streams.append(self.stream, first, records.clone());
         self.persist(append).await?;
-        records.iter().try_for_each(|record| self.index().push(record)).map_err(write_error)?;
-        callback.log_io_completed(Ok(()));
+        records
+            .iter()
+            .try_for_each(|record| self.index().push(record))
+            .map_err(io::Error::other)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<(), StorageError> {
-        self.persist(|| self.streams.truncate(self.stream, Index(from.index))).await?;
-        self.index().truncate(from.index);
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.next_index();
+        self.persist(|| self.streams.truncate(self.stream, Index(from))).await?;
+        self.index().truncate(from);
         Ok(())
     }
 
     /// Does not wait for the disk: after a crash, the entries are purged again.
-    async fn purge(&mut self, last: LogId<u64>) -> Result<(), StorageError> {
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
         let next = Index(last.index + 1);
         self.persist(|| self.streams.purge_lazily(self.stream, next)).await?;
         self.index().purge(last);
@@ -275,7 +250,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 }
 
 /// An entry as a record of the log, and for other members.
-pub(crate) fn encode_entry(entry: Entry<TypeConfig>) -> io::Result<Bytes> {
+pub(crate) fn encode_entry(entry: Entry) -> io::Result<Bytes> {
     let content = match entry.payload {
         EntryPayload::Blank => EntryContent::Blank,
         EntryPayload::Membership(members) => {
@@ -290,7 +265,7 @@ pub(crate) fn encode_entry(entry: Entry<TypeConfig>) -> io::Result<Bytes> {
     Ok(LogEntry { leader: leader_of(&entry.log_id), content }.encode())
 }
 
-pub(crate) fn decode_entry(index: u64, record: &Bytes) -> Option<Entry<TypeConfig>> {
+pub(crate) fn decode_entry(index: u64, record: &Bytes) -> Option<Entry> {
     let LogEntry { leader, content } = LogEntry::decode(record).ok()?;
     let payload = match content {
         EntryContent::Blank => EntryPayload::Blank,

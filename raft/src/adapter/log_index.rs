@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use openraft::{Entry, EntryPayload, LogId};
+use openraft::EntryPayload;
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId, StreamReader};
 use tributary_store::{EntryContent, Leader, LogEntry, LogPosition};
 
-use crate::adapter::types::{Members, Proposal, TypeConfig, decode_members, last_of, log_id};
+use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, last_of, log_id};
 
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
@@ -26,9 +26,9 @@ pub(crate) struct LogRetention {
 #[derive(Debug, Default)]
 pub(crate) struct LogIndex {
     /// The last entry that was purged.
-    pub(crate) purged: Option<LogId<u64>>,
+    pub(crate) purged: Option<LogId>,
     /// The last entry that may be purged.
-    released: Option<LogId<u64>>,
+    released: Option<LogId>,
     entries: VecDeque<Logged>,
 }
 
@@ -93,7 +93,7 @@ impl LogIndex {
         self.first() + self.entries.len() as u64
     }
 
-    pub(crate) fn last(&self) -> Option<LogId<u64>> {
+    pub(crate) fn last(&self) -> Option<LogId> {
         let last = self.entries.back();
         last.map_or(self.purged, |last| Some(log_id(last.leader, self.next() - 1)))
     }
@@ -104,7 +104,7 @@ impl LogIndex {
     }
 
     /// The entries of a range that were not purged, without their commands.
-    pub(crate) fn entries(&self, range: Range<u64>) -> Vec<Entry<TypeConfig>> {
+    pub(crate) fn entries(&self, range: Range<u64>) -> Vec<Entry> {
         let entry = |index: u64| {
             let Logged { leader, kind, .. } = &self.entries[(index - self.first()) as usize];
             let payload = match kind {
@@ -126,7 +126,7 @@ impl LogIndex {
         self.entries.truncate(from.saturating_sub(self.first()) as usize);
     }
 
-    pub(crate) fn purge(&mut self, last: LogId<u64>) {
+    pub(crate) fn purge(&mut self, last: LogId) {
         let gone = (last.index + 1).saturating_sub(self.first()) as usize;
         self.entries.drain(..gone.min(self.entries.len()));
         self.purged = Some(last);
@@ -150,7 +150,7 @@ impl LogIndex {
     }
 
     /// The last entry that was purged, or may be.
-    pub(crate) fn last_released(&self) -> Option<LogId<u64>> {
+    pub(crate) fn last_released(&self) -> Option<LogId> {
         self.released.max(self.purged)
     }
 }

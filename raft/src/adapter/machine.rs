@@ -4,14 +4,13 @@
 //! last entry that openraft may purge. That entry is usually earlier than the last checkpoint, on purpose: openraft waits
 //! until a member has all entries of the snapshot, and a copy of a busy shard is always older than the latest checkpoint.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, EmptyNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageIOError,
-};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tributary_journal::log::Index;
 use tributary_proto::Shutdown;
 use tributary_store::Replica;
@@ -19,7 +18,11 @@ use tributary_store::Replica;
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
-use crate::adapter::types::{Response, StorageError, StoredMembers, TypeConfig, last_of};
+use crate::adapter::types::{
+    Entry, LogId, Response, Snapshot, SnapshotMeta, StoredMembers, TypeConfig, last_of,
+};
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
 #[derive(Clone)]
 pub(crate) struct Machine {
@@ -35,12 +38,11 @@ pub(crate) struct Machine {
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Machine {
-    fn snapshot(&self) -> Snapshot<TypeConfig> {
+    fn snapshot(&self) -> Snapshot {
         let last_log_id = self.log.index().last_released();
-        let snapshot_id = last_log_id.map_or_else(String::new, |id| id.to_string());
         let last_membership = self.members.clone();
-        let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
-        Snapshot { meta, snapshot: Box::default() }
+        let meta = SnapshotMeta { last_log_id, last_membership };
+        Snapshot { meta, snapshot: () }
     }
 
     /// Has a shard apply `count` entries, which it reads from the log itself.
@@ -49,7 +51,7 @@ impl Machine {
         shard: &Replica,
         count: usize,
         until: Index,
-    ) -> Result<Vec<Response>, StorageError> {
+    ) -> io::Result<Vec<Response>> {
         let response = |commands| Response { commands, ..Response::default() };
         let mut responses = Vec::new();
         while responses.len() < count {
@@ -74,26 +76,25 @@ impl Machine {
         Ok(responses)
     }
 
-    fn error(&self, reason: &str) -> StorageError {
-        let reason = format!("{}: {reason}", self.replica.id());
-        StorageIOError::write_state_machine(AnyError::error(reason)).into()
+    fn error(&self, reason: &str) -> io::Error {
+        io::Error::other(format!("{}: {reason}", self.replica.id()))
     }
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = ();
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembers), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembers)> {
         let state = self.replica.state().ok_or_else(|| self.error("the replica has failed"))?;
         Ok((last_of(state.applied), self.members.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let entries = Vec::from_iter(entries);
+        let (entries, responders): (Vec<Entry>, Vec<_>) = entries.try_collect().await?;
         for entry in &entries {
             // After a restart, entries come again that are older than the saved members.
             if let EntryPayload::Membership(members) = &entry.payload
@@ -112,32 +113,31 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
         };
         self.activity.applying.clear();
-        responses
+        for (responder, response) in responders.into_iter().zip(responses?) {
+            if let Some(responder) = responder {
+                responder.send(response);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<()>, StorageError> {
+    async fn install_snapshot(&mut self, _: &SnapshotMeta, _: ()) -> io::Result<()> {
         Err(self.error("a replica is copied while openraft does not run"))
     }
 
-    async fn install_snapshot(
-        &mut self,
-        _: &SnapshotMeta<u64, EmptyNode>,
-        _: Box<()>,
-    ) -> Result<(), StorageError> {
-        Err(self.error("a replica is copied while openraft does not run"))
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(Some(self.snapshot()))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Machine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
+    type SnapshotData = ();
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         Ok(self.snapshot())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::{Entry, EntryPayload};
+use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tracing::{error, warn};
@@ -12,7 +12,7 @@ use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_store::{Leader, LogPosition, ReplicaState};
 
-use crate::adapter::types::{Proposal, Response, TypeConfig, leader_of};
+use crate::adapter::types::{Entry, Proposal, Response, leader_of};
 use crate::node::raft_node::RaftNode;
 use crate::state::checked_json;
 use crate::state::cluster_metadata::ClusterMetadata;
@@ -80,10 +80,7 @@ impl MetadataReplica {
         self.state.send_replace(None);
     }
 
-    pub(crate) async fn apply(
-        &self,
-        entries: Vec<Entry<TypeConfig>>,
-    ) -> serde_json::Result<Vec<Response>> {
+    pub(crate) async fn apply(&self, entries: Vec<Entry>) -> serde_json::Result<Vec<Response>> {
         let mut applied = self.applied.lock().await;
         let registry_version = applied.state.tenant_registry.version;
         let mut responses = Vec::new();

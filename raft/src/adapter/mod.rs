@@ -1,4 +1,4 @@
-//! Adapts openraft: its types, runtime, log storage, network and state machine. An `Instance` is one start of all of them.
+//! Adapts openraft: its types, log storage, network and state machine. An `Instance` is one start of all of them.
 
 pub(crate) mod activity;
 pub(crate) mod instance;
@@ -8,5 +8,6 @@ pub(crate) mod log_index;
 pub(crate) mod machine;
 pub(crate) mod metadata_replica;
 pub(crate) mod network;
-pub(crate) mod runtime;
+#[cfg(madsim)]
+mod simulated_runtime;
 pub(crate) mod types;

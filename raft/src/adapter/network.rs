@@ -5,25 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use openraft::error::{
-    Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
-};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{
-    EmptyNode, LogId, LogIdOptionExt, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
-};
+use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::sleep;
 use tributary_proto::link::{
     self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, Empty, EntryId,
-    Request, RequestVote, VoteAnswer,
+    Request, RequestVote, TransferLeadership, VoteAnswer,
 };
 
 use crate::adapter::activity::Activity;
 use crate::adapter::log::{decode_entry, encode_entry};
-use crate::adapter::types::{Raft, TypeConfig, log_id};
+use crate::adapter::machine::Raft;
+use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote, log_id};
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::state::raft_group_id::RaftGroupId;
@@ -59,14 +57,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-type RpcError = RPCError<u64, EmptyNode, RaftError<u64>>;
+type RpcError = RPCError<TypeConfig>;
 
-impl RaftNetwork<TypeConfig> for MemberClient {
+impl RaftNetworkV2<TypeConfig> for MemberClient {
+    type SnapshotData = ();
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RpcError> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let mut bulk = BytesMut::new();
         let mut lengths = Vec::with_capacity(request.entries.len());
         for entry in request.entries {
@@ -99,27 +99,52 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
+        request: VoteRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<VoteResponse<u64>, RpcError> {
-        let request = RequestVote {
-            raft_group: self.id.0,
-            vote: Some(vote_to_wire(&request.vote)),
-            last: request.last_log_id.map(id_to_wire),
-        };
-        let answer = self.ask(Traffic::Control, request, Bytes::new()).await?;
-        let vote = vote_from_wire(answer.vote.expect("the link has checked the answer"));
-        Ok(VoteResponse::new(vote, answer.last.map(id_from_wire), answer.is_granted))
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.request_vote(request, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if !self.node.is_up(self.member) {
+            return Err(unreachable("the core does not answer heartbeats".into()).into());
+        }
+        let heard = self.activity.leader.at();
+        let mut response = self.request_vote(request, true).await?;
+        // A leader's heartbeat may have arrived meanwhile.
+        response.vote_granted &= self.activity.leader.at() == heard;
+        Ok(response)
+    }
+
+    /// Only the successor is told, since no lease keeps the other members from voting for it.
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        if *request.to_node_id() == self.member {
+            let transfer = TransferLeadership {
+                raft_group: self.id.0,
+                vote: Some(vote_to_wire(request.from_leader())),
+                last: request.last_log_id().copied().map(id_to_wire),
+            };
+            self.ask(Traffic::Control, transfer, Bytes::new()).await?;
+        }
+        Ok(Ok(()))
     }
 
     /// Brings a member up to date that lacks purged entries. The member copies the leader's replica by itself.
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancelled: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let vote = vote_to_wire(&vote);
         let members_vote = self.await_copy(vote, snapshot.meta.last_log_id.next_index());
         tokio::select! {
@@ -130,9 +155,29 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 }
 
 impl MemberClient {
+    async fn request_vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+        is_pre_vote: bool,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let request = RequestVote {
+            raft_group: self.id.0,
+            vote: Some(vote_to_wire(&request.vote)),
+            last: request.last_log_id.map(id_to_wire),
+            is_pre_vote,
+        };
+        let answer = self.ask(Traffic::Control, request, Bytes::new()).await?;
+        let vote = vote_from_wire(answer.vote.expect("the link has checked the answer"));
+        Ok(VoteResponse::new(vote, answer.last.map(id_from_wire), answer.is_granted))
+    }
+
     /// Waits until the member has this number of entries, and returns `vote`. A member that knows a higher vote ends the wait
     /// with that vote.
-    async fn await_copy(&self, vote: link::Vote, entries: u64) -> Result<link::Vote, Unreachable> {
+    async fn await_copy(
+        &self,
+        vote: link::Vote,
+        entries: u64,
+    ) -> Result<link::Vote, Unreachable<TypeConfig>> {
         let catch_up = CatchUp { raft_group: self.id.0, vote: Some(vote), entries };
         loop {
             match self.ask(Traffic::Entries, catch_up, Bytes::new()).await? {
@@ -149,10 +194,13 @@ impl MemberClient {
         traffic: Traffic,
         request: R,
         bulk: Bytes,
-    ) -> Result<R::Answer, Unreachable> {
-        let answer = self.node.ask(self.member, traffic, request, bulk).await;
-        answer.map_err(|reason| Unreachable::new(&io::Error::other(reason)))
+    ) -> Result<R::Answer, Unreachable<TypeConfig>> {
+        self.node.ask(self.member, traffic, request, bulk).await.map_err(unreachable)
     }
+}
+
+fn unreachable(reason: String) -> Unreachable<TypeConfig> {
+    Unreachable::new(&io::Error::other(reason))
 }
 
 /// Hands the entries of a leader to openraft.
@@ -182,8 +230,14 @@ pub(crate) async fn answer_append(
 
 /// Hands the request of a candidate to openraft.
 pub(crate) async fn answer_vote(raft: &Raft, request: RequestVote) -> Result<VoteAnswer, String> {
-    let request = VoteRequest::new(required_vote(request.vote)?, request.last.map(id_from_wire));
-    let voted = raft.vote(request).await.map_err(|error| error.to_string())?;
+    let asked = VoteRequest::new(required_vote(request.vote)?, request.last.map(id_from_wire));
+    let voted = if request.is_pre_vote {
+        raft.pre_vote(asked).await
+    } else {
+        // Each election follows a pre-vote or a leadership transfer, so the leader's lease is over.
+        raft.vote(VoteRequest { leadership_transfer: true, ..asked }).await
+    };
+    let voted = voted.map_err(|error| error.to_string())?;
     Ok(VoteAnswer {
         vote: Some(vote_to_wire(&voted.vote)),
         is_granted: voted.vote_granted,
@@ -218,23 +272,23 @@ fn read_append(
     })
 }
 
-pub(crate) fn required_vote(vote: Option<link::Vote>) -> Result<Vote<u64>, &'static str> {
+pub(crate) fn required_vote(vote: Option<link::Vote>) -> Result<Vote, &'static str> {
     vote.map(vote_from_wire).ok_or("the request lacks the sender's vote")
 }
 
-pub(crate) fn vote_to_wire(vote: &Vote<u64>) -> link::Vote {
+pub(crate) fn vote_to_wire(vote: &Vote) -> link::Vote {
     let leader = vote.leader_id;
     link::Vote { term: leader.term, node: leader.node_id, committed: vote.committed }
 }
 
-fn vote_from_wire(vote: link::Vote) -> Vote<u64> {
+fn vote_from_wire(vote: link::Vote) -> Vote {
     Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) }
 }
 
-pub(crate) fn id_to_wire(id: LogId<u64>) -> EntryId {
+pub(crate) fn id_to_wire(id: LogId) -> EntryId {
     EntryId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-pub(crate) fn id_from_wire(id: EntryId) -> LogId<u64> {
+pub(crate) fn id_from_wire(id: EntryId) -> LogId {
     log_id(tributary_store::Leader { term: id.term, node: id.node }, id.index)
 }

@@ -1,13 +1,18 @@
 //! The types with which openraft is used, and their encoding.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use bytes::Bytes;
-use openraft::{CommittedLeaderId, EmptyNode, LogId, Membership, StoredMembership, Vote};
+use openraft::vote::leader_id_adv::LeaderId;
+use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
 use tributary_store::{Answer, Leader, LogPosition};
 
-use crate::adapter::runtime::Runtime;
+#[cfg(madsim)]
+type Runtime = super::simulated_runtime::SimulatedRuntime;
+#[cfg(not(madsim))]
+type Runtime = openraft::TokioRuntime;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
@@ -15,8 +20,6 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = u64,
         Node = EmptyNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = (),
         AsyncRuntime = Runtime,
 );
 
@@ -29,6 +32,12 @@ pub(crate) enum Proposal {
     Stored,
 }
 
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("commands")
+    }
+}
+
 /// What a state machine answers to an entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Response {
@@ -38,33 +47,36 @@ pub(crate) struct Response {
     pub(crate) meta: Bytes,
 }
 
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
+pub(crate) type LogId = openraft::LogId<LeaderId<u64, u64>>;
+pub(crate) type Vote = openraft::Vote<LeaderId<u64, u64>>;
 pub(crate) type Members = Membership<u64, EmptyNode>;
-pub(crate) type StoredMembers = StoredMembership<u64, EmptyNode>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
+pub(crate) type StoredMembers = StoredMembership<LeaderId<u64, u64>, u64, EmptyNode>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId<u64, u64>, u64, EmptyNode, ()>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId<u64, u64>, u64, EmptyNode>;
 
-pub(crate) fn log_id(leader: Leader, index: u64) -> LogId<u64> {
-    LogId::new(CommittedLeaderId::new(leader.term, leader.node), index)
+pub(crate) fn log_id(leader: Leader, index: u64) -> LogId {
+    LogId::new(LeaderId { term: leader.term, node_id: leader.node }, index)
 }
 
-pub(crate) fn leader_of(id: &LogId<u64>) -> Leader {
+pub(crate) fn leader_of(id: &LogId) -> Leader {
     Leader { term: id.leader_id.term, node: id.leader_id.node_id }
 }
 
 /// The id of the last entry in front of a position.
-pub(crate) fn last_of(position: LogPosition) -> Option<LogId<u64>> {
+pub(crate) fn last_of(position: LogPosition) -> Option<LogId> {
     position.entries.checked_sub(1).map(|index| log_id(position.leader, index))
 }
 
 /// The vote of the sole member of a Raft group. The member leads in a new term, so openraft appends a first entry of that
 /// term, and commits all earlier entries with it.
-pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote<u64> {
+pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote {
     Vote::new_committed(last_term + 1, node)
 }
 
 /// The members of a new Raft group. They are in no entry of its log.
 pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> StoredMembers {
-    StoredMembership::new(None, Membership::new(vec![voters], learners))
+    StoredMembership::new(None, Membership::new_with_defaults(vec![voters], learners))
 }
 
 /// Whether the cores that meet a condition are a majority of the voters; during a change, of the old and of the new ones.
@@ -76,7 +88,7 @@ pub(crate) fn is_majority(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) 
     2 * voters.iter().filter(|voter| is_met(**voter)).count() > voters.len()
 }
 
-pub(crate) fn encode_vote(vote: &Vote<u64>) -> Bytes {
+pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     let mut encoded = Vec::with_capacity(17);
     encoded.extend_from_slice(&vote.leader_id.term.to_le_bytes());
     encoded.extend_from_slice(&vote.leader_id.node_id.to_le_bytes());
@@ -84,7 +96,7 @@ pub(crate) fn encode_vote(vote: &Vote<u64>) -> Bytes {
     encoded.into()
 }
 
-pub(crate) fn decode_vote(encoded: &[u8]) -> Option<Vote<u64>> {
+pub(crate) fn decode_vote(encoded: &[u8]) -> Option<Vote> {
     let (term, rest) = encoded.split_first_chunk()?;
     let (node, committed) = rest.split_first_chunk()?;
     let mut vote = Vote::new(u64::from_le_bytes(*term), u64::from_le_bytes(*node));
@@ -111,7 +123,7 @@ pub(crate) fn encode_members(stored: &StoredMembers) -> Bytes {
 pub(crate) fn decode_members(encoded: &[u8]) -> Option<StoredMembers> {
     let EncodedMembers(id, voters, all) = serde_json::from_slice(encoded).ok()?;
     let id = id.map(|(term, node, index)| log_id(Leader { term, node }, index));
-    Some(StoredMembership::new(id, Membership::new(voters, all)))
+    Some(StoredMembership::new(id, Membership::new_with_defaults(voters, all)))
 }
 
 #[cfg(test)]
@@ -120,14 +132,16 @@ mod tests {
 
     #[test]
     fn votes_and_members_survive_their_encoding() {
-        for vote in [Vote::new(3, u64::MAX), sole_vote(7, 8), Vote::default()] {
+        for vote in [Vote::new(3, u64::MAX), sole_vote(7, 8), Vote::new(0, 0)] {
             assert_eq!(decode_vote(&encode_vote(&vote)), Some(vote));
         }
         assert_eq!(decode_vote(&[0; 16]), None);
         let joint = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         let id = log_id(Leader { term: 2, node: 3 }, 400);
-        let changing =
-            StoredMembership::new(Some(id), Membership::new(joint, BTreeSet::from_iter(1..=5)));
+        let changing = StoredMembership::new(
+            Some(id),
+            Membership::new_with_defaults(joint, BTreeSet::from_iter(1..=5)),
+        );
         for members in [changing, first_members([9].into(), [3].into())] {
             assert_eq!(decode_members(&encode_members(&members)), Some(members));
         }

@@ -97,15 +97,12 @@ impl CoreService {
                 let group = groups.by_number(request.raft_group)?;
                 AnswerKind::AppendEntries(group.answer_append(request, bulk).await?)
             }
-            RequestKind::PreVote(request) => {
-                AnswerKind::PreVote(groups.by_number(request.raft_group)?.answer_pre_vote(request)?)
-            }
             RequestKind::RequestVote(request) => AnswerKind::RequestVote(
                 groups.by_number(request.raft_group)?.answer_vote(request).await?,
             ),
-            RequestKind::Elect(request) => {
-                groups.by_number(request.raft_group)?.answer_elect(request).await?;
-                AnswerKind::Elect(Empty {})
+            RequestKind::TransferLeadership(request) => {
+                groups.by_number(request.raft_group)?.answer_transfer(request).await?;
+                AnswerKind::TransferLeadership(Empty {})
             }
             RequestKind::Forward(request) => {
                 let outcome = Some(groups.by_number(request.raft_group)?.write(bulk).await?);

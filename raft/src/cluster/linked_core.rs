@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{join_all, select_ok};
-use openraft::AsyncRuntime;
-use rand::Rng;
+use rand::random;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_journal::disk::Disk;
@@ -20,7 +19,6 @@ use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
 
 use crate::adapter::metadata_replica::METADATA_FILE;
-use crate::adapter::runtime::Runtime;
 use crate::cluster::core_service::CoreService;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
@@ -292,8 +290,4 @@ pub(super) fn check_membership(
         (Some(_), _) => Ok(()),
         (None, _) => Err(MembershipError::Replaced),
     }
-}
-
-fn random() -> u64 {
-    Runtime::thread_rng().r#gen()
 }

@@ -1,30 +1,19 @@
-//! Elections, and leadership transfers.
+//! When openraft holds an election or transfers a leadership.
 //!
-//! A voter that has not heard a leader for the election timeout first asks the others whether they would vote for it (a
-//! pre-vote). They refuse while they hear a leader. So a core that comes back after a pause or a network partition does not
-//! depose the leader.
-//!
-//! A leader that transfers its leadership stops proposing, waits until its successor has all entries, and asks it to call an election.
+//! openraft does not see the heartbeats between cores, so this module tells it when they have stopped. It then asks the other
+//! voters whether they would elect this core (a pre-vote). They refuse while they hear a leader. So a core that comes back after a
+//! pause or a network partition does not depose the leader.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
-use tributary_proto::link::{Elect, FollowerState, PreVote, RequestVote, VoteAnswer};
+use tributary_proto::link::{FollowerState, RequestVote, TransferLeadership, VoteAnswer};
 
 use crate::adapter::instance::Instance;
-use crate::adapter::network::{self, id_from_wire, id_to_wire, required_vote, vote_to_wire};
-use crate::adapter::types::is_quorum;
-use crate::node::peer::Traffic;
+use crate::adapter::network::{self, id_from_wire, required_vote};
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
-
-/// The pause after a pre-vote that has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl RaftGroup {
     /// Calls an election whenever the Raft group has no leader. Returns when openraft has ended.
@@ -52,14 +41,15 @@ impl RaftGroup {
             if due > Instant::now() {
                 // The rank rises when the leader's core turns out to be dead.
                 sleep_until(due.min(Instant::now() + election_timeout / 2)).await;
-            } else if self.may_lead()
-                && timeout(election_timeout, self.pre_vote(instance)).await == Ok(true)
-            {
-                debug!("calling an election for {}", self.id);
-                self.elect(instance).await;
-            } else {
-                sleep(RETRY_PAUSE).await;
+                continue;
             }
+            if self.may_lead() {
+                instance.end_leader_lease().await;
+                // If openraft has ended, the runner notices it.
+                let _ = instance.raft.trigger().elect(true).await;
+            }
+            // This is longer than a round trip.
+            sleep(election_timeout / 3).await;
         }
     }
 
@@ -72,30 +62,6 @@ impl RaftGroup {
 
     fn may_lead(&self) -> bool {
         !self.activity.is_stalled() && !self.node.is_stopping()
-    }
-
-    /// Returns whether a majority would vote for this core.
-    async fn pre_vote(&self, instance: &Instance) -> bool {
-        let (members, heard) = (instance.members(), self.activity.leader.at());
-        let request = PreVote { raft_group: self.id.0, last: instance.log.last().map(id_to_wire) };
-        let ask = |voter| async move {
-            (voter, self.node.ask(voter, Traffic::Control, request, Bytes::new()).await)
-        };
-        let others = members.voter_ids().filter(|voter| self.node.report_of(*voter).is_some());
-        let mut answers: FuturesUnordered<_> = others.map(ask).collect();
-        let mut granted = BTreeSet::from([self.node.id]);
-        while !is_quorum(members.membership(), |voter| granted.contains(&voter)) {
-            let Some((voter, answer)) = answers.next().await else { return false };
-            granted.extend((answer == Ok(true)).then_some(voter));
-        }
-        // Another candidate may have been quicker.
-        self.activity.leader.at() == heard
-    }
-
-    async fn elect(&self, instance: &Instance) {
-        self.activity.leader.record();
-        // If openraft has ended, the runner notices it.
-        let _ = instance.raft.trigger().elect().await;
     }
 
     /// Whether a core has a caught-up replica, and is not about to stop.
@@ -130,49 +96,69 @@ impl RaftGroup {
         Leadership { instance, vote, .. }: &Leadership,
         successor: u64,
     ) -> Result<(), String> {
-        let transferred = async {
-            let _permit = self.proposing.acquire().await;
+        let limit = self.node.election_timeout();
+        // openraft cannot cancel a transfer, so it is asked only once the successor has all entries.
+        let ready = async {
+            let permit = self.proposing.clone().acquire_owned().await;
             let mut metrics = instance.raft.metrics();
-            let has_all = metrics.wait_for(|metrics| {
+            let has_all = metrics.wait_until(|metrics| {
                 metrics
                     .replication
                     .as_ref()
                     .is_none_or(|matched| matched.get(&successor) == Some(&instance.log.last()))
             });
-            has_all.await.map_err(|_| "openraft has ended")?;
-            let request = Elect { raft_group: self.id.0, vote: Some(vote_to_wire(vote)) };
-            self.node.ask(successor, Traffic::Control, request, Bytes::new()).await?;
-            let _ = self.leaders_vote.subscribe().wait_for(|newest| *newest > Some(*vote)).await;
-            Ok(())
+            has_all.await.ok().map(|_| permit)
         };
-        timeout(2 * self.node.election_timeout(), transferred)
-            .await
-            .map_err(|_| "the successor is too slow")?
+        let permit =
+            timeout(limit, ready).await.ok().flatten().ok_or("the successor is too slow")?;
+        let (instance, vote) = (instance.clone(), *vote);
+        if instance.leading_vote() != Some(vote) {
+            return Ok(());
+        }
+        let mut leaders = self.leaders_vote.subscribe();
+        // The task goes on if the caller stops waiting.
+        let transferred = tokio::spawn(async move {
+            let _permit = permit;
+            let _ = instance.raft.trigger().transfer_leader(successor).await;
+            let is_done =
+                timeout(limit, leaders.wait_for(|newest| *newest > Some(vote))).await.is_ok();
+            if !is_done && instance.leading_vote() == Some(vote) {
+                // openraft would refuse entries for ever. The runner starts it again as a follower.
+                let _ = instance.raft.shutdown().await;
+            }
+            is_done
+        });
+        matches!(transferred.await, Ok(true))
+            .then_some(())
+            .ok_or_else(|| "the successor was not elected".into())
     }
 }
 
 /// The answers to the requests of other cores.
 impl RaftGroup {
-    pub(crate) fn answer_pre_vote(&self, request: PreVote) -> Result<bool, String> {
-        // The candidate and this core have got their last heartbeats at slightly different times.
-        let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
-        Ok(!hears_leader && request.last.map(id_from_wire) >= self.instance()?.log.last())
-    }
-
     pub(crate) async fn answer_vote(&self, request: RequestVote) -> Result<VoteAnswer, String> {
-        let answer = network::answer_vote(&self.instance()?.raft, request).await?;
-        if answer.is_granted {
-            self.activity.leader.record();
+        let instance = self.instance()?;
+        if request.is_pre_vote {
+            // The candidate and this core have got their last heartbeats at slightly different times.
+            if self.activity.leader.is_within(self.node.election_timeout() * 3 / 4) {
+                return Ok(VoteAnswer {
+                    vote: Some(Default::default()),
+                    is_granted: false,
+                    last: None,
+                });
+            }
+            instance.end_leader_lease().await;
         }
-        Ok(answer)
+        network::answer_vote(&instance.raft, request).await
     }
 
-    pub(crate) async fn answer_elect(&self, request: Elect) -> Result<(), String> {
-        let instance = self.instance()?;
-        if instance.vote() != required_vote(request.vote)? || !self.may_lead() {
-            return Err("the core cannot become the leader now".into());
-        }
-        self.elect(&instance).await;
-        Ok(())
+    pub(crate) async fn answer_transfer(&self, request: TransferLeadership) -> Result<(), String> {
+        let transfer = TransferLeaderRequest::new(
+            required_vote(request.vote)?,
+            self.node.id,
+            request.last.map(id_from_wire),
+        );
+        let taken = self.instance()?.raft.handle_transfer_leader(transfer).await;
+        taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }

@@ -8,12 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{LogIdOptionExt, Vote};
+use openraft::LogIdOptionExt;
 use tokio::time::Instant;
 use tributary_proto::link::{FollowerState, LedGroup, Role};
 
 use crate::adapter::instance::Instance;
-use crate::adapter::types::{StoredMembers, is_quorum};
+use crate::adapter::types::{StoredMembers, Vote, is_quorum};
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 
 /// The least time between two appends without entries. Under overload all followers lag, and more appends would not help.
@@ -22,7 +22,7 @@ const REMINDER_PAUSE: Duration = Duration::from_secs(1);
 /// This core as the leader of a Raft group, at one moment.
 pub(crate) struct Leadership {
     pub(super) instance: Arc<Instance>,
-    pub(super) vote: Vote<u64>,
+    pub(super) vote: Vote,
     pub(super) members: Arc<StoredMembers>,
     /// The number of applied entries, if a majority follows this core and it has applied all entries of earlier leaders.
     pub(crate) applied: Option<u64>,
@@ -149,7 +149,7 @@ impl RaftGroup {
         self.order.send_replace(Some(order));
     }
 
-    fn follow(&self, instance: &Instance, vote: Vote<u64>, lead: &LedGroup) -> FollowerState {
+    fn follow(&self, instance: &Instance, vote: Vote, lead: &LedGroup) -> FollowerState {
         if vote >= instance.vote() {
             self.activity.leader.record();
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use openraft::LogIdOptionExt;
+use openraft::async_runtime::WatchReceiver;
 use tributary_proto::{Counter, Gauge, Metric, MetricValue};
 
 use crate::node::raft_node::RaftNode;
@@ -36,7 +37,7 @@ impl ReplicationMetrics {
         };
         let led = shards.iter().filter(|shard| shard.leader() == Some(shard.node.id)).count();
         let lag = shards.iter().filter_map(|shard| {
-            let metrics = shard.running()?.raft.metrics().borrow().clone();
+            let metrics = shard.running()?.raft.metrics().borrow_watched().clone();
             let slowest = metrics.replication?.values().map(LogIdOptionExt::next_index).min()?;
             Some((metrics.last_log_index? + 1).saturating_sub(slowest))
         });

@@ -105,7 +105,7 @@ mod tests {
         let (mut learners, mut history) = (BTreeSet::new(), Vec::new());
         let is_alive = |core| !dead.contains(&core);
         for _ in 0..20 {
-            let members = Members::new(vec![voters.clone()], learners.clone());
+            let members = Members::new_with_defaults(vec![voters.clone()], learners.clone());
             let situation = Situation {
                 leader,
                 members: &members,

@@ -5,12 +5,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::EmptyNode;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_proto::link::{AppliedEntry, Empty, Forward, ForwardOutcome};
 
-use crate::adapter::types::Proposal;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::{RaftGroup, Stage};
 
@@ -109,7 +107,7 @@ impl RaftGroup {
                 biased;
                 // A deposed leader may never learn what has become of its entry.
                 _ = leaders.wait_for(|newest| *newest > Some(own)) => None,
-                written = instance.raft.client_write(Proposal::Inline(content)) => Some(written),
+                written = instance.write(content) => Some(written),
             }
         });
         match written.await.map_err(|error| error.to_string())? {
@@ -118,9 +116,7 @@ impl RaftGroup {
                 commands: written.data.commands.into_iter().map(Into::into).collect(),
                 meta: written.data.meta,
             })),
-            Some(Err(error)) if error.forward_to_leader::<EmptyNode>().is_none() => {
-                Err(error.to_string())
-            }
+            Some(Err(error)) if error.forward_to_leader().is_none() => Err(error.to_string()),
             Some(Err(_)) | None => Ok(ForwardOutcome::NotLeader(Empty {})),
         }
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use openraft::Vote;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tributary_proto::link::{
@@ -14,6 +13,7 @@ use tributary_proto::link::{
 use crate::adapter::activity::Activity;
 use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, required_vote, vote_to_wire};
+use crate::adapter::types::Vote;
 use crate::node::raft_node::RaftNode;
 use crate::state::raft_group_id::RaftGroupId;
 
@@ -22,7 +22,7 @@ pub(crate) struct RaftGroup {
     pub(crate) node: Arc<RaftNode>,
     pub(crate) stage: watch::Sender<Stage>,
     /// The vote of the newest leader of which this core has heard. That leader may be gone.
-    pub(super) leaders_vote: watch::Sender<Option<Vote<u64>>>,
+    pub(super) leaders_vote: watch::Sender<Option<Vote>>,
     pub(crate) activity: Arc<Activity>,
     /// The leader's latest order for the runner of the local replica. The leader repeats it until it is carried out.
     pub(super) order: watch::Sender<Option<Order>>,
@@ -107,7 +107,7 @@ impl RaftGroup {
     }
 
     /// Takes note of a leader, unless a newer one is known.
-    pub(super) fn note_leader(&self, vote: Vote<u64>) {
+    pub(super) fn note_leader(&self, vote: Vote) {
         self.leaders_vote.send_if_modified(|known| {
             // The terms begin again when a single core replaces the data of a shard.
             let is_newer = Some(vote) > *known || self.node.is_alone();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -25,7 +26,7 @@ impl RaftGroups {
     /// Returns when openraft has ended.
     pub(super) async fn rebalance(&self, group: &RaftGroup, instance: &Instance) {
         let mut server = instance.server.clone();
-        while server.wait_for(|server| server.state.is_leader()).await.is_ok() {
+        while server.wait_until(|server| server.state.is_leader()).await.is_ok() {
             if self.node.is_alone() && instance.members().nodes().count() == 1 {
                 self.node.await_membership(|membership| membership.cores.len() > 1).await;
             }

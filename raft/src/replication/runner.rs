@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -145,12 +146,8 @@ impl Runner {
     ) -> Option<Job<'_>> {
         let serve = async {
             // A sole member leads at once, and its whole log is committed. With others, only a leader can say how much is.
-            let own_vote = instance
-                .log
-                .first_vote
-                .filter(|vote| vote.committed && vote.leader_id.node_id == self.groups.node.id);
-            if let Some(vote) = own_vote {
-                let _ = instance.server.clone().wait_for(|server| server.state.is_leader()).await;
+            if let Some(vote) = instance.restored_vote {
+                let _ = instance.server.clone().wait_until(|server| server.state.is_leader()).await;
                 let end = instance.log.end();
                 let _ = self
                     .replica
@@ -201,7 +198,7 @@ impl Runner {
                     return;
                 },
                 changed = server.changed() => if changed.is_err() {
-                    let reason = instance.raft.metrics().borrow().running_state.clone().err().map(|error| error.to_string());
+                    let reason = instance.raft.metrics().borrow_watched().running_state.clone().err().map(|error| error.to_string());
                     warn!(reason, "the Raft group of {} has ended, and starts again", self.replica.id());
                     return;
                 },

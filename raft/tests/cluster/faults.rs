@@ -129,7 +129,7 @@ async fn a_core_that_was_cut_off_deposes_no_leader() {
     drop(tried.expect("the third core sends heartbeats"));
     let changes = first.metric("tributary_raft_leader_changes_total");
     // No leader can transfer its leadership, so each change would be by force.
-    cluster.loss.send_replace(|_, request| matches!(request, RequestKind::Elect(_)));
+    cluster.loss.send_replace(|_, request| matches!(request, RequestKind::TransferLeadership(_)));
     settle(&[&first, &second, &third], 4).await;
     assert_eq!(first.metric("tributary_raft_leader_changes_total"), changes);
 }

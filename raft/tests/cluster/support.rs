@@ -65,7 +65,6 @@ type Loss = fn([usize; 2], &RequestKind) -> bool;
 pub(crate) fn raft_group_of(request: &RequestKind) -> Option<u32> {
     match request {
         RequestKind::AppendEntries(request) => Some(request.raft_group),
-        RequestKind::PreVote(request) => Some(request.raft_group),
         RequestKind::RequestVote(request) => Some(request.raft_group),
         _ => None,
     }
