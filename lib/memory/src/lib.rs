@@ -288,9 +288,14 @@ unsafe impl GlobalAlloc for CountingAllocator {
 mod tests {
     use super::*;
 
+    /// The count belongs to the process.
+    pub(crate) static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
     /// Tests run with another allocator, so all resident memory counts as other memory.
     #[test]
     fn memory_of_other_allocators_counts() {
+        let _alone = ONE_TEST.blocking_lock();
+        ALLOCATED.store(0, Relaxed);
         let allocation = std::hint::black_box(vec![1u8; 64 << 20]);
         let resident = OTHER_MEMORY.resident_bytes();
         assert!(resident > 64 << 20, "{resident}");

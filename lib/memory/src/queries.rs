@@ -176,9 +176,7 @@ impl<T> Drop for CountedQuery<T> {
 mod tests {
     use super::*;
     use crate::count;
-
-    /// The count belongs to the process.
-    static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    use crate::tests::ONE_TEST;
 
     #[tokio::test]
     async fn queries_that_need_much_memory_run_one_after_the_other() {
