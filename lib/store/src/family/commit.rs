@@ -67,6 +67,8 @@ const REPLACED_KEY: &[u8] = b"replaced";
 const REPLACED_V1: u8 = 1;
 const EXPIRED_PRODUCERS_KEY: &[u8] = b"forgotten";
 const EXPIRED_PRODUCERS_V1: u8 = 1;
+const EVALUATOR_EPOCH_KEY: &[u8] = b"evaluator";
+const EVALUATOR_EPOCH_V1: u8 = 1;
 const INGESTED_PREFIX: &[u8] = b"taken/";
 const INGESTED_V1: u8 = 1;
 
@@ -146,6 +148,8 @@ pub(crate) enum StateRow {
     /// The shard's data was replaced: see [`ShardCommand::DataReplaced`](crate::ShardCommand::DataReplaced).
     Replaced,
     ExpiredProducers(ExpiredProducers),
+    /// The epoch of the newest evaluator of rules that has written to the shard.
+    EvaluatorEpoch(u64),
     /// Number of samples ingested for a month, which is given by its start.
     IngestedSamples(Tenant, i64, u64),
 }
@@ -167,6 +171,7 @@ impl StateRow {
                 [LAYOUT_PREFIX, &id, tenant.as_str().as_bytes()].concat()
             }
             StateRow::Tombstone(deleted) => [TOMBSTONE_PREFIX, &deleted.at.to_be_bytes()].concat(),
+            StateRow::EvaluatorEpoch(_) => EVALUATOR_EPOCH_KEY.to_vec(),
             StateRow::Cleared(_) => CLEARED_KEY.to_vec(),
             StateRow::Replaced => REPLACED_KEY.to_vec(),
             StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
@@ -186,6 +191,9 @@ impl StateRow {
                 w.signed(*used_ms);
             }),
             StateRow::Tombstone(deleted) => deleted.value(),
+            StateRow::EvaluatorEpoch(epoch) => {
+                super::seal(EVALUATOR_EPOCH_V1, |w| w.varint(*epoch))
+            }
             StateRow::Cleared(at) => super::seal(CLEARED_V1, |w| w.varint(*at)),
             StateRow::Replaced => super::seal(REPLACED_V1, |_| {}),
             StateRow::ExpiredProducers(ExpiredProducers { until_ms, max_watermark_ms }) => {
@@ -221,6 +229,8 @@ impl StateRow {
         } else if let Some(at) = key.strip_prefix(TOMBSTONE_PREFIX) {
             let at = u64::from_be_bytes(at.try_into().map_err(|_| bad_key)?);
             Ok(StateRow::Tombstone(Tombstone::decode(at, value)?))
+        } else if key == EVALUATOR_EPOCH_KEY {
+            Ok(StateRow::EvaluatorEpoch(super::open(EVALUATOR_EPOCH_V1, value, Reader::varint)?))
         } else if key == CLEARED_KEY {
             Ok(StateRow::Cleared(super::open(CLEARED_V1, value, Reader::varint)?))
         } else if key == REPLACED_KEY {
@@ -293,6 +303,7 @@ mod tests {
             deleted(false, 9),
             deleted(true, 10),
             StateRow::Cleared(300),
+            StateRow::EvaluatorEpoch(7),
             StateRow::Replaced,
             StateRow::ExpiredProducers(ExpiredProducers { until_ms: -1, max_watermark_ms: 300 }),
             StateRow::IngestedSamples(shop.clone(), -1, 300),
@@ -306,7 +317,7 @@ mod tests {
         assert_eq!(rows, PINNED);
     }
 
-    const PINNED: [[&str; 2]; 11] = [
+    const PINNED: [[&str; 2]; 12] = [
         ["636f6d6d6974", "0203ac020506db59872b"],
         [
             "736f757263652f010101010101010101010101010101010202020202020202",
@@ -324,6 +335,7 @@ mod tests {
             "0204ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01070000000000000000000000000000000473686f7001d80402010000000000000000000000000000000200000000000000000000000000000001030000000000000000000000000000003a2f8163",
         ],
         ["636c6561726564", "01ac02ec213f12"],
+        ["6576616c7561746f72", "01071db6a6c6"],
         ["7265706c61636564", "011bdf05a5"],
         ["666f72676f7474656e", "0101d8044059b6d6"],
         ["74616b656e2fffffffffffffffff73686f70", "01ac02ec213f12"],

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use tributary_model::{GroupId, Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
-    ShardId,
+    Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -20,10 +19,6 @@ use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::head::HeadBatch;
 use crate::shard::model::producers::{Decision, Producers, decide};
 use crate::shard::model::tombstones::TombstoneSet;
-
-/// The producer whose last number is the epoch of the newest evaluator of rules. It is closed and has no watermark, so no query
-/// waits for it, and it never expires.
-const EVALUATOR: ProducerId = ProducerId { edge: EdgeId([0xff; 16]), boot: BootId([0xff; 8]) };
 
 /// The part of a shard's state that decides what a command does.
 #[derive(Clone, Copy)]
@@ -53,6 +48,8 @@ pub(crate) struct StateChange {
     /// Expired producers, whose state is removed. One that has sent a message since is also in `producers`.
     pub(crate) removed_producers: BTreeSet<ProducerId>,
     pub(crate) expired_producers: Option<ExpiredProducers>,
+    /// The epoch of a new evaluator of rules.
+    pub(crate) evaluator_epoch: Option<u64>,
     /// The new cutoffs of each tenant whose cutoffs moved.
     pub(crate) cutoffs: BTreeMap<Tenant, RetentionCutoffs>,
     pub(crate) tombstones: Vec<Tombstone>,
@@ -96,7 +93,7 @@ pub(crate) fn plan_apply(
                 change.expire_producers(context, *until_ms)
             }
             ShardCommand::FromEvaluator { epoch, write } => {
-                change.apply_rule_write(context, Seq(*epoch), write, *received_ms)
+                change.apply_rule_write(context, *epoch, write, *received_ms)
             }
         };
         change.answers.push(answer);
@@ -140,18 +137,16 @@ impl StateChange {
     fn apply_rule_write(
         &mut self,
         context: ApplyContext<'_>,
-        epoch: Seq,
+        epoch: u64,
         write: &RuleWrite,
         received_ms: i64,
     ) -> Result<Ack, ProposeError> {
-        let newest = self.producer_state(context, EVALUATOR).map(|state| state.last);
+        let newest = self.evaluator_epoch.or(context.producers.evaluator_epoch);
         if Some(epoch) < newest {
             return Ok(Ack::ProducerClosed);
         }
         if Some(epoch) > newest {
-            let closed =
-                ProducerState { watermark_ms: i64::MIN, closed: true, ..Default::default() };
-            self.producers.insert(EVALUATOR, ProducerState { last: epoch, ..closed });
+            self.evaluator_epoch = Some(epoch);
         }
         match write {
             RuleWrite::Delete(delete) => self.delete(context, delete),
@@ -404,6 +399,7 @@ mod tests {
         Tenant, WindowEnd,
     };
     use tributary_proto::DAY_MS;
+    use tributary_proto::{BootId, EdgeId};
 
     use super::*;
 

@@ -122,6 +122,9 @@ impl ShardState {
             Arc::make_mut(&mut self.view.producers).were_replaced = true;
             self.changed.was_replaced = true;
         }
+        if change.evaluator_epoch.is_some() {
+            Arc::make_mut(&mut self.view.producers).evaluator_epoch = change.evaluator_epoch;
+        }
         if let Some(expired) = change.expired_producers {
             let known = Arc::make_mut(&mut self.view.producers);
             known.expired = expired;
@@ -234,6 +237,7 @@ impl ShardState {
             deletes: self.view.deletes.clone(),
             ingested: self.view.ingested.clone(),
             was_replaced: self.frozen.was_replaced,
+            evaluator_epoch: known.evaluator_epoch,
             expired_producers: self
                 .frozen
                 .has_expired_producers

@@ -20,6 +20,7 @@ pub(crate) struct CheckpointInput {
     pub(crate) producers: Vec<(ProducerId, Option<ProducerState>)>,
     /// What remains of removed producers. `None`: none have been removed.
     pub(crate) expired_producers: Option<ExpiredProducers>,
+    pub(crate) evaluator_epoch: Option<u64>,
     /// The retention cutoffs that have changed.
     pub(crate) cutoffs: Vec<(Tenant, RetentionCutoffs)>,
     pub(crate) all_cutoffs: Arc<CutoffsByTenant>,

@@ -24,6 +24,8 @@ pub(crate) struct Producers {
     pub(crate) expired: ExpiredProducers,
     /// Whether the shard's data was replaced while its producers continue.
     pub(crate) were_replaced: bool,
+    /// The epoch of the newest evaluator of rules. The writes of earlier ones are refused.
+    pub(crate) evaluator_epoch: Option<u64>,
 }
 
 /// What a message does, decided before anything is changed.
@@ -72,7 +74,10 @@ impl Producers {
 
     /// Whether no producer has ever sent anything.
     pub(crate) fn is_unused(&self) -> bool {
-        self.known.is_empty() && !self.were_replaced && self.expired == ExpiredProducers::default()
+        self.known.is_empty()
+            && self.evaluator_epoch.is_none()
+            && !self.were_replaced
+            && self.expired == ExpiredProducers::default()
     }
 
     pub(crate) fn completeness(&self) -> Completeness {

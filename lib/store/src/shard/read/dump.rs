@@ -66,6 +66,7 @@ impl View {
             bytes.extend_from_slice(tenant.as_str().as_bytes());
             bytes.extend_from_slice(&cutoffs.value());
         }
+        bytes.extend(self.producers.evaluator_epoch.into_iter().flat_map(u64::to_be_bytes));
         bytes.extend_from_slice(&self.producers.expired.until_ms.to_be_bytes());
         for tombstone in self.deletes.iter().filter(|tombstone| !tombstone.is_expired_series) {
             let mut w = Writer::new();

@@ -58,6 +58,7 @@ pub(crate) async fn load(
             // Rows are sorted by entry number, which is the order in which the deletes were applied.
             StateRow::Tombstone(tombstone) => deletes.push(tombstone),
             StateRow::Cleared(at) => cleared = at,
+            StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),
             StateRow::Replaced => producers.were_replaced = true,
             StateRow::ExpiredProducers(expired) => producers.expired = expired,
             StateRow::IngestedSamples(tenant, month_ms, samples) => {

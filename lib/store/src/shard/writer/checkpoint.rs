@@ -43,6 +43,9 @@ impl Writer {
                 None => output.batch.delete(family::COMMIT, StateRow::key_of_producer(producer)),
             }
         }
+        if let Some(epoch) = input.evaluator_epoch {
+            output.put_state(StateRow::EvaluatorEpoch(epoch));
+        }
         if let Some(expired_producers) = input.expired_producers {
             output.put_state(StateRow::ExpiredProducers(expired_producers));
         }
