@@ -5,6 +5,7 @@ use std::error::Error;
 const FILES: &[&str] = &[
     "tributary/admin/v1/admin.proto",
     "tributary/link/v1/link.proto",
+    "tributary/metadata/v1/metadata.proto",
     "tributary/query/v1/query.proto",
 ];
 
@@ -16,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     messages.bytes(["."]);
     messages.btree_map(["."]);
     // Data folders hold these as JSON.
-    for stored in ["CoreAddress", "CoreMember", "Levels", "NodeCredentials"] {
+    for stored in ["CoreAddress", "NodeCredentials"] {
         messages.type_attribute(stored, "#[derive(serde::Serialize, serde::Deserialize)]");
     }
     // This message holds a private key, which must not reach a log.

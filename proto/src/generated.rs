@@ -13,3 +13,10 @@ pub(crate) mod link {
         include!(concat!(env!("OUT_DIR"), "/tributary.link.v1.rs"));
     }
 }
+
+#[allow(clippy::large_enum_variant)]
+pub(crate) mod metadata {
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/tributary.metadata.v1.rs"));
+    }
+}

@@ -33,6 +33,7 @@ mod shutdown;
 pub mod testing;
 
 pub use clock::{Clock, DAY_MS, SystemClock};
+pub use generated::metadata::v1 as metadata;
 pub use histogram::Histogram;
 pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};
 pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};

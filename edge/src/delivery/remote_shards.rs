@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 use tributary_access::Access;
+use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
@@ -110,12 +111,12 @@ impl RemoteShards {
                 membership_version = answer.membership_version;
                 self.cores.send_replace(answer.cores);
             }
-            match serde_json::from_slice(&answer.tenant_registry) {
+            match Stored::decode(&answer.tenant_registry) {
                 // The edge uses it even if its disk is full, since an API key may have been revoked.
-                Ok(tenant_registry) => self.access.offer(&tenant_registry),
-                Err(_) if answer.tenant_registry.is_empty() => {}
-                Err(error) => {
-                    error!(%error, "the tenant registry cannot be read: run the same release on all nodes");
+                Some(tenant_registry) => self.access.offer(&Arc::new(tenant_registry)),
+                None if answer.tenant_registry.is_empty() => {}
+                None => {
+                    error!("the tenant registry cannot be read: run the same release on all nodes");
                     sleep(LOG_EVERY).await;
                 }
             }

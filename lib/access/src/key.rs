@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use tributary_model::Tenant;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     /// The name by which operators list and revoke the API key.
     pub name: String,
@@ -14,7 +13,7 @@ pub struct Key {
     pub expires_ms: Option<i64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The API key gives access to the data of these tenants.
     Tenants { tenants: BTreeSet<Tenant>, scopes: BTreeSet<Scope> },
@@ -23,7 +22,7 @@ pub enum Role {
 }
 
 /// What an API key may do with the data of its tenants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     Write,
     Read,
@@ -32,6 +31,10 @@ pub enum Scope {
 
 impl Scope {
     pub const ALL: [Scope; 3] = [Scope::Write, Scope::Read, Scope::Delete];
+
+    pub fn named(word: &str) -> Option<Scope> {
+        Scope::ALL.into_iter().find(|scope| scope.word() == word)
+    }
 
     pub fn word(self) -> &'static str {
         match self {

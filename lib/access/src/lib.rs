@@ -24,6 +24,7 @@ mod rate;
 mod rejections;
 mod secret;
 mod share;
+pub mod stored;
 mod tenant;
 mod tenant_registry;
 
@@ -36,4 +37,4 @@ pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::{QueueShare, fits_share};
 pub use tenant::{Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
-pub use tenant_registry::{RegistryChange, TenantRegistry};
+pub use tenant_registry::{RegistryChange, RegistryRefusal, TenantRegistry};

@@ -5,7 +5,7 @@ use tributary_model::{
     AttributeSum, Limit, LimitExceeded, METRIC_NAME, Sampling, SpanProcessing, Tenant,
 };
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantSpec {
     /// The version of the tenant registry in which the tenant changed last. It is zero for a tenant that was never applied.
     pub revision: u64,
@@ -15,7 +15,7 @@ pub struct TenantSpec {
 }
 
 /// How long each tier of the tenant's data is kept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     pub raw_ms: Option<u64>,
     pub minutes_ms: Option<u64>,
@@ -111,7 +111,7 @@ impl SeriesLimits {
 }
 
 /// How the tenant's spans are counted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetricRules {
     pub dimensions: Option<Vec<String>>,
     /// The `le` values of the latency histogram.

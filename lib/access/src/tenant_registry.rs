@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use tributary_model::Tenant;
 
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
 use crate::tenant::{Limits, TenantSpec};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantRegistry {
     /// Zero stands for a node that has not received its cluster's tenant registry yet.
     pub version: u64,
@@ -20,7 +19,7 @@ pub struct TenantRegistry {
     pub full_tenants: BTreeSet<Tenant>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryChange {
     /// Adds or changes a tenant. The revision in `spec` must be that which the tenant has now, and zero for a new one.
     PutTenant {
@@ -43,6 +42,23 @@ pub enum RegistryChange {
     SetFullTenants {
         tenants: BTreeSet<Tenant>,
     },
+}
+
+/// Why a change of the tenant registry is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RegistryRefusal {
+    #[error(
+        "the tenant {name} has changed since revision {revision} was read: read it again with 'tributary ctl tenant get {name}', and repeat your change"
+    )]
+    StaleRevision { name: Tenant, revision: u64 },
+    #[error("the cluster already has this API key, under the name {0}")]
+    KeyExists(String),
+    #[error("there is already an API key named {0}: choose another name")]
+    KeyNameTaken(String),
+    #[error("there is no tenant {0}: create it with 'tributary ctl tenant apply'")]
+    UnknownTenant(Tenant),
+    #[error("an API key for the tenant system can only read")]
+    SystemIsReadOnly,
 }
 
 impl TenantRegistry {
@@ -71,7 +87,7 @@ impl TenantRegistry {
     }
 
     /// An error is the reason why the change was refused. The tenant registry is then unchanged.
-    pub fn apply(&mut self, change: RegistryChange) -> Result<(), String> {
+    pub fn apply(&mut self, change: RegistryChange) -> Result<(), RegistryRefusal> {
         let has_changed = match change {
             RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
             RegistryChange::DeleteTenant { name } => self.delete_tenant(&name),
@@ -87,18 +103,14 @@ impl TenantRegistry {
         Ok(())
     }
 
-    fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, String> {
+    fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRefusal> {
         let known = self.tenants.get(&name);
         let revision = known.map_or(0, |known| known.revision);
         if known == Some(&TenantSpec { revision, ..spec.clone() }) {
             return Ok(false);
         }
         if spec.revision != revision {
-            return Err(format!(
-                "the tenant {name} has changed since revision {} was read: read it again with 'tributary ctl tenant get {name}', and \
-                 repeat your change",
-                spec.revision
-            ));
+            return Err(RegistryRefusal::StaleRevision { name, revision: spec.revision });
         }
         // The cores count again soon. Until then, a limit that was raised should not refuse groups.
         if known.is_some_and(|known| known.limits.groups != spec.limits.groups) {
@@ -128,33 +140,25 @@ impl TenantRegistry {
         fingerprint: Fingerprint,
         key: Key,
         replace: bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, RegistryRefusal> {
         match self.keys.get(&fingerprint) {
             Some(known) if *known == key => return Ok(false),
             Some(known) if !(replace && known.name == key.name) => {
-                return Err(format!(
-                    "the cluster already has this API key, under the name {}",
-                    known.name
-                ));
+                return Err(RegistryRefusal::KeyExists(known.name.clone()));
             }
             Some(_) | None => {}
         }
         if let Role::Tenants { tenants, scopes } = &key.role {
             if let Some(unknown) = tenants.iter().find(|tenant| !self.has_tenant(tenant)) {
-                return Err(format!(
-                    "there is no tenant {unknown}: create it with 'tributary ctl tenant apply'"
-                ));
+                return Err(RegistryRefusal::UnknownTenant(unknown.clone()));
             }
             if tenants.contains(&Tenant::system()) && scopes.iter().ne([&Scope::Read]) {
-                return Err("an API key for the tenant system can only read".into());
+                return Err(RegistryRefusal::SystemIsReadOnly);
             }
         }
         if let Some(namesake) = self.key_named(&key.name) {
             if !replace {
-                return Err(format!(
-                    "there is already an API key named {}: choose another name",
-                    key.name
-                ));
+                return Err(RegistryRefusal::KeyNameTaken(key.name));
             }
             self.keys.remove(&namesake);
         }
@@ -204,6 +208,7 @@ mod tests {
                 tenant_registry
                     .apply(put_tenant("a", stale, 3))
                     .unwrap_err()
+                    .to_string()
                     .contains("has changed")
             );
         }
@@ -232,7 +237,10 @@ mod tests {
             (put_key("first", "2", &["default"]), "another name"),
             (put_key("second", "1", &["default"]), "under the name first"),
         ] {
-            assert!(tenant_registry.apply(change).unwrap_err().contains(reason), "{reason}");
+            assert!(
+                tenant_registry.apply(change).unwrap_err().to_string().contains(reason),
+                "{reason}"
+            );
         }
         assert_eq!((tenant_registry.version, tenant_registry.keys.len()), (2, 1));
     }

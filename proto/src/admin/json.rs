@@ -23,7 +23,7 @@ pub fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
 pub fn is_healthy(status: &StatusAnswer) -> bool {
     status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
-        && status.shards.iter().chain(&status.state).all(is_settled)
+        && status.raft_groups().all(is_settled)
 }
 
 pub fn is_settled(shard: &ShardStatus) -> bool {

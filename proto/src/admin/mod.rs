@@ -4,6 +4,13 @@ pub mod json;
 
 pub use crate::generated::admin::v1::*;
 
+impl StatusAnswer {
+    /// The shards, the cluster metadata and the states of rules.
+    pub fn raft_groups(&self) -> impl Iterator<Item = &ShardStatus> {
+        self.shards.iter().chain(&self.state).chain(&self.rule_states)
+    }
+}
+
 impl std::fmt::Debug for NodeCredentials {
     /// Leaves the CA's private key out.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -6,24 +6,34 @@ use std::fmt;
 
 use crate::generated::link::v1::Levels;
 
+/// A build does not read the format level of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnfitBuild {
+    #[error(
+        "the build of {node} is too old: it reads {levels}, and the cluster uses level {level}: run the release that the cores of the cluster run"
+    )]
+    TooOld { node: String, levels: Levels, level: u32 },
+    #[error(
+        "the build of {node} is too new: it reads {levels}, and the cluster uses level {level}: upgrade by one release at a time, each with 'tributary ctl upgrade finish'"
+    )]
+    TooNew { node: String, levels: Levels, level: u32 },
+}
+
 impl Levels {
     /// The levels of this build.
     pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 2 };
     /// The level from which an edge sends the watermarks of all shards in one request.
     pub const BUNDLED_WATERMARKS: u32 = 2;
 
-    /// Checks that a node with these levels can work in a cluster of `level`. The error says what to do.
-    pub fn check(self, node: &str, level: u32) -> Result<(), String> {
-        let (fault, advice) = if level > self.newest {
-            ("old", "run the release that the cores of the cluster run")
+    /// Checks that a node with these levels can work in a cluster of `level`.
+    pub fn check(self, node: impl fmt::Display, level: u32) -> Result<(), UnfitBuild> {
+        if level > self.newest {
+            Err(UnfitBuild::TooOld { node: node.to_string(), levels: self, level })
         } else if level < self.oldest {
-            ("new", "upgrade by one release at a time, each with 'tributary ctl upgrade finish'")
+            Err(UnfitBuild::TooNew { node: node.to_string(), levels: self, level })
         } else {
-            return Ok(());
-        };
-        Err(format!(
-            "the build of {node} is too {fault}: it reads {self}, and the cluster uses level {level}: {advice}"
-        ))
+            Ok(())
+        }
     }
 }
 

@@ -16,6 +16,7 @@ pub use crate::generated::link::v1::link_answer::Kind as AnswerKind;
 pub use crate::generated::link::v1::link_request::Kind as RequestKind;
 pub use crate::generated::link::v1::read_answer::Outcome as ReadOutcome;
 pub use crate::generated::link::v1::*;
+pub use levels::UnfitBuild;
 pub use request::{Request, Welcome};
 
 /// The version of these messages. A core refuses edges of another version. A change that cores can make one after

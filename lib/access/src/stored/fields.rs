@@ -1,0 +1,97 @@
+//! The fields that hold numbers, text and collections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tributary_model::Duration;
+use tributary_proto::link::{CoreMember, Levels};
+
+use super::Field;
+use super::messages::{DocumentChange, FailedRelease, Numbers, Strings};
+use crate::stored_field;
+
+macro_rules! unchanged {
+    ($($name:ty),*) => {
+        $(stored_field!($name as $name, |value| value.clone(), |field| Some(field));)*
+    };
+}
+
+unchanged!(bool, u32, u64, i64, f64, String, Bytes, CoreMember);
+stored_field!(u16 as u32, |value| (*value).into(), |field| field.try_into().ok());
+stored_field!(Arc<str> as String, |value| value.to_string(), |field| Some(field.into()));
+stored_field!(Duration as u64, |value| value.as_ms(), |ms| Some(Duration::ms(ms)));
+stored_field!(Levels as Option<Levels>, |value| Some(*value), |required| required);
+stored_field!(CoreMember as Option<CoreMember>, |value| Some(value.clone()), |required| required);
+stored_field!(Vec<String> as Strings, |all| Strings { values: all.clone() }, |all| Some(all.values));
+stored_field!(Vec<u64> as Numbers, |all| Numbers { values: all.clone() }, |all| Some(all.values));
+stored_field!(
+    Option<Bytes> as DocumentChange,
+    |content| DocumentChange { content: content.clone() },
+    |change| Some(change.content)
+);
+stored_field!(
+    (String, String) as FailedRelease,
+    |(release, reason)| FailedRelease { release: release.clone(), reason: reason.clone() },
+    |failed| Some((failed.release, failed.reason))
+);
+
+impl<F, T: Field<F>> Field<Option<F>> for Option<T> {
+    fn to_field(&self) -> Option<F> {
+        self.as_ref().map(T::to_field)
+    }
+
+    fn from_field(field: Option<F>) -> Option<Self> {
+        field.map_or(Some(None), |present| T::from_field(present).map(Some))
+    }
+}
+
+impl<F, T: Field<F>> Field<F> for Arc<T> {
+    fn to_field(&self) -> F {
+        T::to_field(self)
+    }
+
+    fn from_field(field: F) -> Option<Self> {
+        T::from_field(field).map(Arc::new)
+    }
+}
+
+impl<F, T: Field<F>> Field<F> for Box<T> {
+    fn to_field(&self) -> F {
+        T::to_field(self)
+    }
+
+    fn from_field(field: F) -> Option<Self> {
+        T::from_field(field).map(Box::new)
+    }
+}
+
+impl<F, T: Field<F>> Field<Vec<F>> for Vec<T> {
+    fn to_field(&self) -> Vec<F> {
+        self.iter().map(T::to_field).collect()
+    }
+
+    fn from_field(field: Vec<F>) -> Option<Self> {
+        field.into_iter().map(T::from_field).collect()
+    }
+}
+
+impl<F, T: Field<F> + Ord> Field<Vec<F>> for BTreeSet<T> {
+    fn to_field(&self) -> Vec<F> {
+        self.iter().map(T::to_field).collect()
+    }
+
+    fn from_field(field: Vec<F>) -> Option<Self> {
+        field.into_iter().map(T::from_field).collect()
+    }
+}
+
+impl<E: Ord, F, K: Field<E> + Ord, V: Field<F>> Field<BTreeMap<E, F>> for BTreeMap<K, V> {
+    fn to_field(&self) -> BTreeMap<E, F> {
+        self.iter().map(|(key, value)| (key.to_field(), value.to_field())).collect()
+    }
+
+    fn from_field(field: BTreeMap<E, F>) -> Option<Self> {
+        field.into_iter().map(|(key, value)| K::from_field(key).zip(V::from_field(value))).collect()
+    }
+}

@@ -1,0 +1,55 @@
+//! Maps the tenant registry to the messages of `tenants.proto`.
+
+use tributary_model::{AttributeSum, Rename, Sampling, SpanFilter, SpanProcessing, Tenant};
+
+use crate::key::{Key, Role, Scope};
+use crate::secret::Fingerprint;
+use crate::tenant::{Limits, MetricRules, Retention, TenantSpec};
+use crate::tenant_registry::{RegistryChange, TenantRegistry};
+use crate::{stored_enum, stored_field, stored_struct};
+
+stored_struct!(TenantRegistry { version, tenants, keys, full_tenants });
+stored_struct!(TenantSpec { revision, retention, limits, metrics });
+stored_struct!(Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms });
+stored_struct!(Limits {
+    spans_per_second,
+    samples_per_second,
+    groups,
+    running_queries,
+    active_series,
+    label_name_length,
+    label_value_length,
+    labels_per_series,
+    labels_per_info_series
+});
+stored_struct!(MetricRules {
+    dimensions,
+    bounds_ns,
+    spans,
+    sampling,
+    instances,
+    dependencies,
+    tokens,
+    sums
+});
+stored_struct!(SpanProcessing { name_by_conventions, rename, leave_out });
+stored_struct!(Rename { from, to });
+stored_struct!(SpanFilter { service, span_name, attributes });
+stored_struct!(Sampling { attribute, services, min_probability });
+stored_struct!(AttributeSum { name, attribute, labels, filter, leave_out });
+stored_struct!(Key { name, role, created_ms, expires_ms });
+stored_enum!(Role in role {
+    Tenants { tenants, scopes },
+    Operator { is_read_only },
+});
+stored_enum!(RegistryChange in registry_change {
+    PutTenant { name, spec },
+    DeleteTenant { name },
+    PutKey { fingerprint, key, replace },
+    RevokeKey { fingerprint },
+    SetFullTenants { tenants },
+});
+
+stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(&name).ok());
+stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
+stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
