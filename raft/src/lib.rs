@@ -5,7 +5,7 @@
 //!           ◀─────────────── answers ────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each shard is a **Raft group** of its own, and so is the cluster metadata ([`ClusterMetadata`]). All Raft groups of a core share
+//! Each shard is a **Raft group** of its own, and so are the [`ClusterMetadata`] and the [`RuleStates`]. All Raft groups of a core share
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
 //! election.
 //!
@@ -44,7 +44,10 @@ pub use replication::replicated_store::ReplicatedStore;
 pub use state::cluster_metadata::{ClusterMetadata, EdgeMember};
 pub use state::membership::{Departure, Membership};
 pub use state::metadata_command::MetadataCommand;
-pub use state::registrations::{Applicant, Registration, Registrations, Token};
+pub use state::refusal::Refusal;
+pub use state::registrations::{
+    Applicant, JoinRefusal, Registration, Registrations, Token, TokenFault,
+};
 pub use state::rollout::{Installation, LockRefusal, Rollout, RolloutChange, archive_of};
-pub use state::rule_book::{DocumentChanges, Documents, Evaluator, RuleBook, RuleChange};
-pub use state::settings::Settings;
+pub use state::rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
+pub use state::settings::{RetentionPolicy, Settings};

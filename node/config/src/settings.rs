@@ -3,86 +3,48 @@
 //! A new cluster takes them from the file of its first core. From then on they are in the cluster metadata, so that a mistake in
 //! the file of one core cannot expire the data of all.
 
-use tributary_access::TenantRegistry;
-use tributary_model::Duration;
-use tributary_raft::Settings;
+use tributary_raft::{RetentionPolicy, Settings};
 
-use crate::{Config, InvalidValue, Retention};
-
-const RETENTION: &str = "store.retention";
-const TIERS: [&str; 4] = ["raw", "minutes", "hours", "exemplars"];
+use crate::{Cluster, Config, InvalidValue, Retention};
 
 impl Config {
     /// The shared fields of this configuration.
     pub fn settings(&self) -> Settings {
-        let mut all = vec![
-            (Settings::MAX_ROUND_TRIP.to_owned(), self.cluster.max_round_trip),
-            (Settings::REPLACE_AFTER.to_owned(), self.cluster.replace_after),
-            (Settings::CERTIFICATE_LIFETIME.to_owned(), self.cluster.certificate_lifetime),
-        ];
+        let Cluster { max_round_trip, replace_after, certificate_lifetime } = self.cluster;
         let Retention { raw, minutes, hours, exemplars } = self.store.retention;
-        all.extend(
-            TIERS
-                .map(|tier| format!("{RETENTION}.{tier}"))
-                .into_iter()
-                .zip([raw, minutes, hours, exemplars]),
-        );
-        Settings(all.into_iter().map(|(name, value)| (name, value.as_ms())).collect())
+        Settings {
+            max_round_trip,
+            replace_after,
+            certificate_lifetime,
+            retention: RetentionPolicy { raw, minutes, hours, exemplars },
+        }
     }
 
-    /// The default configuration with the shared fields of a cluster. Settings of a newer release are left out.
+    /// The default configuration with the shared fields of a cluster.
     pub fn from_settings(settings: &Settings) -> Config {
+        let Settings { max_round_trip, replace_after, certificate_lifetime, retention } = *settings;
+        let RetentionPolicy { raw, minutes, hours, exemplars } = retention;
         let mut config = Config::default();
-        for (name, ms) in &settings.0 {
-            if let Some(field) = config.shared_field(name) {
-                *field = Duration::ms(*ms);
-            }
+        config.store.retention = Retention { raw, minutes, hours, exemplars };
+        Config {
+            cluster: Cluster { max_round_trip, replace_after, certificate_lifetime },
+            ..config
         }
-        config
-    }
-
-    fn shared_field(&mut self, name: &str) -> Option<&mut Duration> {
-        match name {
-            Settings::MAX_ROUND_TRIP => return Some(&mut self.cluster.max_round_trip),
-            Settings::REPLACE_AFTER => return Some(&mut self.cluster.replace_after),
-            Settings::CERTIFICATE_LIFETIME => return Some(&mut self.cluster.certificate_lifetime),
-            _ => {}
-        }
-        let tier = name.strip_prefix(RETENTION)?.strip_prefix('.')?;
-        let Retention { raw, minutes, hours, exemplars } = &mut self.store.retention;
-        [raw, minutes, hours, exemplars]
-            .into_iter()
-            .nth(TIERS.iter().position(|known| *known == tier)?)
     }
 }
 
-/// Returns `settings` with one change, which is checked like a configuration file. A shorter retention needs `force`.
-pub fn change_setting(
-    settings: &Settings,
-    tenant_registry: &TenantRegistry,
-    name: &str,
-    value: &str,
-    force: bool,
-) -> Result<Settings, String> {
-    if Config::default().shared_field(name).is_none() {
-        return Err(format!("there is no setting {name:?}: see 'tributary ctl settings show'"));
+/// Returns `settings` with one change, which is checked like a configuration file.
+pub fn change_setting(mut settings: Settings, name: &str, value: &str) -> Result<Settings, String> {
+    let field = settings.named(name).ok_or_else(|| {
+        format!("there is no setting {name:?}: see 'tributary ctl settings show'")
+    })?;
+    *field = value.parse().map_err(|error| format!("{value:?} is {error}"))?;
+    match Config::from_settings(&settings).invalid_values().first() {
+        Some(InvalidValue { path, value, accepted }) => {
+            Err(format!("{path} would be {value}, and must be {accepted}"))
+        }
+        None => Ok(settings),
     }
-    let mut changed = settings.clone();
-    let value: Duration = value.parse().map_err(|error| format!("{value:?} is {error}"))?;
-    changed.0.insert(name.into(), value.as_ms());
-    let (before, after) = (Config::from_settings(settings), Config::from_settings(&changed));
-    if let Some(InvalidValue { path, value, accepted }) = after.invalid_values().first() {
-        return Err(format!("{path} would be {value}, and must be {accepted}"));
-    }
-    let of_tenants = tenant_registry.tenants.values().map(|spec| spec.retention.into());
-    for own in of_tenants.chain([Default::default()]) {
-        after
-            .store
-            .retention
-            .with(&own)
-            .check_not_shorter(&before.store.retention.with(&own), force)?;
-    }
-    Ok(changed)
 }
 
 #[cfg(test)]
@@ -97,15 +59,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_checked_and_a_shorter_retention_needs_force() {
-        let usual = Config::default().settings();
-        let change = |name, value, force| {
-            change_setting(&usual, &TenantRegistry::first(), name, value, force)
-        };
-        assert!(change("store.shards", "1s", false).unwrap_err().contains("no setting"));
-        assert!(change("store.retention.raw", "1h", false).unwrap_err().contains("from 1d"));
-        assert!(change("store.retention.raw", "30d", false).unwrap_err().contains("--force"));
-        assert!(change("store.retention.raw", "30d", true).is_ok());
-        assert!(change("store.retention.hours", "900d", false).is_ok());
+    fn a_change_is_checked() {
+        let change = |name, value| change_setting(Settings::default(), name, value);
+        assert!(change("store.shards", "1s").unwrap_err().contains("no setting"));
+        assert!(change("store.retention.raw", "1h").unwrap_err().contains("from 1d"));
+        assert_eq!(
+            change("store.retention.hours", "900d").unwrap().retention.hours,
+            tributary_model::Duration::days(900)
+        );
     }
 }

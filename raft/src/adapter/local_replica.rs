@@ -19,7 +19,7 @@ impl LocalReplica {
     pub(crate) fn id(&self) -> RaftGroupId {
         match self {
             LocalReplica::Shard(replica) => replica.shard.into(),
-            LocalReplica::Meta(_) => RaftGroupId::METADATA,
+            LocalReplica::Meta(replica) => replica.id,
         }
     }
 

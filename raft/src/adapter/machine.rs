@@ -52,7 +52,6 @@ impl Machine {
         count: usize,
         until: Index,
     ) -> io::Result<Vec<Response>> {
-        let response = |commands| Response { commands, ..Response::default() };
         let mut responses = Vec::new();
         while responses.len() < count {
             if self.shutdown.is_requested() {
@@ -64,7 +63,7 @@ impl Machine {
                 }
                 Ok(answers) => {
                     self.activity.applying.record();
-                    responses.extend(answers.into_iter().map(response));
+                    responses.extend(answers);
                 }
                 Err(_) if shard.is_current(self.log.stream) => {
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -108,9 +107,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.activity.applying.record();
         let responses = match &self.replica {
             LocalReplica::Shard(shard) => self.apply_to_shard(shard, entries.len(), until).await,
-            LocalReplica::Meta(meta) => {
-                meta.apply(entries).await.map_err(|error| self.error(&error.to_string()))
-            }
+            LocalReplica::Meta(meta) => meta
+                .apply(&entries)
+                .await
+                .map(|()| vec![Vec::new(); entries.len()])
+                .map_err(|reason| self.error(reason)),
         };
         self.activity.applying.clear();
         for (responder, response) in responders.into_iter().zip(responses?) {

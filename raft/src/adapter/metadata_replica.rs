@@ -1,155 +1,172 @@
-//! A core's replica of the cluster metadata. It is in memory, and its last checkpoint in the file `METADATA`.
+//! A core's replica of the cluster metadata, or of the states of rules. It is in memory, and its last checkpoint is a file.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tracing::{error, warn};
+use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_store::{Leader, LogPosition, ReplicaState};
 
-use crate::adapter::types::{Entry, Proposal, Response, leader_of};
+use crate::adapter::types::{Entry, Proposal, leader_of};
 use crate::node::raft_node::RaftNode;
-use crate::state::checked_json;
-use crate::state::cluster_metadata::ClusterMetadata;
+use crate::state::checkpoint::{Checkpoint, Content};
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::refusal::Refusal;
 
 pub(crate) const METADATA_FILE: &str = "META";
-const STREAM: StreamId = StreamId(RaftGroupId::METADATA.0);
+pub(crate) const RULE_STATES_FILE: &str = "RULES";
+/// The number of entries whose outcomes are kept for those who proposed them.
+const OUTCOMES_KEPT: usize = 1000;
 /// The most entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
 
 pub(crate) struct MetadataReplica {
+    pub(crate) id: RaftGroupId,
+    file: &'static str,
     node: Arc<RaftNode>,
     disk: Arc<dyn Disk>,
     pub(crate) log: StreamsHandle,
     /// `None` while the replica is absent or damaged.
     pub(crate) state: watch::Sender<Option<ReplicaState>>,
-    applied: Mutex<MetadataCheckpoint>,
-}
-
-/// The cluster metadata after a number of entries, the last of which is from the leader `node` in `term`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct MetadataCheckpoint {
-    entries: u64,
-    term: u64,
-    node: u64,
-    state: ClusterMetadata,
-}
-
-impl MetadataCheckpoint {
-    pub(crate) fn position(&self) -> LogPosition {
-        LogPosition { entries: self.entries, leader: Leader { term: self.term, node: self.node } }
-    }
+    applied: Mutex<Checkpoint>,
+    /// The outcomes of the latest entries, by their indexes. All replicas compute the same ones, so none is sent over the link.
+    outcomes: Mutex<BTreeMap<u64, Result<(), Refusal>>>,
 }
 
 impl MetadataReplica {
-    /// Reads the last checkpoint. The first core of a new cluster passes its `first` state instead.
+    /// Reads the last checkpoint. The first core of a new cluster writes the `first` content before that.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
         log: StreamsHandle,
-        first: Option<ClusterMetadata>,
+        first: Content,
+        is_new: bool,
     ) -> disk::Result<Self> {
-        if let Some(state) = first {
-            let checkpoint = MetadataCheckpoint { state, ..MetadataCheckpoint::default() };
-            disk.replace(METADATA_FILE, checked_json::encode(&checkpoint)).await?;
+        let (id, file) = match first {
+            Content::Metadata(_) => (RaftGroupId::METADATA, METADATA_FILE),
+            Content::RuleStates(_) => (RaftGroupId::RULE_STATES, RULE_STATES_FILE),
+        };
+        let first = Checkpoint::first(first);
+        if is_new {
+            disk.replace(file, first.encode()).await?;
         }
-        let stored = disk.read(METADATA_FILE).await?;
+        let stored = disk.read(file).await?;
+        let (state, outcomes) = Default::default();
         let replica = MetadataReplica {
+            id,
+            file,
             node,
             disk,
             log,
-            state: watch::Sender::default(),
-            applied: Mutex::default(),
+            state,
+            applied: Mutex::new(first),
+            outcomes,
         };
-        match stored.map(|stored| checked_json::decode(&stored)) {
+        match stored.map(|stored| Checkpoint::decode(&stored)) {
             Some(Some(checkpoint)) => replica.begin_at(checkpoint).await,
-            Some(None) => replica.fail("the file METADATA is damaged"),
+            Some(None) => replica.fail(&format!("the file {file} is damaged")),
             None => {}
         }
         Ok(replica)
     }
 
     pub(crate) fn fail(&self, reason: &str) {
-        error!(reason, "this core's replica of the cluster metadata has failed");
+        error!(reason, "this core's replica of {} has failed", self.id);
         self.state.send_replace(None);
     }
 
-    pub(crate) async fn apply(&self, entries: Vec<Entry>) -> serde_json::Result<Vec<Response>> {
+    pub(crate) async fn apply(&self, entries: &[Entry]) -> Result<(), &'static str> {
         let mut applied = self.applied.lock().await;
-        let registry_version = applied.state.tenant_registry.version;
-        let mut responses = Vec::new();
-        for entry in entries {
-            let mut response = Response::default();
-            if let EntryPayload::Normal(Proposal::Inline(command)) = entry.payload
+        let registry_version = applied.content.registry_version();
+        // After an error, openraft starts again with entries that are applied already.
+        let next = applied.entries;
+        for entry in entries.iter().filter(|entry| entry.log_id.index >= next) {
+            if let EntryPayload::Normal(Proposal::Inline(command)) = &entry.payload
                 && !command.is_empty()
             {
-                let answer = applied.state.apply(serde_json::from_slice(&command)?);
-                response.meta = serde_json::to_vec(&answer)?.into();
+                let outcome =
+                    applied.content.apply(command).ok_or("this build cannot read a command")?;
+                let mut outcomes = self.outcomes.lock().await;
+                outcomes.insert(entry.log_id.index, outcome);
+                if outcomes.len() > OUTCOMES_KEPT {
+                    outcomes.pop_first();
+                }
             }
             let Leader { term, node } = leader_of(&entry.log_id);
             (applied.entries, applied.term, applied.node) = (entry.log_id.index + 1, term, node);
-            responses.push(response);
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
         // A core that starts during a network partition applies nothing after its checkpoint, and must not accept a revoked API key.
-        let has_new_keys = applied.state.tenant_registry.version != registry_version;
+        let has_new_keys = applied.content.registry_version() != registry_version;
         if has_new_keys
             || applied.entries - checkpoint.entries
                 > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
         {
-            match self.disk.replace(METADATA_FILE, checked_json::encode(&*applied)).await {
+            match self.disk.replace(self.file, applied.encode()).await {
                 Ok(()) => checkpoint = applied.position(),
                 Err(error) => {
-                    warn!(%error, "the cluster metadata cannot be written to its file; will retry");
+                    warn!(%error, "{} cannot be written to its file; will retry", self.id);
                 }
             }
         }
         self.publish(&applied, checkpoint);
-        Ok(responses)
+        Ok(())
     }
 
-    /// Returns the number of applied entries, and an encoded [`MetadataCheckpoint`] that contains them.
+    /// The outcome of an entry, if this replica has applied it lately.
+    pub(crate) async fn outcome(&self, index: u64) -> Option<Result<(), Refusal>> {
+        self.outcomes.lock().await.remove(&index)
+    }
+
+    /// Returns the number of applied entries, and an encoded [`Checkpoint`] that contains them.
     pub(crate) async fn export(&self) -> (u64, Bytes) {
         let applied = self.applied.lock().await;
-        (applied.entries, checked_json::encode(&*applied))
+        (applied.entries, applied.encode())
     }
 
     /// Replaces this replica by an export of another one. The members must be last in `metadata`: until they are written, the
     /// replica counts as damaged.
     pub(crate) async fn replace(
         &self,
-        checkpoint: MetadataCheckpoint,
+        checkpoint: Checkpoint,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> tributary_journal::log::streams::Result<()> {
         self.state.send_replace(None);
-        self.log.drop_stream(STREAM).await?;
-        self.disk.replace(METADATA_FILE, checked_json::encode(&checkpoint)).await?;
-        self.log.restart(STREAM, Index(checkpoint.entries)).await?;
+        self.log.drop_stream(StreamId(self.id.0)).await?;
+        self.disk.replace(self.file, checkpoint.encode()).await?;
+        self.log.restart(StreamId(self.id.0), Index(checkpoint.entries)).await?;
         for (key, value) in metadata {
-            self.log.put_metadata(STREAM, key, value).await?;
+            self.log.put_metadata(StreamId(self.id.0), key, value).await?;
         }
         self.begin_at(checkpoint).await;
         Ok(())
     }
 
-    async fn begin_at(&self, checkpoint: MetadataCheckpoint) {
+    async fn begin_at(&self, checkpoint: Checkpoint) {
         let mut applied = self.applied.lock().await;
         *applied = checkpoint;
         self.publish(&applied, applied.position());
     }
 
-    fn publish(&self, applied: &MetadataCheckpoint, checkpoint: LogPosition) {
-        self.node.offer_membership(&applied.state.membership);
-        self.node.state.send_replace(Arc::new(applied.state.clone()));
-        self.node.access.offer(&applied.state.tenant_registry);
+    fn publish(&self, applied: &Checkpoint, checkpoint: LogPosition) {
+        match &applied.content {
+            Content::Metadata(metadata) => {
+                self.node.offer_membership(&metadata.membership);
+                self.node.state.send_replace(metadata.clone().into());
+                self.node.access.offer(&metadata.tenant_registry);
+            }
+            Content::RuleStates(states) => {
+                _ = self.node.rule_states.send_replace(Arc::new(states.clone()))
+            }
+        }
         self.state.send_replace(Some(ReplicaState {
-            stream: STREAM,
+            stream: StreamId(self.id.0),
             applied: applied.position(),
             checkpoint,
         }));

@@ -38,14 +38,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What a state machine answers to an entry.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Response {
-    /// The answer of a shard to each command.
-    pub(crate) commands: Vec<Answer>,
-    /// The answer of the cluster metadata, as JSON.
-    pub(crate) meta: Bytes,
-}
+/// The answer of a shard to each command of an entry.
+pub(crate) type Response = Vec<Answer>;
 
 pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
 pub(crate) type LogId = openraft::LogId<LeaderId<u64, u64>>;

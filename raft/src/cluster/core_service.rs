@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::info;
+use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{
@@ -18,8 +19,8 @@ use crate::cluster::membership_error::MembershipError;
 use crate::cluster::shard_reads::ShardReader;
 use crate::replication::exports::ReplicaExports;
 use crate::replication::raft_groups::ChangeError;
-use crate::state::checked_json;
 use crate::state::metadata_command::MetadataCommand;
+use crate::state::refusal::Refusal;
 
 pub struct CoreService {
     cluster: Cluster,
@@ -71,8 +72,8 @@ impl CoreService {
             request if self.is_removed(peer) => self.answer_removed_core(&request),
             RequestKind::Identify(_) => unreachable!("`LinkedCore` answers this request"),
             RequestKind::Join(request) => match Box::pin(self.join(peer, request)).await {
-                Ok(()) => AnswerKind::Join(checked_json::encode(&*cluster.node.membership())),
-                Err(ChangeError::Refused(reason)) => AnswerKind::Rejected(reason),
+                Ok(()) => AnswerKind::Join(cluster.node.membership().encode()),
+                Err(ChangeError::Refused(reason)) => AnswerKind::Rejected(reason.to_string()),
                 Err(error) => return Err(error.to_string()),
             },
             RequestKind::Heartbeat(request) => {
@@ -136,7 +137,7 @@ impl CoreService {
         };
         AnswerKind::Heartbeat(HeartbeatAnswer {
             followers: vec![FollowerState::Missing.into(); heartbeat.leaderships.len()],
-            membership: checked_json::encode(&*self.cluster.node.membership()),
+            membership: self.cluster.node.membership().encode(),
             now_ms: self.cluster.node.clock.now_ms(),
             ..HeartbeatAnswer::default()
         })
@@ -152,22 +153,14 @@ impl CoreService {
         let member = member.filter(|member| {
             peer.name == PeerName::Core(member.name.clone()) && member.key == peer.key.to_string()
         });
-        let member = member.ok_or_else(|| {
-            ChangeError::Refused(format!(
-                "{} can only join with its own name and public key",
-                peer.name
-            ))
-        })?;
+        let member = member.ok_or_else(|| Refusal::OtherIdentity(peer.name.clone()))?;
         // A request that cannot succeed now must not stay in the log: the earlier core may be back by the time it is applied.
         groups.change_state(&MetadataCommand::Barrier).await?;
         if let Some(earlier) =
             node.membership().id_of(&member.name).filter(|earlier| *earlier != id)
         {
             if self.cluster.answers(earlier).await {
-                return Err(ChangeError::Refused(format!(
-                    "a core named {} is running in the cluster: give the new core a token with another name",
-                    member.name
-                )));
+                return Err(Refusal::CoreNameInUse(member.name).into());
             }
             if is_heard(&self.cluster.status().await, earlier) {
                 return Err(ChangeError::Unavailable(

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tracing::info;
+use tributary_access::stored::Stored;
 use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_proto::link::{
@@ -35,20 +36,20 @@ const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
 /// The result of a step. An error is the refusal that the edge gets.
-type Answered<T> = Result<T, Refusal>;
+type Answered<T> = Result<T, EdgeRefusal>;
 
-pub(super) enum Refusal {
+pub(super) enum EdgeRefusal {
     Elsewhere(String),
     Unavailable(String),
     Rejected(String),
 }
 
-impl From<Refusal> for AnswerKind {
-    fn from(refusal: Refusal) -> Self {
+impl From<EdgeRefusal> for AnswerKind {
+    fn from(refusal: EdgeRefusal) -> Self {
         match refusal {
-            Refusal::Elsewhere(reason) => AnswerKind::Elsewhere(reason),
-            Refusal::Unavailable(reason) => AnswerKind::Unavailable(reason),
-            Refusal::Rejected(reason) => AnswerKind::Rejected(reason),
+            EdgeRefusal::Elsewhere(reason) => AnswerKind::Elsewhere(reason),
+            EdgeRefusal::Unavailable(reason) => AnswerKind::Unavailable(reason),
+            EdgeRefusal::Rejected(reason) => AnswerKind::Rejected(reason),
         }
     }
 }
@@ -72,22 +73,19 @@ impl EdgeService<'_> {
             tenants,
         } = hello;
         if version != LINK_VERSION {
-            return Err(Refusal::Elsewhere(format!(
+            return Err(EdgeRefusal::Elsewhere(format!(
                 "the edge speaks version {version} of the link, and this core {LINK_VERSION}: run the same release on both"
             )));
         }
         self.check_serving()?;
         self.check_majority()?;
-        self.check_registered().map_err(Refusal::Unavailable)?;
+        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
         let id = edge[..]
             .try_into()
             .map(EdgeId)
-            .map_err(|_| Refusal::Rejected("the edge's id is malformed".into()))?;
-        let (membership, name, levels) = (
-            self.cluster.node.membership(),
-            self.peer.name.to_string(),
-            levels.unwrap_or_default(),
-        );
+            .map_err(|_| EdgeRefusal::Rejected("the edge's id is malformed".into()))?;
+        let (membership, name, levels) =
+            (self.cluster.node.membership(), self.peer.name.clone(), levels.unwrap_or_default());
         self.join(id, EdgeMember { name, region: region.clone(), levels }).await?;
         let report =
             EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
@@ -107,7 +105,7 @@ impl EdgeService<'_> {
         let mut registries = node.access.subscribe();
         loop {
             self.check_cluster(&request.cluster)?;
-            self.check_registered().map_err(Refusal::Rejected)?;
+            self.check_registered().map_err(EdgeRefusal::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
             let (tenant_registry, membership) =
@@ -117,12 +115,9 @@ impl EdgeService<'_> {
                 || membership.version > request.membership_version
                 || began.elapsed() >= WATCH_TIMEOUT
             {
-                let tenant_registry = is_newer.then(|| {
-                    serde_json::to_vec(&tenant_registry.for_edges())
-                        .expect("text and numbers can be encoded")
-                });
+                let tenant_registry = is_newer.then(|| tenant_registry.for_edges().encode());
                 return Ok(AnswerKind::Watch(WatchAnswer {
-                    tenant_registry: tenant_registry.unwrap_or_default().into(),
+                    tenant_registry: tenant_registry.unwrap_or_default(),
                     membership_version: membership.version,
                     cores: membership.addresses(),
                 }));
@@ -134,7 +129,7 @@ impl EdgeService<'_> {
     pub(super) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(|invalid| {
-            Refusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
+            EdgeRefusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
         })?;
         self.admit(&request.cluster, message.producer().edge).await?;
         Ok(AnswerKind::Propose(self.propose_to(request.shard, message).await?))
@@ -145,7 +140,7 @@ impl EdgeService<'_> {
             .messages()
             .filter(|messages| (1..=self.cluster.store.shards().into()).contains(&messages.len()));
         let messages =
-            messages.ok_or_else(|| Refusal::Rejected("the watermarks are malformed".into()))?;
+            messages.ok_or_else(|| EdgeRefusal::Rejected("the watermarks are malformed".into()))?;
         self.admit(&request.cluster, messages[0].1.producer().edge).await?;
         let proposals = messages
             .into_iter()
@@ -155,7 +150,7 @@ impl EdgeService<'_> {
     }
 
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandAnswer> {
-        let shard = self.cluster.shard(shard).map_err(Refusal::Rejected)?;
+        let shard = self.cluster.shard(shard).map_err(EdgeRefusal::Rejected)?;
         tokio::select! {
             biased;
             () = self.cluster.groups.of(shard).unavailable() => {
@@ -170,8 +165,8 @@ impl EdgeService<'_> {
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.
-        self.check_registered().map_err(Refusal::Unavailable)?;
-        let (node, name) = (&self.cluster.node, self.peer.name.to_string());
+        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
+        let (node, name) = (&self.cluster.node, self.peer.name.clone());
         if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
             return Ok(());
         }
@@ -191,16 +186,20 @@ impl EdgeService<'_> {
     /// Registers an edge in the cluster metadata. A refused edge keeps its data, so the refusal is not permanent.
     async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
         let (id, state) = (id.to_string(), self.cluster.node.state());
-        state.check_edge(&id, &member).map_err(Refusal::Unavailable)?;
+        state
+            .check_edge(&id, &member)
+            .map_err(|reason| EdgeRefusal::Unavailable(reason.to_string()))?;
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
         let join = MetadataCommand::JoinEdge { id, member };
         match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.groups.change_state(&join))).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(ChangeError::Refused(reason))) => Err(Refusal::Unavailable(reason)),
-            Ok(Err(error)) => Err(Refusal::Elsewhere(error.to_string())),
-            Err(_) => Err(Refusal::Elsewhere(NO_MAJORITY.into())),
+            Ok(Err(ChangeError::Refused(reason))) => {
+                Err(EdgeRefusal::Unavailable(reason.to_string()))
+            }
+            Ok(Err(error)) => Err(EdgeRefusal::Elsewhere(error.to_string())),
+            Err(_) => Err(EdgeRefusal::Elsewhere(NO_MAJORITY.into())),
         }
     }
 
@@ -218,7 +217,7 @@ impl EdgeService<'_> {
     fn check_cluster(&self, cluster: &[u8]) -> Answered<()> {
         self.check_serving()?;
         if cluster != self.cluster_id() {
-            return Err(Refusal::Elsewhere(format!(
+            return Err(EdgeRefusal::Elsewhere(format!(
                 "this core belongs to cluster {}, and the edge to another one",
                 self.cluster.node.membership().cluster
             )));
@@ -237,7 +236,7 @@ impl EdgeService<'_> {
         } else {
             return Ok(());
         };
-        Err(Refusal::Elsewhere(reason.into()))
+        Err(EdgeRefusal::Elsewhere(reason.into()))
     }
 
     /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the others.
@@ -248,7 +247,7 @@ impl EdgeService<'_> {
         if 2 * membership.staying().filter(|(core, _)| heard(*core)).count()
             < membership.staying().count()
         {
-            return Err(Refusal::Elsewhere(NO_MAJORITY.into()));
+            return Err(EdgeRefusal::Elsewhere(NO_MAJORITY.into()));
         }
         Ok(())
     }

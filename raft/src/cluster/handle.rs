@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use tributary_link::pki::PeerName;
 use tributary_proto::admin::StatusAnswer;
 use tributary_proto::link::{CloseEdges, Identify};
 use tributary_proto::{EdgeId, ShardId};
@@ -14,9 +15,11 @@ use crate::cluster::edge_reports::EdgeReports;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
+use crate::state::cluster_metadata::ClusterMetadata;
 use crate::state::membership::{SkippedEntry, id_text};
 use crate::state::metadata_command::MetadataCommand;
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::refusal::Refusal;
 
 #[derive(Clone)]
 pub struct Cluster {
@@ -40,23 +43,32 @@ impl Cluster {
         }
     }
 
+    pub fn now_ms(&self) -> i64 {
+        self.node.clock.now_ms()
+    }
+
+    /// Changes the cluster metadata, and waits until this core has the change.
+    pub async fn change(&self, command: MetadataCommand) -> Result<(), ChangeError> {
+        self.groups.change_state(&command).await
+    }
+
+    /// The cluster metadata with all changes that any core has acknowledged before this call.
+    pub async fn latest_metadata(&self) -> Result<Arc<ClusterMetadata>, ChangeError> {
+        self.change(MetadataCommand::Barrier).await.map(|()| self.node.state())
+    }
+
     /// Begins to drain the core with this name or id, and returns its id. Without `force`, three cores must remain,
     /// and all cores must run.
     pub async fn drain(&self, core: &str, force: bool) -> Result<String, ChangeError> {
         let id = self.find_core(core)?;
         // The cores are asked, since one that has just joined or started has answered no heartbeat yet.
         if !self.answers(id).await {
-            return Err(ChangeError::Refused(format!(
-                "{core} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
-            )));
+            return Err(Refusal::DrainedCoreDown(core.into()).into());
         }
         let membership = self.node.membership();
         for other in membership.staying().map(|(other, _)| other).collect::<Vec<_>>() {
             if !force && !self.answers(other).await {
-                return Err(ChangeError::Refused(format!(
-                    "{} is unreachable, and the drain would wait for it: start or remove it first, or use --force",
-                    membership.name(other)
-                )));
+                return Err(Refusal::OtherCoreDown(membership.name(other)).into());
             }
         }
         self.groups.change_state(&MetadataCommand::DrainCore { id, force }).await?;
@@ -76,7 +88,7 @@ impl Cluster {
     /// Begins to replace the replicas of the lost core with this name or id, and returns its id.
     pub async fn remove(&self, core: &str) -> Result<String, ChangeError> {
         let registered =
-            self.node.state().registrations.nodes.get(&format!("core/{core}")).cloned();
+            self.node.state().registrations.nodes.get(&PeerName::Core(core.into())).cloned();
         let id = match (self.find_core(core), registered) {
             // The others have replaced the core already, or it has never joined.
             (Err(_), Some(registered)) => {
@@ -88,19 +100,19 @@ impl Cluster {
             }
             (found, _) => found?,
         };
-        self.check_removable(id).await.map_err(ChangeError::Refused)?;
+        self.check_removable(id).await?;
         self.groups.change_state(&MetadataCommand::RemoveCore { id }).await?;
         Ok(id_text(id))
     }
 
     /// Checks that no core hears this one, and that each of its Raft groups has a majority without it.
-    pub(super) async fn check_removable(&self, id: u64) -> Result<(), String> {
+    pub(super) async fn check_removable(&self, id: u64) -> Result<(), Refusal> {
         let (status, state, name) =
             (self.status().await, self.node.state(), self.node.membership().name(id));
         if is_heard(&status, id) || self.answers(id).await {
-            return Err(format!("{name} is running: use 'tributary ctl node drain {name}'"));
+            return Err(Refusal::CoreRunning(name));
         }
-        for shard in status.shards.iter().chain(&status.state) {
+        for shard in status.raft_groups() {
             let group = RaftGroupId(shard.shard);
             let works = |core| {
                 shard
@@ -111,10 +123,11 @@ impl Cluster {
             if state.placements.get(&group).is_some_and(|placement| {
                 placement.voters.contains(&id) && !is_majority(&placement.voters, works)
             }) {
-                return Err(format!(
-                    "{group} has no majority without {name} ({}): start the cores that are down first",
-                    shard.shortage
-                ));
+                return Err(Refusal::NeededForMajority {
+                    group,
+                    core: name,
+                    shortage: shard.shortage.clone(),
+                });
             }
         }
         Ok(())
@@ -123,13 +136,11 @@ impl Cluster {
     /// Has all replicas of a shard discard the data of the entry at which one of them has stopped. No replica may have applied it,
     /// or they would differ from then on.
     pub async fn skip_entry(&self, shard: u32, index: u64) -> Result<(), ChangeError> {
-        let ShardId(shard) = self.shard(shard).map_err(ChangeError::Refused)?;
+        let ShardId(shard) = self.shard(shard).map_err(|_| Refusal::UnknownShard(shard))?;
         let status = self.status().await;
         let replicas = &status.shards[usize::from(shard)].replicas;
         if replicas.iter().any(|replica| replica.entries > index) {
-            return Err(ChangeError::Refused(format!(
-                "a replica of shard {shard} has applied the entry {index}, so nothing was skipped. A replica that has stopped copies the shard from it"
-            )));
+            return Err(Refusal::EntryApplied { shard, index }.into());
         }
         let (state, membership) = (self.node.state(), self.node.membership());
         let placement = state.placements.get(&RaftGroupId(shard.into()));
@@ -137,29 +148,24 @@ impl Cluster {
         let mut voters = placement.iter().flat_map(|placement| &placement.voters);
         if let Some(away) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
         {
-            return Err(ChangeError::Refused(format!(
-                "{} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl node remove'",
-                membership.name(*away)
-            )));
+            return Err(Refusal::ReplicaDown(membership.name(*away)).into());
         }
         let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
-        let entry = stopped.find(|entry| entry.index == index).ok_or_else(|| {
-            ChangeError::Refused(format!(
-                "no replica of shard {shard} has stopped at the entry {index}: see 'tributary ctl status'"
-            ))
-        })?;
+        let entry = stopped
+            .find(|entry| entry.index == index)
+            .ok_or(Refusal::NotStopped { shard, index })?;
         let entry = SkippedEntry { shard, index, hash: entry.hash };
         self.groups.change_state(&MetadataCommand::SkipEntry(entry)).await
     }
 
-    /// Whether the node with this name, such as `edge/eu-1`, runs and is in touch with the cluster.
-    pub async fn is_connected(&self, name: &str) -> bool {
-        if let Some(core) = name.strip_prefix("core/") {
+    /// Whether a node runs and is in touch with the cluster.
+    pub async fn is_connected(&self, name: &PeerName) -> bool {
+        if let PeerName::Core(core) = name {
             let Some(id) = self.node.membership().id_of(core) else { return false };
             return self.answers(id).await || is_heard(&self.status().await, id);
         }
         let (status, state) = (self.status().await, self.node.state());
-        let has_name = |id| state.edges.get(id).is_some_and(|edge| edge.name == name);
+        let has_name = |id| state.edges.get(id).is_some_and(|edge| edge.name == *name);
         status.edges.iter().any(|edge| edge.is_connected && has_name(&edge.id))
     }
 
@@ -174,11 +180,7 @@ impl Cluster {
             (self.node.membership(), wanted.strip_prefix("core/").unwrap_or(wanted));
         let any =
             membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
-        let unknown = || {
-            ChangeError::Refused(format!(
-                "there is no core {wanted:?}: see 'tributary ctl node list'"
-            ))
-        };
+        let unknown = || Refusal::UnknownCore(wanted.into()).into();
         membership.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
     }
 

@@ -10,6 +10,7 @@ use futures::future::{join_all, select_ok};
 use rand::random;
 use tokio::time::{Instant, sleep};
 use tracing::info;
+use tributary_access::stored::Stored;
 use tributary_journal::disk::Disk;
 use tributary_journal::message::inflated_bytes;
 use tributary_link::pki::PeerName;
@@ -18,14 +19,13 @@ use tributary_proto::Clock;
 use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
 
-use crate::adapter::metadata_replica::METADATA_FILE;
+use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};
 use crate::cluster::core_service::CoreService;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
 use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
-use crate::state::checked_json;
 use crate::state::membership::{Departure, Membership};
 
 const STARTING: &str = "this core is starting";
@@ -52,7 +52,7 @@ impl LinkedCore {
         links: Option<CoreLinks>,
     ) -> Result<Arc<Self>, MembershipError> {
         let stored: Option<NodeRecord> = match disk.read(NODE_FILE).await? {
-            Some(stored) => Some(checked_json::decode(&stored).ok_or(MembershipError::Damaged)?),
+            Some(stored) => Some(Stored::decode(&stored).ok_or(MembershipError::Damaged)?),
             None if disk.read(METADATA_FILE).await?.is_some() => {
                 return Err(MembershipError::Damaged);
             }
@@ -70,6 +70,7 @@ impl LinkedCore {
                         "the cluster has replaced this core, which deletes its old replicas and joins under a new id"
                     );
                     disk.remove(METADATA_FILE).await?;
+                    disk.remove(RULE_STATES_FILE).await?;
                     Store::erase(&*disk).await?;
                     let former_peers =
                         membership.staying().map(|(_, core)| core.address.clone()).collect();
@@ -138,8 +139,7 @@ impl LinkedCore {
             },
             None => {
                 let shards = restored_shards.unwrap_or(options.shards);
-                let membership =
-                    Membership::first(id, options.member(), shards, options.settings.clone());
+                let membership = Membership::first(id, options.member(), shards, options.settings);
                 NodeRecord {
                     id,
                     membership: Some(membership),
@@ -167,7 +167,7 @@ impl LinkedCore {
                 }
                 let join = Join { node: self.id, member: Some(self.options.member()) };
                 match links.to(address, ANSWER_TIMEOUT).ask(join, Bytes::new()).await {
-                    Ok(membership) => match checked_json::decode(&membership) {
+                    Ok(membership) => match Stored::decode(&membership) {
                         Some(membership) => return Ok(membership),
                         None => problems.push(format!(
                             "{address} has sent a membership list that cannot be read"
@@ -203,7 +203,7 @@ impl LinkedCore {
                     .ok()
                     .filter(|core| core.node != self.id)
                     .ok_or(())?;
-                let membership: Membership = checked_json::decode(&core.membership).ok_or(())?;
+                let membership: Membership = Stored::decode(&core.membership).ok_or(())?;
                 // The address of a former core may belong to a stranger by now, which must not keep the others from starting.
                 if membership.cluster == own.cluster || own.cores.len() == 1 {
                     Ok((address, membership))
@@ -239,7 +239,7 @@ impl LinkedCore {
     }
 
     fn identity(&self) -> CoreIdentity {
-        let membership = self.file.record().membership.as_ref().map(checked_json::encode);
+        let membership = self.file.record().membership.as_ref().map(Stored::encode);
         CoreIdentity { node: self.id, boot: self.boot, membership: membership.unwrap_or_default() }
     }
 }
@@ -277,7 +277,7 @@ pub(super) fn check_membership(
     options: &CoreOptions,
     membership: &Membership,
 ) -> Result<(), MembershipError> {
-    options.levels.check("this core", membership.level).map_err(MembershipError::Refused)?;
+    options.levels.check("this core", membership.level)?;
     let name = &options.name;
     match (membership.cores.get(&id), membership.departures.get(&id)) {
         // A single core may change its name, as it does between `tributary dev` and `tributary core`.

@@ -2,11 +2,14 @@
 
 use thiserror::Error;
 use tributary_journal::disk::DiskError;
+use tributary_proto::link::UnfitBuild;
 
 #[derive(Debug, Error)]
 pub enum MembershipError {
     #[error(transparent)]
     Disk(#[from] DiskError),
+    #[error(transparent)]
+    Build(#[from] UnfitBuild),
     #[error(
         "the file NODE in the data folder is damaged or missing. If the cluster has other cores, start this one with an \
          empty folder and a token for its name, and it copies its data from them. Otherwise see docs/guides/backup.md"

@@ -32,7 +32,7 @@ impl Cluster {
         let mut by_name = BTreeMap::<(String, String), i64>::new();
         for (id, watermark_ms) in by_id {
             if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
-                let name = edge.name.strip_prefix("edge/").unwrap_or(&edge.name).to_owned();
+                let name = edge.name.short().to_owned();
                 let lowest_ms = by_name.entry((name, edge.region.clone())).or_insert(i64::MAX);
                 *lowest_ms = (*lowest_ms).min(watermark_ms);
             }
@@ -67,13 +67,13 @@ impl Cluster {
             metrics.push(Metric {
                 name: "tributary_rollout_has_lock",
                 help: "Whether a node holds the upgrade lock, which allows it to restart with another release.",
-                labels: vec![("node", node.clone())],
+                labels: vec![("node", node.to_string())],
                 value: MetricValue::Gauge(f64::from(installation.lock_at(now_ms).is_some())),
             });
             metrics.push(Metric {
                 name: "tributary_rollout_failed_releases",
                 help: "Releases that have failed on a node, and are not tried again.",
-                labels: vec![("node", node.clone())],
+                labels: vec![("node", node.to_string())],
                 value: MetricValue::Gauge(installation.failures.len() as f64),
             });
         }

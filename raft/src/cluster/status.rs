@@ -25,7 +25,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 type Reports = BTreeMap<u64, Result<StatusAnswer, String>>;
 
 impl Cluster {
-    /// The report of this core. Its list of shards includes the cluster metadata.
+    /// The report of this core. Its list of shards includes the other Raft groups.
     pub(crate) async fn own_status(&self) -> StatusAnswer {
         let (views, failures) = self.store.views_and_failures();
         let membership = self.node.membership();
@@ -44,10 +44,13 @@ impl Cluster {
                 .iter()
                 .map(|failure| own_replica(self.groups.of(failure.shard), 0, Some(failure))),
         );
-        let meta = &self.groups.meta;
-        shards.extend(
-            meta.running().map(|instance| own_replica(meta, instance.applied().entries, None)),
-        );
+        for group in self.groups.all().filter(|group| !group.id.is_shard()) {
+            shards.extend(
+                group
+                    .running()
+                    .map(|instance| own_replica(group, instance.applied().entries, None)),
+            );
+        }
         let heard = self
             .node
             .peers()
@@ -84,7 +87,7 @@ impl Cluster {
             reports.values().flatten().flat_map(|report| &report.shards),
         );
         shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
-        let state = shards.pop();
+        let (state, rule_states) = (shards.pop(), shards.pop());
         let mut edges: Vec<_> =
             reports.values().flatten().flat_map(|report| report.edges.clone()).collect();
         // Of each edge, the latest report stays.
@@ -92,10 +95,10 @@ impl Cluster {
             (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
         });
         edges.dedup_by(|a, b| a.id == b.id);
-        let meta = self.node.state();
+        let (meta, evaluator) = (self.node.state(), self.node.rule_states().evaluator);
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
-            let placements = meta.placements.range(..RaftGroupId::METADATA);
+            let placements = meta.placements.iter().filter(|(id, _)| id.is_shard());
             let reported = reports[id].as_ref().ok().and_then(|report| report.cores.first());
             CoreStatus {
                 address: member.address.clone(),
@@ -124,16 +127,13 @@ impl Cluster {
             node: id_text(self.node.id),
             level: membership.level,
             registry_version: meta.tenant_registry.version,
-            evaluator: if meta.rules.evaluator.epoch > 0 {
-                id_text(meta.rules.evaluator.core)
-            } else {
-                String::new()
-            },
-            settings: membership.settings.0.clone(),
+            evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
+            settings: membership.settings.by_name(),
             warnings: warnings(&self.node, &cores, &shards),
             cores,
             shards,
             state,
+            rule_states,
             edges,
         }
     }

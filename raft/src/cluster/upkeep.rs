@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::{debug, warn};
+use tributary_access::stored::Stored;
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::linked_core::check_membership;
 use crate::cluster::membership_error::MembershipError;
-use crate::state::checked_json;
 use crate::state::metadata_command::MetadataCommand;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ impl Cluster {
                 .any(|(id, core)| core.address == *address && node.is_up(*id));
             if !is_known && let Ok(core) = links.identify(address).await {
                 node.suggest_address(core.node, address);
-                if let Some(theirs) = checked_json::decode(&core.membership) {
+                if let Some(theirs) = Stored::decode(&core.membership) {
                     node.offer_membership(&theirs);
                 }
             }

@@ -5,10 +5,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use serde::{Deserialize, Serialize};
+use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 
-use crate::state::checked_json;
 use crate::state::membership::Membership;
 
 pub(crate) const NODE_FILE: &str = "NODE";
@@ -20,7 +19,7 @@ pub(crate) struct NodeFile {
     writing: tokio::sync::Mutex<()>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct NodeRecord {
     pub(crate) id: u64,
     /// `None` until the core belongs to a cluster.
@@ -31,6 +30,8 @@ pub(crate) struct NodeRecord {
     /// The addresses of the cluster that has replaced this core, until the core has joined it again.
     pub(crate) former_peers: Vec<String>,
 }
+
+tributary_access::stored_struct!(NodeRecord { id, membership, lacks_first_replicas, former_peers });
 
 impl NodeFile {
     /// `record` must be what the file holds, unless an `update` follows.
@@ -51,7 +52,7 @@ impl NodeFile {
         let _writing = self.writing.lock().await;
         let mut record = self.record();
         change(&mut record);
-        self.disk.replace(NODE_FILE, checked_json::encode(&record)).await?;
+        self.disk.replace(NODE_FILE, record.encode()).await?;
         *self.lock() = record;
         Ok(())
     }

@@ -1,10 +1,13 @@
 //! What the configuration and the build say about a core.
 
+use std::sync::Arc;
+
+use tributary_access::Access;
 use tributary_proto::link::{CoreMember, Levels};
 
 use crate::state::settings::Settings;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct CoreOptions {
     /// The name in the core's certificate, without `core/`.
     pub name: String,
@@ -22,6 +25,8 @@ pub struct CoreOptions {
     pub shards: u16,
     pub settings: Settings,
     pub levels: Levels,
+    /// Gets each version of the tenant registry.
+    pub access: Arc<Access>,
     /// The number of entries of each log that are kept for members that are down or unreachable, although a checkpoint contains them.
     pub entries_kept: u64,
 }
@@ -39,6 +44,7 @@ impl Default for CoreOptions {
             shards: tributary_store::Options::default().shards,
             settings: Settings::default(),
             levels: Levels::SUPPORTED,
+            access: Arc::default(),
             entries_kept: 10_000,
         }
     }

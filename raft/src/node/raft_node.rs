@@ -19,6 +19,7 @@ use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, PeerReport, Traffic};
 use crate::state::cluster_metadata::ClusterMetadata;
 use crate::state::membership::{Departure, Membership, id_text};
+use crate::state::rule_states::RuleStates;
 use crate::state::topology::Topology;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -46,6 +47,7 @@ pub struct RaftNode {
     newest_membership: watch::Sender<Arc<Membership>>,
     /// The cluster metadata as the local replica has applied it. It is empty until a new core has its copy.
     pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
+    pub(crate) rule_states: watch::Sender<Arc<RuleStates>>,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The longest time that a task has lately waited for a processor, and when that was.
     lag: Mutex<(Duration, Instant)>,
@@ -65,7 +67,7 @@ impl RaftNode {
         let membership = Arc::new(membership);
         let node = RaftNode {
             id,
-            access: Arc::default(),
+            access: options.access.clone(),
             options,
             file,
             links,
@@ -73,6 +75,7 @@ impl RaftNode {
             topology: watch::Sender::new(Arc::new(Topology::new(membership.clone()))),
             newest_membership: watch::Sender::new(membership.clone()),
             state: watch::Sender::default(),
+            rule_states: watch::Sender::default(),
             peers: Mutex::default(),
             lag: Mutex::new((Duration::ZERO, Instant::now())),
             is_low_on_space: AtomicBool::new(false),
@@ -84,6 +87,10 @@ impl RaftNode {
 
     pub fn state(&self) -> Arc<ClusterMetadata> {
         self.state.borrow().clone()
+    }
+
+    pub fn rule_states(&self) -> Arc<RuleStates> {
+        self.rule_states.borrow().clone()
     }
 
     pub fn membership(&self) -> Arc<Membership> {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
+use tributary_access::stored::Stored;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
@@ -25,13 +26,12 @@ use tributary_store::{LogPosition, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::{MEMBERS, RaftLog, VOTE};
-use crate::adapter::metadata_replica::MetadataCheckpoint;
 use crate::adapter::network::required_vote;
 use crate::adapter::types::{encode_vote, last_of};
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
-use crate::state::checked_json;
+use crate::state::checkpoint::Checkpoint;
 
 /// How long a file is asked for again while the other core does not answer. The copies of other shards wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -58,8 +58,8 @@ impl ReplicaCopy<'_> {
         let export = self.node.ask(self.from.id, Traffic::Bulk, request, Bytes::new()).await?;
         match self.replica {
             LocalReplica::Meta(meta) => {
-                let checkpoint: MetadataCheckpoint =
-                    checked_json::decode(&export.content).ok_or("the export is damaged")?;
+                let checkpoint =
+                    Checkpoint::decode(&export.content).ok_or("the export is damaged")?;
                 let metadata = self.metadata(&export, checkpoint.position())?;
                 meta.replace(checkpoint, metadata).await.map_err(|error| error.to_string())
             }

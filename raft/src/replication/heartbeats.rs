@@ -9,12 +9,12 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
+use tributary_access::stored::Stored;
 use tributary_link::LinkError;
 use tributary_proto::link::{Heartbeat, HeartbeatAnswer, LedGroup};
 
 use crate::node::peer::{Peer, Traffic};
 use crate::replication::raft_groups::RaftGroups;
-use crate::state::checked_json;
 
 /// The pause between an answer and the next heartbeat. It is the shorter one if this core has won an election meanwhile.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -73,7 +73,7 @@ impl RaftGroups {
         };
         let answer = peer.ask(Traffic::Control, heartbeat, Bytes::new()).await?;
         peer.note_answer(&answer);
-        if let Some(newer) = checked_json::decode(&answer.membership) {
+        if let Some(newer) = Stored::decode(&answer.membership) {
             self.node.offer_membership(&newer);
         }
         for ((group, lead), state) in led.into_iter().zip(Vec::from_iter(answer.followers())) {
@@ -101,7 +101,7 @@ impl RaftGroups {
                 .iter()
                 .map(follow)
                 .collect::<Result<Vec<i32>, String>>()?,
-            membership: if is_newer { checked_json::encode(&*membership) } else { Bytes::new() },
+            membership: if is_newer { membership.encode() } else { Bytes::new() },
             now_ms: node.clock.now_ms(),
             is_low_on_space: node.is_low_on_space(node.id),
             is_stopping: node.is_stopping(),

@@ -113,8 +113,7 @@ impl RaftGroup {
         match written.await.map_err(|error| error.to_string())? {
             Some(Ok(written)) => Ok(ForwardOutcome::Applied(AppliedEntry {
                 index: written.log_id.index,
-                commands: written.data.commands.into_iter().map(Into::into).collect(),
-                meta: written.data.meta,
+                commands: written.data.into_iter().map(Into::into).collect(),
             })),
             Some(Err(error)) if error.forward_to_leader().is_none() => Err(error.to_string()),
             Some(Err(_)) | None => Ok(ForwardOutcome::NotLeader(Empty {})),

@@ -1,4 +1,4 @@
-//! All Raft groups of a core: those of the shards, through which the store proposes, and that of the cluster metadata.
+//! All Raft groups of a core: those of the shards, through which the store proposes, and the two that every core has.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,13 @@ use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
+use tributary_access::stored::Stored;
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_proto::link::Delete;
 use tributary_proto::{Metric, ProposeError, ShardId};
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options};
 
+use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::LogRetention;
 use crate::adapter::types::is_majority;
 use crate::node::peer::Traffic;
@@ -21,8 +23,10 @@ use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::{RaftGroup, Stage};
-use crate::state::metadata_command::{MetadataAnswer, MetadataCommand};
+use crate::state::metadata_command::MetadataCommand;
 use crate::state::raft_group_id::RaftGroupId;
+use crate::state::refusal::Refusal;
+use crate::state::rule_states::RuleChange;
 
 /// An upper bound for the bytes that an entry adds to its commands in the log.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -38,14 +42,17 @@ pub enum ChangeError {
     /// The change may or may not take effect, and can be repeated.
     #[error("the cluster metadata is not available: {0}")]
     Unavailable(String),
-    #[error("{0}")]
-    Refused(String),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
 }
 
 pub struct RaftGroups {
     pub node: Arc<RaftNode>,
     by_shard: Vec<RaftGroup>,
     pub(crate) meta: RaftGroup,
+    rule_states: RaftGroup,
+    /// Held while this core reports the members of its Raft groups.
+    pub(super) reporting: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
     /// One permit, so that a core copies one shard at a time.
@@ -67,7 +74,9 @@ impl RaftGroups {
         let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
             by_shard: by_shard.collect(),
-            meta: RaftGroup::new(RaftGroupId::METADATA, node.clone(), metadata_stage),
+            meta: RaftGroup::new(RaftGroupId::METADATA, node.clone(), metadata_stage.clone()),
+            rule_states: RaftGroup::new(RaftGroupId::RULE_STATES, node.clone(), metadata_stage),
+            reporting: Default::default(),
             elected: watch::Sender::default(),
             copying: Semaphore::new(1),
             log_retention: LogRetention { entries, bytes },
@@ -111,20 +120,21 @@ impl RaftGroups {
     pub(crate) fn by_number(&self, number: u32) -> Result<&RaftGroup, String> {
         match RaftGroupId(number) {
             RaftGroupId::METADATA => Ok(&self.meta),
+            RaftGroupId::RULE_STATES => Ok(&self.rule_states),
             id => self.by_shard.get(number as usize).ok_or_else(|| format!("there is no {id}")),
         }
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &RaftGroup> {
-        self.by_shard.iter().chain([&self.meta])
+        self.by_shard.iter().chain([&self.rule_states, &self.meta])
     }
 }
 
-/// The cluster metadata.
+/// The cluster metadata and the states of rules.
 impl RaftGroups {
-    /// Whether a replica of the cluster metadata runs on this core.
+    /// Whether the replicas of both run on this core.
     pub fn has_state(&self) -> bool {
-        self.meta.running().is_some()
+        self.meta.running().is_some() && self.rule_states.running().is_some()
     }
 
     /// Whether this core leads the Raft group of the cluster metadata.
@@ -132,41 +142,60 @@ impl RaftGroups {
         self.meta.leadership().is_some()
     }
 
-    /// Changes the cluster metadata, and waits until this core has the change, also in its copy of the membership.
-    pub async fn change_state(&self, command: &MetadataCommand) -> Result<(), ChangeError> {
-        let encoded = serde_json::to_vec(command).expect("text and numbers can be encoded");
-        let entry = self.meta.propose(encoded.into()).await.map_err(ChangeError::Unavailable)?;
-        let lags = || ChangeError::Unavailable("this core is lagging behind the others".into());
-        if !self.meta.await_applied(entry.index, PROPOSE_TIMEOUT).await {
-            return Err(lags());
-        }
-        let version = self.node.state().membership.version;
-        timeout(
-            PROPOSE_TIMEOUT,
-            self.node.await_membership(|membership| membership.version >= version),
-        )
-        .await
-        .map_err(|_| lags())?;
-        let answer: MetadataAnswer = serde_json::from_slice(&entry.meta).map_err(|error| {
-            let what = format!("the answer to {command:?} cannot be read: {error}");
-            self.node.report_protocol_error(self.meta.leader().unwrap_or_default(), &what);
-            ChangeError::Unavailable(what)
-        })?;
-        answer.map_err(ChangeError::Refused)
+    /// Whether this core leads the Raft group of the states of rules, and so should evaluate them.
+    pub fn leads_rule_states(&self) -> bool {
+        self.rule_states.leadership().is_some()
     }
 
-    /// Changes the cluster metadata as soon as a majority takes part, however long that takes. An error is a refusal.
-    pub async fn change_state_eventually(&self, command: &MetadataCommand) -> Result<(), String> {
-        loop {
-            match self.change_state(command).await {
-                Ok(()) => return Ok(()),
-                Err(ChangeError::Refused(reason)) => return Err(reason),
-                Err(error) => {
-                    debug!(%error, "the cluster metadata cannot be changed yet; will retry");
-                }
-            }
-            sleep(RETRY_PAUSE).await;
+    /// Changes the cluster metadata, and waits until this core has the change, also in its copy of the membership.
+    pub async fn change_state(&self, command: &MetadataCommand) -> Result<(), ChangeError> {
+        change(&self.meta, command.encode()).await?;
+        let version = self.node.state().membership.version;
+        let in_use = self.node.await_membership(|membership| membership.version >= version);
+        timeout(PROPOSE_TIMEOUT, in_use).await.map_err(|_| lags())
+    }
+
+    /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
+    pub async fn change_state_eventually(&self, command: &MetadataCommand) -> Result<(), Refusal> {
+        eventually(|| self.change_state(command)).await
+    }
+
+    /// Changes the states of rules, and waits until this core has the change.
+    pub async fn change_rule_states(&self, command: &RuleChange) -> Result<(), ChangeError> {
+        change(&self.rule_states, command.encode()).await
+    }
+
+    /// Changes the states of rules as soon as a majority takes part.
+    pub async fn change_rule_states_eventually(&self, command: &RuleChange) -> Result<(), Refusal> {
+        eventually(|| self.change_rule_states(command)).await
+    }
+}
+
+async fn change(group: &RaftGroup, command: Bytes) -> Result<(), ChangeError> {
+    let entry = Box::pin(group.propose(command)).await.map_err(ChangeError::Unavailable)?;
+    let is_applied = group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
+    match group.running().map(|instance| instance.replica.clone()) {
+        Some(LocalReplica::Meta(replica)) if is_applied => {
+            Ok(replica.outcome(entry.index).await.ok_or_else(lags)??)
         }
+        _ => Err(lags()),
+    }
+}
+
+fn lags() -> ChangeError {
+    ChangeError::Unavailable("this core is lagging behind the others".into())
+}
+
+async fn eventually<F: Future<Output = Result<(), ChangeError>>>(
+    change: impl Fn() -> F,
+) -> Result<(), Refusal> {
+    loop {
+        match change().await {
+            Ok(()) => return Ok(()),
+            Err(ChangeError::Refused(refusal)) => return Err(refusal),
+            Err(error) => debug!(%error, "a change cannot be made yet; will retry"),
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 

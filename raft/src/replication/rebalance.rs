@@ -16,6 +16,7 @@ use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
 use crate::state::cluster_metadata::Placement;
 use crate::state::metadata_command::MetadataCommand;
+use crate::state::raft_group_id::RaftGroupId;
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -83,19 +84,34 @@ impl RaftGroups {
     async fn report_members(
         &self,
         group: &RaftGroup,
-        Leadership { members, .. }: &Leadership,
+        leadership: &Leadership,
     ) -> Result<(), String> {
+        if self.unreported(group, leadership).is_none() {
+            return Ok(());
+        }
+        // One entry has the news of all Raft groups that have waited, since each entry costs a round trip.
+        let _reporting = self.reporting.lock().await;
+        let Some(own) = self.unreported(group, leadership) else { return Ok(()) };
+        let others = self.all().filter_map(|other| {
+            self.unreported(other, &other.leadership().filter(Leadership::is_settled)?)
+        });
+        let placed = MetadataCommand::Placed { placements: others.chain([own]).collect() };
+        self.change_state(&placed).await.map_err(|error| error.to_string())
+    }
+
+    /// The members of a Raft group, unless the cluster metadata has them.
+    fn unreported(
+        &self,
+        group: &RaftGroup,
+        Leadership { members, .. }: &Leadership,
+    ) -> Option<(RaftGroupId, Placement)> {
         let entries = members.log_id().next_index();
         if self.node.state().placements.get(&group.id).is_some_and(|known| known.entries >= entries)
         {
-            return Ok(());
+            return None;
         }
-        let placement = Placement {
-            entries,
-            voters: members.voter_ids().collect(),
-            learners: members.membership().learner_ids().collect(),
-        };
-        let placed = MetadataCommand::Placed { raft_group: group.id, placement };
-        self.change_state(&placed).await.map_err(|error| error.to_string())
+        let (voters, learners) =
+            (members.voter_ids().collect(), members.membership().learner_ids().collect());
+        Some((group.id, Placement { entries, voters, learners }))
     }
 }

@@ -21,6 +21,7 @@ use crate::replication::exports::release_leftovers;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
 use crate::replication::runner::{Runner, STOP_TIMEOUT};
+use crate::state::checkpoint::Content;
 use crate::state::cluster_metadata::{ClusterMetadata, Placement};
 use crate::state::membership::Membership;
 
@@ -65,13 +66,17 @@ impl ReplicatedStore {
         let mut replicas: Vec<_> =
             shards.into_iter().map(Arc::new).map(LocalReplica::Shard).collect();
         if let Some(file) = &node.file {
-            let meta = MetadataReplica::open(
-                node.clone(),
-                file.disk.clone(),
-                log.clone(),
-                first_state.clone(),
-            );
-            replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
+            let metadata = Content::Metadata(Box::new(first_state.clone().unwrap_or_default()));
+            for first in [metadata, Content::RuleStates(Default::default())] {
+                let meta = MetadataReplica::open(
+                    node.clone(),
+                    file.disk.clone(),
+                    log.clone(),
+                    first,
+                    first_state.is_some(),
+                );
+                replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
+            }
         }
         Ok((ReplicatedStore { store, groups, replicas, log, first_state }, handle))
     }
@@ -82,7 +87,7 @@ impl ReplicatedStore {
         options: Options,
     ) -> disk::Result<(Self, StoreHandle)> {
         let core = CoreOptions::default();
-        let membership = Membership::first(1, core.member(), options.shards, core.settings.clone());
+        let membership = Membership::first(1, core.member(), options.shards, core.settings);
         Self::open(
             disk,
             options,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use tributary_access::TenantRegistry;
+use tributary_link::pki::PeerName;
 use tributary_proto::EdgeId;
 use tributary_proto::link::{CoreMember, Levels};
 
@@ -12,25 +12,24 @@ use crate::state::membership::Membership;
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::registrations::{Registration, Registrations};
 use crate::state::rollout::Rollout;
-use crate::state::rule_book::RuleBook;
+use crate::state::rule_states::Documents;
 use crate::state::topology::Topology;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
     pub(crate) membership: Membership,
     /// The large parts are shared, since the state is copied after each entry.
     pub tenant_registry: Arc<TenantRegistry>,
     pub registrations: Arc<Registrations>,
-    #[serde(default)]
     pub rollout: Arc<Rollout>,
-    pub rules: Arc<RuleBook>,
+    pub rule_files: Arc<Documents>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
     pub(crate) placements: BTreeMap<RaftGroupId, Placement>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one step further.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// The length of the log with the entry of this membership. It puts the reports in order.
     pub(crate) entries: u64,
@@ -39,11 +38,11 @@ pub struct Placement {
 }
 
 /// What the cluster knows of an edge.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeMember {
     /// The name in its certificate. Each edge id belongs to the name that used it first: another one has a copy of that
     /// edge's data folder.
-    pub name: String,
+    pub name: PeerName,
     pub region: String,
     pub levels: Levels,
 }
@@ -51,7 +50,7 @@ pub struct EdgeMember {
 impl EdgeMember {
     /// Cores also have an edge, for their own metrics and for the spans that are sent to them. Queries do not wait for it.
     pub fn is_core(&self) -> bool {
-        self.name.starts_with("core/")
+        self.name.is_core()
     }
 }
 
@@ -76,7 +75,7 @@ impl ClusterMetadata {
 
     /// Registers the first core, which needs no token because it has bootstrapped the cluster.
     pub(crate) fn note_first_core(&mut self, core: &CoreMember) {
-        let name = format!("core/{}", core.name);
+        let name = PeerName::Core(core.name.clone());
         if !core.key.is_empty() && !self.registrations.nodes.contains_key(&name) {
             let registration = Registration { key: core.key.clone(), ..Registration::default() };
             Arc::make_mut(&mut self.registrations).nodes.insert(name, registration);
@@ -87,8 +86,8 @@ impl ClusterMetadata {
     pub fn edge_name(&self, edge: EdgeId) -> String {
         match self.edges.get(&edge.to_string()) {
             Some(EdgeMember { name, region, .. }) => {
-                let name = name.strip_prefix("edge/").unwrap_or(name);
-                if region.is_empty() { name.to_owned() } else { format!("{name} ({region})") }
+                let name = if name.is_core() { name.to_string() } else { name.short().to_owned() };
+                if region.is_empty() { name } else { format!("{name} ({region})") }
             }
             None => edge.to_string(),
         }

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
 use tributary_proto::{EdgeId, ShardId};
@@ -15,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::state::settings::Settings;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     /// The id of the cluster, in 32 hexadecimal digits.
     pub cluster: String,
@@ -37,7 +36,7 @@ pub struct Membership {
 }
 
 /// An entry of a shard's log, by its [`EntryId`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SkippedEntry {
     pub(crate) shard: u16,
     pub(crate) index: u64,
@@ -45,7 +44,7 @@ pub struct SkippedEntry {
 }
 
 /// Why a core gives up its replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
     /// An operator drains the core, which still has to send what the journal of its own edge holds.
     Draining,
@@ -53,6 +52,21 @@ pub enum Departure {
     JournalSent,
     /// The core or its disk is lost.
     Lost,
+}
+
+/// Why the cluster does not replace a dead core by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReplaceRefusal {
+    #[error("cluster.replace_after is off")]
+    Off,
+    #[error("fewer than three cores would remain")]
+    TooFewCores,
+    #[error("its shards would be in fewer zones")]
+    FewerZones,
+    #[error("an upgrade is under way")]
+    Upgrading,
+    #[error("another core is being replaced")]
+    OtherReplacement,
 }
 
 impl Membership {
@@ -135,18 +149,18 @@ impl Membership {
         &self,
         dead: u64,
         is_up: impl Fn(u64) -> bool,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), ReplaceRefusal> {
         let others = || self.staying().filter(|(id, _)| *id != dead && is_up(*id));
         let zones: BTreeSet<_> = self.cores.values().map(|core| &core.zone).collect();
         let zones_left: BTreeSet<_> = others().map(|(_, core)| &core.zone).collect();
         if self.settings.replace_after().is_none() {
-            Err("cluster.replace_after is off")
+            Err(ReplaceRefusal::Off)
         } else if others().count() < REPLICAS {
-            Err("fewer than three cores would remain")
+            Err(ReplaceRefusal::TooFewCores)
         } else if zones_left.len() < zones.len().min(REPLICAS) {
-            Err("its shards would be in fewer zones")
+            Err(ReplaceRefusal::FewerZones)
         } else if self.is_upgrading() {
-            Err("an upgrade is under way")
+            Err(ReplaceRefusal::Upgrading)
         } else {
             Ok(())
         }

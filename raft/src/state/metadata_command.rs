@@ -1,26 +1,30 @@
 //! The commands that change the cluster metadata. Each is safe to apply twice.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use tributary_access::{Fingerprint, RegistryChange};
+use tributary_link::pki::PeerName;
 use tributary_proto::link::CoreMember;
 use tributary_ring::REPLICAS;
 
 use crate::state::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
-use crate::state::membership::{Departure, SkippedEntry, newest_level};
+use crate::state::membership::{Departure, ReplaceRefusal, SkippedEntry, newest_level};
 use crate::state::raft_group_id::RaftGroupId;
-use crate::state::registrations::{Applicant, Token};
+use crate::state::refusal::Refusal;
+use crate::state::registrations::{Applicant, JoinRefusal, Token};
 use crate::state::rollout::RolloutChange;
-use crate::state::rule_book::RuleChange;
+use crate::state::rule_states::{DocumentChanges, Documents, put};
 use crate::state::settings::Settings;
 use crate::state::topology::Topology;
 
 /// These limits keep one edge from filling the cluster metadata.
 const MAX_REGION_BYTES: usize = 1024;
 const MAX_FOLDERS_OF_EDGE: usize = 100;
+/// The size of all rule files together, in bytes after compression. That is some 100,000 rules.
+const MAX_RULE_FILES_BYTES: usize = 16 << 20;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataCommand {
     /// Changes nothing. A core that has applied it knows all earlier changes.
     Barrier,
@@ -54,9 +58,9 @@ pub enum MetadataCommand {
     ReplaceCore {
         id: u64,
     },
+    /// Records the members of the Raft groups that one core leads.
     Placed {
-        raft_group: RaftGroupId,
-        placement: Placement,
+        placements: BTreeMap<RaftGroupId, Placement>,
     },
     /// Replaces the settings, unless another change came first.
     ChangeSettings {
@@ -82,16 +86,15 @@ pub enum MetadataCommand {
         now_ms: i64,
     },
     ChangeRollout(RolloutChange),
-    ChangeRules(RuleChange),
+    PutRuleFiles {
+        files: DocumentChanges,
+    },
     /// Has all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
 }
 
-/// The answer to a command. An error is the reason why the command was refused, and has changed nothing.
-pub(crate) type MetadataAnswer = Result<(), String>;
-
 impl ClusterMetadata {
-    pub(crate) fn apply(&mut self, command: MetadataCommand) -> MetadataAnswer {
+    pub(crate) fn apply(&mut self, command: MetadataCommand) -> Result<(), Refusal> {
         let before = self.membership.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
@@ -100,7 +103,7 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    fn carry_out(&mut self, command: MetadataCommand) -> MetadataAnswer {
+    fn carry_out(&mut self, command: MetadataCommand) -> Result<(), Refusal> {
         match command {
             MetadataCommand::Barrier => {}
             MetadataCommand::JoinEdge { id, member } => {
@@ -111,13 +114,13 @@ impl ClusterMetadata {
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
             MetadataCommand::DrainCore { id, .. } if self.membership.is_lost(id) => {
-                return Err("the core is being replaced already: wait until it has joined again under a new id".into());
+                return Err(Refusal::BeingReplaced);
             }
             MetadataCommand::DrainCore { id, .. }
                 if self.membership.departures.contains_key(&id) => {}
             MetadataCommand::DrainCore { id, force } => {
                 if !force && self.membership.staying().count() <= REPLICAS {
-                    return Err("fewer than three cores would remain, and the next failure would stop the cluster: add a core first, or use --force".into());
+                    return Err(Refusal::TooFewCores);
                 }
                 self.depart(id, Departure::Draining)?;
             }
@@ -138,15 +141,17 @@ impl ClusterMetadata {
                 self.may_replace(id, |_| true)?;
                 self.depart(id, Departure::Lost)?;
             }
-            MetadataCommand::Placed { raft_group, placement } => {
-                let known = self.placements.entry(raft_group).or_default();
-                if placement.entries >= known.entries {
-                    *known = placement;
+            MetadataCommand::Placed { placements } => {
+                for (raft_group, placement) in placements {
+                    let known = self.placements.entry(raft_group).or_default();
+                    if placement.entries >= known.entries {
+                        *known = placement;
+                    }
                 }
             }
             MetadataCommand::ChangeSettings { from, to } => {
                 if ![&from, &to].contains(&&self.membership.settings) {
-                    return Err("the settings were changed meanwhile: try again".into());
+                    return Err(Refusal::SettingsChanged);
                 }
                 self.membership.settings = to;
             }
@@ -162,26 +167,34 @@ impl ClusterMetadata {
             }
             MetadataCommand::Join(applicant) => self.join(&applicant)?,
             MetadataCommand::EndRegistration { key, now_ms } => self.end_registration(&key, now_ms),
-            MetadataCommand::ChangeRules(change) => Arc::make_mut(&mut self.rules).apply(change)?,
+            MetadataCommand::PutRuleFiles { files } => self.put_rule_files(files)?,
             MetadataCommand::SkipEntry(entry) => _ = self.membership.skipped_entries.insert(entry),
             MetadataCommand::ChangeRollout(change) => {
-                Arc::make_mut(&mut self.rollout)
-                    .apply(change)
-                    .map_err(|refusal| refusal.to_string())?;
+                Arc::make_mut(&mut self.rollout).apply(change)?;
             }
         }
         Ok(())
     }
 
-    fn join(&mut self, applicant: &Applicant) -> MetadataAnswer {
+    fn put_rule_files(&mut self, changes: DocumentChanges) -> Result<(), Refusal> {
+        let mut files = Documents::clone(&self.rule_files);
+        put(&mut files, changes);
+        if files.iter().map(|(key, file)| key.len() + file.len()).sum::<usize>()
+            > MAX_RULE_FILES_BYTES
+        {
+            return Err(Refusal::RuleFilesTooLarge { max_mib: MAX_RULE_FILES_BYTES >> 20 });
+        }
+        self.rule_files = Arc::new(files);
+        Ok(())
+    }
+
+    fn join(&mut self, applicant: &Applicant) -> Result<(), Refusal> {
         let Applicant { key, now_ms, .. } = applicant;
         if self.registrations.of_key(key).is_some() {
             return Ok(());
         }
         if self.membership.has_revoked(key) || self.registrations.ended.contains_key(key) {
-            return Err(
-                "this node was removed from the cluster: start it with an empty data folder".into(),
-            );
+            return Err(JoinRefusal::Removed.into());
         }
         let (name, node) = Arc::make_mut(&mut self.registrations).use_token(applicant)?;
         if let Some(earlier) =
@@ -195,7 +208,7 @@ impl ClusterMetadata {
 
     fn end_registration(&mut self, key: &str, now_ms: i64) {
         match self.registrations.of_key(key).map(|(name, _)| name.clone()) {
-            Some(name) if name.starts_with("core/") => self.revoke_core(key.to_owned()),
+            Some(name) if name.is_core() => self.revoke_core(key.to_owned()),
             Some(name) => {
                 let registrations = Arc::make_mut(&mut self.registrations);
                 registrations.nodes.remove(&name);
@@ -215,40 +228,32 @@ impl ClusterMetadata {
         &self,
         id: &str,
         EdgeMember { name, region, levels }: &EdgeMember,
-    ) -> MetadataAnswer {
+    ) -> Result<(), Refusal> {
         if region.len() > MAX_REGION_BYTES {
-            return Err(format!("the region of {name} is longer than {MAX_REGION_BYTES} bytes"));
+            return Err(Refusal::LongRegion { edge: name.clone(), max_bytes: MAX_REGION_BYTES });
         }
         match self.edges.get(id) {
             None if self.edges.values().filter(|edge| edge.name == *name).count()
                 >= MAX_FOLDERS_OF_EDGE =>
             {
-                Err(format!(
-                    "{name} has had {MAX_FOLDERS_OF_EDGE} data folders: remove the earlier ones with 'tributary ctl edge remove ID'"
-                ))
+                Err(Refusal::TooManyFolders { edge: name.clone(), folders: MAX_FOLDERS_OF_EDGE })
             }
-            Some(EdgeMember { name: owner, .. }) if owner != name => Err(format!(
-                "the data folder of {name} is a copy of that of {owner}: start {name} with an empty folder and a new token"
-            )),
-            Some(_) | None => levels.check(name, self.membership.level),
+            Some(EdgeMember { name: owner, .. }) if owner != name => {
+                Err(Refusal::CopiedFolder { edge: name.clone(), owner: owner.clone() })
+            }
+            Some(_) | None => Ok(levels.check(name, self.membership.level)?),
         }
     }
 
-    fn put_core(&mut self, id: u64, member: CoreMember) -> MetadataAnswer {
+    fn put_core(&mut self, id: u64, member: CoreMember) -> Result<(), Refusal> {
         let membership = &mut self.membership;
         member.levels.unwrap_or_default().check(&member.name, membership.level)?;
         if membership.has_revoked(&member.key) {
-            return Err(format!(
-                "{} was removed from the cluster: start it with an empty data folder and a new token",
-                member.name
-            ));
+            return Err(Refusal::CoreRemoved(member.name));
         }
         if !membership.cores.contains_key(&id) {
             if membership.departures.contains_key(&id) {
-                return Err(format!(
-                    "{} has left the cluster: start it with an empty data folder",
-                    member.name
-                ));
+                return Err(Refusal::CoreLeft(member.name));
             }
             if let Some(earlier) = membership.id_of(&member.name) {
                 membership.departures.insert(earlier, Departure::Lost);
@@ -268,7 +273,7 @@ impl ClusterMetadata {
         &self,
         dead: u64,
         is_up: impl Fn(u64) -> bool,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), ReplaceRefusal> {
         let membership = &self.membership;
         membership.may_replace(dead, is_up)?;
         if !membership.cores.keys().any(|id| membership.is_lost(*id)) {
@@ -281,12 +286,12 @@ impl ClusterMetadata {
                 && wanted[id].contains(&dead)
                 && !voters.contains(&dead)
         });
-        waits_for_dead.then_some(()).ok_or("another core is being replaced")
+        waits_for_dead.then_some(()).ok_or(ReplaceRefusal::OtherReplacement)
     }
 
-    fn depart(&mut self, id: u64, departure: Departure) -> MetadataAnswer {
+    fn depart(&mut self, id: u64, departure: Departure) -> Result<(), Refusal> {
         if self.membership.staying().all(|(other, _)| other == id) {
-            return Err("the last core of a cluster cannot leave".into());
+            return Err(Refusal::LastCore);
         }
         if self.membership.cores.contains_key(&id) {
             self.membership.departures.insert(id, departure);
@@ -296,12 +301,12 @@ impl ClusterMetadata {
 
     /// Removes a leaving core from the membership once no Raft group needs it any more.
     fn forget_departed_cores(&mut self) {
-        // A learner of a shard may have become a voter since the report. In the Raft group of the cluster metadata, every core is
+        // A learner of a shard may have become a voter since the report. In the other Raft groups, every core is
         // a learner.
         let is_needed = |core: &u64| {
             self.placements.iter().any(|(id, placement)| {
                 placement.voters.contains(core)
-                    || (*id != RaftGroupId::METADATA && placement.learners.contains(core))
+                    || (id.is_shard() && placement.learners.contains(core))
             })
         };
         let has_left = |id: &u64, _: &mut CoreMember| match self.membership.departures.get(id) {
@@ -317,24 +322,22 @@ impl ClusterMetadata {
     }
 
     fn forget_releases_of_removed_nodes(&mut self) {
-        let is_registered = |name: &String| self.registrations.nodes.contains_key(name);
+        let is_registered = |name: &PeerName| self.registrations.nodes.contains_key(name);
         if !self.rollout.nodes.keys().all(is_registered) {
             Arc::make_mut(&mut self.rollout).nodes.retain(|name, _| is_registered(name));
         }
     }
 
-    fn finish_upgrade(&mut self) -> MetadataAnswer {
-        let cores = self.membership.cores.values().map(|core| (&*core.name, newest_level(core)));
+    fn finish_upgrade(&mut self) -> Result<(), Refusal> {
+        let cores =
+            self.membership.cores.values().map(|core| (core.name.clone(), newest_level(core)));
         let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
         let edges = self.edges.values().filter(|edge| !edge.is_core());
-        let nodes = cores.chain(edges.map(|edge| (&*edge.name, edge.levels.newest)));
-        let behind: Vec<_> =
+        let nodes = cores.chain(edges.map(|edge| (edge.name.to_string(), edge.levels.newest)));
+        let outdated: Vec<_> =
             nodes.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
-        if !behind.is_empty() {
-            return Err(format!(
-                "these nodes cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good",
-                behind.join(", ")
-            ));
+        if !outdated.is_empty() {
+            return Err(Refusal::NotUpgraded { level, nodes: outdated });
         }
         self.membership.level = self.membership.level.max(level);
         Ok(())

@@ -2,7 +2,7 @@ use tributary_access::Fingerprint;
 use tributary_proto::link::{CoreMember, Levels};
 
 use super::cluster_metadata::{ClusterMetadata, EdgeMember};
-use super::membership::{Departure, Membership};
+use super::membership::{Departure, Membership, ReplaceRefusal};
 use super::metadata_command::MetadataCommand;
 use super::metadata_command::MetadataCommand::*;
 use super::registrations::{Applicant, Token};
@@ -22,17 +22,16 @@ fn core(number: u64, zone: char, newest: u32) -> CoreMember {
 /// A cluster of level 1 with a core for each letter, which is its zone. The ids begin at 1.
 fn cluster(zones: &str) -> ClusterMetadata {
     let cores = (1..).zip(zones.chars()).map(|(id, zone)| (id, core(id, zone, 1))).collect();
-    let settings = Settings([(Settings::REPLACE_AFTER.into(), 1000)].into());
     ClusterMetadata::first(Membership {
         cores,
-        ..Membership::first(1, core(1, 'a', 1), 16, settings)
+        ..Membership::first(1, core(1, 'a', 1), 16, Settings::default())
     })
 }
 
 fn report_that_all_has_moved(state: &mut ClusterMetadata) {
-    for (raft_group, placement) in ClusterMetadata::first(state.membership.clone()).placements {
-        state.apply(Placed { raft_group, placement }).unwrap();
-    }
+    state
+        .apply(Placed { placements: ClusterMetadata::first(state.membership.clone()).placements })
+        .unwrap();
 }
 
 #[test]
@@ -70,7 +69,8 @@ fn a_draining_core_can_lose_its_disk_or_die() {
 
 #[test]
 fn a_dead_core_is_replaced_only_where_that_is_safe() {
-    let refusal = |state: &mut ClusterMetadata, id| state.apply(ReplaceCore { id }).unwrap_err();
+    let refusal =
+        |state: &mut ClusterMetadata, id| state.apply(ReplaceCore { id }).unwrap_err().to_string();
     assert_eq!(refusal(&mut cluster("aaa"), 1), "fewer than three cores would remain");
     let mut state = cluster("aabbc");
     assert_eq!(refusal(&mut state, 5), "its shards would be in fewer zones");
@@ -79,14 +79,14 @@ fn a_dead_core_is_replaced_only_where_that_is_safe() {
     report_that_all_has_moved(&mut state);
     state.apply(PutCore { id: 2, member: core(2, 'a', 2) }).unwrap();
     assert_eq!(refusal(&mut state, 3), "an upgrade is under way");
-    state.membership.settings = Settings::default();
+    state.membership.settings.replace_after = tributary_model::Duration::ZERO;
     assert_eq!(refusal(&mut state, 3), "cluster.replace_after is off");
 }
 
 #[test]
 fn two_dead_cores_of_one_zone_are_replaced_only_if_it_has_a_third() {
     let is_up = |id| id > 2;
-    assert_eq!(cluster("aabbcc").may_replace(1, is_up), Err("its shards would be in fewer zones"));
+    assert_eq!(cluster("aabbcc").may_replace(1, is_up), Err(ReplaceRefusal::FewerZones));
     let mut state = cluster("aaabbbccc");
     state.apply(ReplaceCore { id: 1 }).unwrap();
     assert_eq!(
@@ -103,23 +103,23 @@ fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
     let put = |id, newest| PutCore { id, member: core(id, 'a', newest) };
     let edge = |oldest, newest| {
         let member = EdgeMember {
-            name: "edge/x".into(),
+            name: "edge/x".parse().unwrap(),
             region: String::new(),
             levels: Levels { oldest, newest },
         };
         JoinEdge { id: "07".into(), member }
     };
-    assert!(state.apply(edge(2, 3)).unwrap_err().contains("too new"));
+    assert!(state.apply(edge(2, 3)).unwrap_err().to_string().contains("too new"));
     for command in [edge(1, 1), put(1, 2), put(2, 2), put(2, 1)] {
         state.apply(command).unwrap();
     }
-    assert!(state.apply(FinishUpgrade).unwrap_err().contains(": core-2, edge/x."));
+    assert!(state.apply(FinishUpgrade).unwrap_err().to_string().contains(": core-2, edge/x."));
     for command in [edge(1, 2), put(2, 2), FinishUpgrade] {
         state.apply(command).unwrap();
     }
     assert_eq!(state.membership.level, 2);
     for command in [edge(1, 1), put(2, 1), put(3, 1)] {
-        assert!(state.apply(command).unwrap_err().contains("too old"));
+        assert!(state.apply(command).unwrap_err().to_string().contains("too old"));
     }
 }
 
@@ -148,18 +148,18 @@ fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
         (Applicant { now_ms: 10, ..applicant("t", "k1") }, "expired"),
         (Applicant { is_core: true, ..applicant("t", "k1") }, "other role"),
     ] {
-        assert!(state.apply(Join(wrong)).unwrap_err().contains(reason), "{reason}");
+        assert!(state.apply(Join(wrong)).unwrap_err().to_string().contains(reason), "{reason}");
     }
     for key in ["k1", "k1", "k2", "k1"] {
         state.apply(Join(applicant("t", key))).unwrap();
     }
     state.apply(create).unwrap();
-    assert!(state.apply(Join(applicant("t", "k3"))).unwrap_err().contains("used up"));
+    assert!(state.apply(Join(applicant("t", "k3"))).unwrap_err().to_string().contains("used up"));
     assert_eq!(
-        Vec::from_iter(state.registrations.nodes.keys()),
+        Vec::from_iter(state.registrations.nodes.keys().map(ToString::to_string)),
         ["core/core-1", "edge/host", "edge/host-k2"]
     );
-    assert_eq!(state.registrations.nodes["edge/host"].location, "eu");
+    assert_eq!(state.registrations.nodes[&"edge/host".parse().unwrap()].location, "eu");
 }
 
 #[test]
@@ -176,7 +176,10 @@ fn a_node_whose_name_was_given_to_another_stays_out() {
         let join = |key| Join(Applicant { is_core, ..applicant(name, key) });
         state.apply(join(old_key)).unwrap();
         state.apply(join(name)).unwrap();
-        assert!(state.apply(join(old_key)).unwrap_err().contains("was removed"), "{name}");
+        assert!(
+            state.apply(join(old_key)).unwrap_err().to_string().contains("was removed"),
+            "{name}"
+        );
     }
 }
 

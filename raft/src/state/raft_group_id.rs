@@ -2,16 +2,23 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
 use tributary_proto::ShardId;
 
-/// The number of a Raft group: that of its shard, or [`METADATA`](Self::METADATA).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The number of a Raft group: that of its shard, or one of [`ON_ALL_CORES`](Self::ON_ALL_CORES).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RaftGroupId(pub(crate) u32);
 
 impl RaftGroupId {
     /// The Raft group of the cluster metadata. No shard has this number.
     pub(crate) const METADATA: Self = RaftGroupId(0xffff);
+    /// The Raft group of the states of rules.
+    pub(crate) const RULE_STATES: Self = RaftGroupId(0xfffe);
+    /// The Raft groups of which every core has a replica.
+    pub(crate) const ON_ALL_CORES: [Self; 2] = [Self::RULE_STATES, Self::METADATA];
+
+    pub(crate) fn is_shard(self) -> bool {
+        !Self::ON_ALL_CORES.contains(&self)
+    }
 }
 
 impl From<ShardId> for RaftGroupId {
@@ -24,6 +31,7 @@ impl fmt::Display for RaftGroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::METADATA => f.write_str("the cluster metadata"),
+            Self::RULE_STATES => f.write_str("the state of the rules"),
             RaftGroupId(shard) => write!(f, "shard {shard}"),
         }
     }

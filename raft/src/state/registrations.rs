@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use tributary_access::Fingerprint;
+use tributary_link::pki::PeerName;
 use tributary_proto::DAY_MS;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as long.
@@ -13,16 +13,16 @@ const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
 /// How long a token that has expired is remembered, so that an applicant is told why it is refused.
 const REMEMBER_EXPIRED_MS: i64 = 7 * DAY_MS;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registrations {
     pub tokens: BTreeMap<Fingerprint, Token>,
-    /// The nodes by their names, such as `edge/eu-1`.
-    pub nodes: BTreeMap<String, Registration>,
+
+    pub nodes: BTreeMap<PeerName, Registration>,
     /// The public keys of removed edges, whose certificates may still be valid, each with the time of the removal.
     pub(crate) ended: BTreeMap<String, i64>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Token {
     pub is_for_cores: bool,
     /// The name of the node without its role. Only a token with a name can replace an earlier node.
@@ -34,7 +34,7 @@ pub struct Token {
     pub expires_ms: i64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registration {
     pub key: String,
     pub location: String,
@@ -42,7 +42,7 @@ pub struct Registration {
 }
 
 /// What a new node says about itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
     pub token: Fingerprint,
     pub key: String,
@@ -52,34 +52,55 @@ pub struct Applicant {
     pub now_ms: i64,
 }
 
+/// Why a node cannot join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinRefusal {
+    #[error("the token {fault}: make a new one with 'tributary ctl {} token'", if *is_core { "core" } else { "edge" })]
+    Token { fault: TokenFault, is_core: bool },
+    #[error("the name is taken: start the node with an empty data folder")]
+    NameTaken,
+    #[error(
+        "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token"
+    )]
+    Removed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenFault {
+    #[error("is unknown or was revoked")]
+    Unknown,
+    #[error("is for the other role")]
+    OtherRole,
+    #[error("has expired")]
+    Expired,
+    #[error("is used up")]
+    UsedUp,
+}
+
 impl Registrations {
     /// The name and the registration of the node with this public key.
-    pub fn of_key(&self, key: &str) -> Option<(&String, &Registration)> {
+    pub fn of_key(&self, key: &str) -> Option<(&PeerName, &Registration)> {
         self.nodes.iter().find(|(_, node)| node.key == key)
     }
 
-    /// Returns the name that an applicant would get, and its token. The error says why it is refused.
-    pub fn admit(&self, applicant: &Applicant) -> Result<(String, &Token), String> {
-        let role = if applicant.is_core { "core" } else { "edge" };
-        let refusal = |fault: &str| {
-            Err(format!("the token {fault}: make a new one with 'tributary ctl {role} token'"))
-        };
+    /// Returns the name that an applicant would get, and its token.
+    pub fn admit(&self, applicant: &Applicant) -> Result<(PeerName, &Token), JoinRefusal> {
+        let Applicant { key, is_core, wanted_name, now_ms, .. } = applicant;
+        let refusal = |fault| Err(JoinRefusal::Token { fault, is_core: *is_core });
         let token = match self.tokens.get(&applicant.token) {
-            None => return refusal("is unknown or was revoked"),
-            Some(token) if token.is_for_cores != applicant.is_core => {
-                return refusal("is for the other role");
-            }
-            Some(token) if token.expires_ms <= applicant.now_ms => return refusal("has expired"),
-            Some(token) if token.uses_left == 0 => return refusal("is used up"),
+            None => return refusal(TokenFault::Unknown),
+            Some(token) if token.is_for_cores != *is_core => return refusal(TokenFault::OtherRole),
+            Some(token) if token.expires_ms <= *now_ms => return refusal(TokenFault::Expired),
+            Some(token) if token.uses_left == 0 => return refusal(TokenFault::UsedUp),
             Some(token) => token,
         };
+        let with_role = if *is_core { PeerName::Core } else { PeerName::Edge };
         if let Some(name) = &token.name {
-            return Ok((format!("{role}/{name}"), token));
+            return Ok((with_role(name.clone()), token));
         }
-        let wanted = format!("{role}/{}", applicant.wanted_name);
-        let with_suffix = format!("{wanted}-{:.8}", applicant.key);
-        let free = [wanted, with_suffix].into_iter().find(|name| !self.nodes.contains_key(name));
-        Ok((free.ok_or("the name is taken: start the node with an empty data folder")?, token))
+        let names = [wanted_name.clone(), format!("{wanted_name}-{key:.8}")].map(with_role);
+        let free = names.into_iter().find(|name| !self.nodes.contains_key(name));
+        Ok((free.ok_or(JoinRefusal::NameTaken)?, token))
     }
 
     /// A repeated command must not give back the uses that were taken meanwhile.
@@ -92,7 +113,7 @@ impl Registrations {
     pub(crate) fn use_token(
         &mut self,
         applicant: &Applicant,
-    ) -> Result<(String, Registration), String> {
+    ) -> Result<(PeerName, Registration), JoinRefusal> {
         let (name, Token { location, hosts, .. }) = self.admit(applicant)?;
         let node = Registration {
             key: applicant.key.clone(),

@@ -9,23 +9,23 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use tributary_link::pki::PeerName;
 
 /// How long the upgrade lock lasts if its node never reports.
 const LOCK_TIMEOUT_MS: i64 = 15 * 60_000;
 /// The number of failed releases that are remembered for each node.
 const MAX_FAILURES: usize = 8;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollout {
     /// The release for which a core has last acquired the upgrade lock, or which it has last reported.
     pub latest: String,
-    /// The nodes by their names, such as `edge/eu-1`.
-    pub nodes: BTreeMap<String, Installation>,
+
+    pub nodes: BTreeMap<PeerName, Installation>,
 }
 
 /// What `install.sh` has reported from one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Installation {
     pub release: String,
     /// Whether a timer on the node installs what Terraform publishes.
@@ -35,31 +35,31 @@ pub struct Installation {
     pub failures: Vec<(String, String)>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpgradeLock {
     pub release: String,
-    until_ms: i64,
+    pub(super) until_ms: i64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RolloutChange {
-    AcquireLock { node: String, release: String, now_ms: i64 },
-    Installed { node: String, release: String, is_automatic: bool },
-    Failed { node: String, release: String, reason: String },
+    AcquireLock { node: PeerName, release: String, now_ms: i64 },
+    Installed { node: PeerName, release: String, is_automatic: bool },
+    Failed { node: PeerName, release: String, reason: String },
     ForgetFailures,
 }
 
 /// Why a node cannot acquire the upgrade lock.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LockRefusal {
     #[error(
         "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
     )]
-    HasFailed { release: String, node: String, reason: String },
+    HasFailed { release: String, node: PeerName, reason: String },
     #[error("{0} holds the upgrade lock")]
-    HeldBy(String),
+    HeldBy(PeerName),
     #[error("{0} does not run this archive yet")]
-    CoreNotUpgraded(String),
+    CoreNotUpgraded(PeerName),
 }
 
 impl Installation {
@@ -71,12 +71,17 @@ impl Installation {
 
 impl Rollout {
     /// Checks all conditions for the upgrade lock except the health of the shards, which the cluster metadata does not know.
-    pub fn check_lock(&self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
-        let relevant = || self.nodes.iter().filter(|(other, _)| is_core(other) || !is_core(node));
+    pub fn check_lock(
+        &self,
+        node: &PeerName,
+        release: &str,
+        now_ms: i64,
+    ) -> Result<(), LockRefusal> {
+        let relevant = || self.nodes.iter().filter(|(other, _)| other.is_core() || !node.is_core());
         for (other, installation) in relevant() {
             // Whatever the configuration of an edge is, it cannot get an archive that the cores have not got.
-            let is_by_archive = is_core(other)
-                && !is_core(node)
+            let is_by_archive = other.is_core()
+                && !node.is_core()
                 && archive_of(&installation.release) != archive_of(release);
             let is_same = |failed: &str| {
                 failed == release || (is_by_archive && archive_of(failed) == archive_of(release))
@@ -95,8 +100,8 @@ impl Rollout {
             if installation.lock_at(now_ms).is_some() {
                 return Err(LockRefusal::HeldBy(other.clone()));
             }
-            if is_core(other)
-                && !is_core(node)
+            if other.is_core()
+                && !node.is_core()
                 && archive_of(&installation.release) != archive_of(release)
             {
                 return Err(LockRefusal::CoreNotUpgraded(other.clone()));
@@ -109,14 +114,14 @@ impl Rollout {
         match change {
             RolloutChange::AcquireLock { node, release, now_ms } => {
                 self.check_lock(&node, &release, now_ms)?;
-                if is_core(&node) {
+                if node.is_core() {
                     self.latest.clone_from(&release);
                 }
                 self.nodes.entry(node).or_default().lock =
                     Some(UpgradeLock { release, until_ms: now_ms + LOCK_TIMEOUT_MS });
             }
             RolloutChange::Installed { node, release, is_automatic } => {
-                if is_core(&node) {
+                if node.is_core() {
                     self.latest.clone_from(&release);
                 }
                 let known = self.nodes.entry(node).or_default();
@@ -139,10 +144,6 @@ impl Rollout {
     }
 }
 
-fn is_core(node: &str) -> bool {
-    node.starts_with("core/")
-}
-
 /// The part of a release's name that stands for its archive. The rest stands for the node's configuration.
 pub fn archive_of(release: &str) -> &str {
     release.split_once('+').map_or(release, |(archive, _)| archive)
@@ -156,7 +157,7 @@ mod tests {
     impl Rollout {
         fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
             self.apply(RolloutChange::AcquireLock {
-                node: node.into(),
+                node: name(node),
                 release: release.into(),
                 now_ms,
             })
@@ -164,7 +165,7 @@ mod tests {
 
         fn install(&mut self, node: &str, release: &str) {
             self.apply(RolloutChange::Installed {
-                node: node.into(),
+                node: name(node),
                 release: release.into(),
                 is_automatic: true,
             })
@@ -173,12 +174,16 @@ mod tests {
 
         fn fail(&mut self, node: &str, release: &str) {
             self.apply(RolloutChange::Failed {
-                node: node.into(),
+                node: name(node),
                 release: release.into(),
                 reason: "it ends".into(),
             })
             .unwrap();
         }
+    }
+
+    fn name(text: &str) -> PeerName {
+        text.parse().unwrap()
     }
 
     fn running(release: &str) -> Rollout {
@@ -192,18 +197,18 @@ mod tests {
     #[test]
     fn cores_upgrade_and_edges_follow_one_at_a_time() {
         let mut rollout = running("old");
-        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded("core/1".into())));
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded(name("core/1"))));
         rollout.take("core/1", "new", 0).unwrap();
         rollout.take("core/1", "new", 0).expect("a node may repeat its request");
-        assert_eq!(rollout.take("core/2", "new", 0), Err(HeldBy("core/1".into())));
+        assert_eq!(rollout.take("core/2", "new", 0), Err(HeldBy(name("core/1"))));
         rollout.install("core/1", "new");
-        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded("core/2".into())));
+        assert_eq!(rollout.take("edge/a", "new+edge", 0), Err(CoreNotUpgraded(name("core/2"))));
         rollout.take("core/2", "new", 0).unwrap();
         rollout.install("core/2", "new");
         rollout.take("edge/a", "new+edge", 0).unwrap();
         assert_eq!(
             rollout.take("edge/b", "new+edge", LOCK_TIMEOUT_MS - 1),
-            Err(HeldBy("edge/a".into()))
+            Err(HeldBy(name("edge/a")))
         );
         rollout
             .take("edge/b", "new+edge", LOCK_TIMEOUT_MS)
@@ -220,7 +225,7 @@ mod tests {
         }
         assert!(matches!(rollout.take("edge/a", "bad+edge", 0), Err(HasFailed { .. })));
         rollout.fail("core/2", "old");
-        rollout.check_lock("core/2", "old", 0).expect("the core runs this release");
+        rollout.check_lock(&name("core/2"), "old", 0).expect("the core runs this release");
         assert_eq!(rollout.latest, "bad");
         rollout.install("core/1", "old");
         assert_eq!(rollout.latest, "old");
@@ -232,7 +237,7 @@ mod tests {
     fn edge_cannot_hold_up_a_core_or_fill_the_state() {
         let mut rollout = running("old");
         (0..100).for_each(|release| rollout.fail("edge/a", &release.to_string()));
-        assert_eq!(rollout.nodes["edge/a"].failures.len(), MAX_FAILURES);
+        assert_eq!(rollout.nodes[&name("edge/a")].failures.len(), MAX_FAILURES);
         rollout.take("edge/a", "old", 0).unwrap();
         rollout.take("core/1", "99", 0).unwrap();
     }

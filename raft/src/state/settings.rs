@@ -1,50 +1,112 @@
 //! The settings that all cores of a cluster share, and the timers that follow from them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-/// Durations in milliseconds, by their paths in the configuration file. Retention is among them, but this crate only keeps it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings(pub BTreeMap<String, u64>);
+use tributary_access::Retention;
+use tributary_model::Duration;
 
 /// The election timeout of cores without any distance between them. It lets two heartbeats come late.
-const BASE_ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
+const BASE_ELECTION_TIMEOUT: Duration = Duration::ms(700);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The longest round trip between two cores for which the timers allow.
+    pub max_round_trip: Duration,
+    /// How long a core may be silent before the others replace it. Zero means for ever.
+    pub replace_after: Duration,
+    /// How long the certificates for the link live.
+    pub certificate_lifetime: Duration,
+    /// The retention of tenants that set none of their own.
+    pub retention: RetentionPolicy,
+}
+
+/// How long data is retained: windows at full resolution, by the minute and by the hour, and exemplars.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionPolicy {
+    pub raw: Duration,
+    pub minutes: Duration,
+    pub hours: Duration,
+    pub exemplars: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings {
+            max_round_trip: Duration::ms(100),
+            replace_after: Duration::minutes(15),
+            certificate_lifetime: Duration::days(1),
+            retention: RetentionPolicy {
+                raw: Duration::days(366),
+                minutes: Duration::ZERO,
+                hours: Duration::ZERO,
+                exemplars: Duration::days(14),
+            },
+        }
+    }
+}
 
 impl Settings {
-    pub const MAX_ROUND_TRIP: &str = "cluster.max_round_trip";
-    pub const REPLACE_AFTER: &str = "cluster.replace_after";
-    pub const CERTIFICATE_LIFETIME: &str = "cluster.certificate_lifetime";
-
-    /// How long the certificates for the link live.
-    pub fn certificate_lifetime(&self) -> Duration {
-        self.get(Self::CERTIFICATE_LIFETIME)
+    /// The setting with this path in the configuration file.
+    pub fn named(&mut self, path: &str) -> Option<&mut Duration> {
+        self.fields().into_iter().find(|(name, _)| *name == path).map(|(_, value)| value)
     }
 
-    /// The longest round trip between two cores for which the timers allow.
-    pub(crate) fn max_round_trip(&self) -> Duration {
-        self.get(Self::MAX_ROUND_TRIP)
+    /// The values in milliseconds, by their paths in the configuration file.
+    pub fn by_name(mut self) -> BTreeMap<String, u64> {
+        self.fields().map(|(name, value)| (name.to_owned(), value.as_ms())).into()
+    }
+
+    /// The reverse of [`by_name`](Self::by_name). It leaves out the settings of a newer release.
+    pub fn from_names(values: &BTreeMap<String, u64>) -> Self {
+        let mut settings = Settings::default();
+        for (name, value) in settings.fields() {
+            *value = values.get(name).map_or(*value, |ms| Duration::ms(*ms));
+        }
+        settings
     }
 
     /// How long a leader may be silent before the others elect a new one. A lost packet costs about three round trips.
-    pub(crate) fn election_timeout(&self) -> Duration {
-        BASE_ELECTION_TIMEOUT + 3 * self.max_round_trip()
+    pub(crate) fn election_timeout(&self) -> std::time::Duration {
+        BASE_ELECTION_TIMEOUT.get() + 3 * self.max_round_trip.get()
     }
 
-    /// How long a core may be silent before the others replace it. `None` means for ever.
-    pub(crate) fn replace_after(&self) -> Option<Duration> {
-        Some(self.get(Self::REPLACE_AFTER)).filter(|after| !after.is_zero())
+    /// Returns `None` if silent cores are never replaced.
+    pub(crate) fn replace_after(&self) -> Option<std::time::Duration> {
+        Some(self.replace_after.get()).filter(|after| !after.is_zero())
     }
 
-    /// The names of the settings that `other` has with another value, or that only one of the two has.
-    pub fn differences(&self, other: &Settings) -> Vec<String> {
-        let only_other = other.0.keys().filter(|name| !self.0.contains_key(*name));
-        let names = self.0.keys().chain(only_other);
-        names.filter(|name| self.0.get(*name) != other.0.get(*name)).cloned().collect()
+    fn fields(&mut self) -> [(&'static str, &mut Duration); 7] {
+        [
+            ("cluster.max_round_trip", &mut self.max_round_trip),
+            ("cluster.replace_after", &mut self.replace_after),
+            ("cluster.certificate_lifetime", &mut self.certificate_lifetime),
+            ("store.retention.raw", &mut self.retention.raw),
+            ("store.retention.minutes", &mut self.retention.minutes),
+            ("store.retention.hours", &mut self.retention.hours),
+            ("store.retention.exemplars", &mut self.retention.exemplars),
+        ]
+    }
+}
+
+impl RetentionPolicy {
+    /// The policy that applies to a tenant with its `own` values. In it, no resolution expires before a finer one.
+    pub fn effective(self, own: Retention) -> Self {
+        let raw = own.raw_ms.map_or(self.raw, Duration::ms);
+        let minutes = own.minutes_ms.map_or(self.minutes, Duration::ms).max(raw);
+        let hours = own.hours_ms.map_or(self.hours, Duration::ms).max(minutes);
+        RetentionPolicy {
+            raw,
+            minutes,
+            hours,
+            exemplars: own.exemplars_ms.map_or(self.exemplars, Duration::ms),
+        }
     }
 
-    fn get(&self, name: &str) -> Duration {
-        Duration::from_millis(self.0.get(name).copied().unwrap_or(0))
+    /// Whether any data expires sooner than under the `other` effective policy.
+    pub fn is_shorter_than(self, other: Self) -> bool {
+        self.raw < other.raw
+            || self.minutes < other.minutes
+            || self.hours < other.hours
+            || self.exemplars < other.exemplars
     }
 }

@@ -21,15 +21,16 @@ impl Topology {
         let ring = Ring::new(&staying);
         let mut voters: BTreeMap<_, _> =
             (0..).map(RaftGroupId).zip(ring.placement(membership.shards)).collect();
-        voters.insert(RaftGroupId::METADATA, ring.replicas(ShardId(u16::MAX)));
+        voters.extend(RaftGroupId::ON_ALL_CORES.map(|id| (id, ring.replicas(ShardId(u16::MAX)))));
         Topology { membership, voters }
     }
 
     /// The cores that should have a replica. Every core needs a replica of the cluster metadata, even while it leaves.
     pub(crate) fn holders(&self, id: RaftGroupId) -> Vec<u64> {
-        match id {
-            RaftGroupId::METADATA => self.membership.cores.keys().copied().collect(),
-            shard => self.voters[&shard].clone(),
+        if id.is_shard() {
+            self.voters[&id].clone()
+        } else {
+            self.membership.cores.keys().copied().collect()
         }
     }
 }

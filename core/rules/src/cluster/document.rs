@@ -1,9 +1,8 @@
-//! The documents in the cluster metadata: JSON, compressed and in Base64, under keys that begin with a kind and a tenant.
+//! The documents that Raft replicates for the rules: compressed JSON, under keys that begin with a kind and a tenant.
 
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tributary_model::Tenant;
@@ -24,7 +23,7 @@ impl Kind {
     }
 
     /// The documents of this kind, each with its tenant and its name.
-    pub(crate) fn all(self, documents: &Documents) -> impl Iterator<Item = (Tenant, &str, &str)> {
+    pub(crate) fn all(self, documents: &Documents) -> impl Iterator<Item = (Tenant, &str, &[u8])> {
         documents.iter().filter_map(move |(key, document)| {
             let (tenant, name) = key.strip_prefix(self.prefix())?.split_once('/')?;
             Some((Tenant::new(tenant).ok()?, name, &**document))
@@ -40,14 +39,13 @@ impl Kind {
     }
 }
 
-pub(crate) fn pack(content: &impl Serialize) -> Arc<str> {
+pub(crate) fn pack(content: &impl Serialize) -> Bytes {
     let json = serde_json::to_vec(content).expect("text and numbers can be encoded");
-    STANDARD.encode(zstd::bulk::compress(&json, 1).expect("there is memory")).into()
+    zstd::bulk::compress(&json, 1).expect("there is memory").into()
 }
 
 /// Fails if the document is of another release, which this one cannot read.
-pub(crate) fn unpack<T: DeserializeOwned>(document: &str) -> Result<T, String> {
-    let compressed = STANDARD.decode(document).map_err(|error| error.to_string())?;
-    let json = zstd::decode_all(&compressed[..]).map_err(|error| error.to_string())?;
+pub(crate) fn unpack<T: DeserializeOwned>(document: &[u8]) -> Result<T, String> {
+    let json = zstd::decode_all(document).map_err(|error| error.to_string())?;
     serde_json::from_slice(&json).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! The rules of a cluster as any of its cores knows and changes them. All of it is in the cluster metadata, so all cores answer alike.
+//! The rules of a cluster as any of its cores knows and changes them. Raft replicates all of it to every core, so all cores answer alike.
 
 pub(crate) mod backfill;
 pub(crate) mod catalogue;
@@ -111,7 +111,7 @@ impl Rules {
 
     /// Adds or replaces rule files: all of them, or none.
     pub async fn apply(&self, tenant: &Tenant, files: Vec<FileChange>) -> Result<(), RulesError> {
-        self.change(RuleChange::PutFiles(checked(tenant, files, false)?)).await
+        self.put_files(checked(tenant, files, false)?).await
     }
 
     /// The same for the files of a configuration. It also deletes those of an earlier one.
@@ -121,36 +121,31 @@ impl Rules {
         files: Vec<FileChange>,
     ) -> Result<(), RulesError> {
         let mut changes = checked(tenant, files, true)?;
-        for (key, file) in &*self.cluster.node.state().rules.files {
+        for (key, file) in &*self.cluster.node.state().rule_files {
             if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
                 changes.entry(key.clone()).or_insert(None);
             }
         }
-        if changes.is_empty() { Ok(()) } else { self.change(RuleChange::PutFiles(changes)).await }
+        if changes.is_empty() { Ok(()) } else { self.put_files(changes).await }
     }
 
     pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
         self.cluster.groups.change_state(&MetadataCommand::Barrier).await?;
         for name in names {
             check_name(name)?;
-            if !self.cluster.node.state().rules.files.contains_key(&Kind::File.key(tenant, name)) {
+            if !self.cluster.node.state().rule_files.contains_key(&Kind::File.key(tenant, name)) {
                 return Err(no_file(tenant, name));
             }
         }
-        self.change(RuleChange::PutFiles(
-            names.iter().map(|name| (Kind::File.key(tenant, name), None)).collect(),
-        ))
-        .await
+        self.put_files(names.iter().map(|name| (Kind::File.key(tenant, name), None)).collect())
+            .await
     }
 
     /// Deletes all files and the objectives of a tenant.
     pub async fn delete_all(&self, tenant: &Tenant) -> Result<(), RulesError> {
-        let files = self.cluster.node.state().rules.files.clone();
+        let files = self.cluster.node.state().rule_files.clone();
         let own = Kind::File.all(&files).filter(|(of, ..)| of == tenant);
-        self.change(RuleChange::PutFiles(
-            own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect(),
-        ))
-        .await
+        self.put_files(own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect()).await
     }
 
     pub fn file(&self, tenant: &Tenant, name: &str) -> Result<String, RulesError> {
@@ -169,13 +164,12 @@ impl Rules {
         let rules = slo::rule_file(&objectives, &self.options.naming);
         parse_file(SLO_FILE, &rules).map_err(|invalid| RulesError::InvalidFiles(vec![invalid]))?;
         let file = pack(&StoredFile { text, is_configured: false });
-        self.change(RuleChange::PutFiles([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()))
-            .await
+        self.put_files([(Kind::File.key(tenant, SLO_FILE), Some(file))].into()).await
     }
 
     /// The text that was applied. It is empty while the defaults hold.
     pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
-        let files = self.cluster.node.state().rules.files.clone();
+        let files = self.cluster.node.state().rule_files.clone();
         let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
             return Ok(String::new());
         };
@@ -190,7 +184,7 @@ impl Rules {
     }
 
     pub(crate) fn thresholds(&self, tenant: &Tenant) -> Thresholds {
-        thresholds(&self.cluster.node.state().rules.files, tenant)
+        thresholds(&self.cluster.node.state().rule_files, tenant)
     }
 
     pub(crate) async fn save_thresholds(
@@ -199,15 +193,12 @@ impl Rules {
         thresholds: &Thresholds,
     ) -> Result<(), RulesError> {
         let document = (!thresholds.is_empty()).then(|| pack(thresholds));
-        self.change(RuleChange::PutFiles(
-            [(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into(),
-        ))
-        .await
+        self.put_files([(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into()).await
     }
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
     pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
-        let (catalogue, book) = (self.catalogue(), self.cluster.node.state().rules.clone());
+        let (catalogue, book) = (self.catalogue(), self.cluster.node.rule_states());
         let files = catalogue.files.iter();
         let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
         let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
@@ -250,7 +241,7 @@ impl Rules {
 
     /// The backfills that wait, run or have finished lately, the oldest first.
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
-        let book = self.cluster.node.state().rules.clone();
+        let book = self.cluster.node.rule_states();
         let own = Kind::Backfill.all(&book.states).filter(|(of, ..)| of == tenant);
         own.filter_map(|(.., backfill)| unpack(backfill).ok()).collect()
     }
@@ -282,12 +273,16 @@ impl Rules {
         }
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
-        self.change(RuleChange::PutStates { evaluator: None, states }).await.map(|()| backfill)
+        self.cluster
+            .groups
+            .change_rule_states(&RuleChange::PutStates { evaluator: None, states })
+            .await?;
+        Ok(backfill)
     }
 
     /// A rule group that was never evaluated has the default state. The error is a sentence for operators.
     pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> Result<GroupState, String> {
-        let book = self.cluster.node.state().rules.clone();
+        let book = self.cluster.node.rule_states();
         let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
         saved.map(Option::unwrap_or_default).map_err(|error| {
             format!("the saved state of the rule group cannot be read, so its alerts start again ({error})")
@@ -299,11 +294,10 @@ impl Rules {
         let tenants = BTreeSet::from_iter(
             state.tenant_registry.tenants.keys().cloned().chain([Tenant::default()]),
         );
-        let tenants = tenants
-            .into_iter()
-            .chain(Kind::File.all(&state.rules.files).map(|(tenant, ..)| tenant));
+        let tenants =
+            tenants.into_iter().chain(Kind::File.all(&state.rule_files).map(|(tenant, ..)| tenant));
         let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
-        let inputs = CatalogueInputs { files: state.rules.files.clone(), tenants };
+        let inputs = CatalogueInputs { files: state.rule_files.clone(), tenants };
         let mut known = self.catalogue.lock().expect("nothing panics while it is held");
         if known.0 != inputs {
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
@@ -347,8 +341,8 @@ impl Rules {
         texts
     }
 
-    async fn change(&self, change: RuleChange) -> Result<(), RulesError> {
-        Ok(self.cluster.groups.change_state(&MetadataCommand::ChangeRules(change)).await?)
+    async fn put_files(&self, files: DocumentChanges) -> Result<(), RulesError> {
+        Ok(self.cluster.groups.change_state(&MetadataCommand::PutRuleFiles { files }).await?)
     }
 }
 

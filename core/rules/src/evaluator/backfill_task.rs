@@ -13,6 +13,7 @@ use tributary_model::{Labels, METRIC_NAME, SampleValue, SeriesId, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::source::{Selection, SeriesSource, SourceError};
 use tributary_query::{Error, RangeSeries, Steps, Value};
+use tributary_raft::MetadataCommand;
 use tributary_store::{MatchOp, Matcher, TimeRange};
 
 use super::context::{Context, POLL_INTERVAL};
@@ -37,7 +38,7 @@ const MAX_ERRORS: usize = 20;
 
 pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
-        let book = context.rules.cluster.node.state().rules.clone();
+        let book = context.rules.cluster.node.rule_states();
         let all = Kind::Backfill
             .all(&book.states)
             .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
@@ -49,6 +50,13 @@ pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
                 context.role.save([(backfill_key(&tenant, &order), None)].into()).await?;
             }
             Some((tenant, order)) => {
+                // The order may have reached this core before the rule file that it names. A barrier is never refused.
+                let _ = context
+                    .rules
+                    .cluster
+                    .groups
+                    .change_state_eventually(&MetadataCommand::Barrier)
+                    .await;
                 BackfillTask { context: &context, tenant, order }.run().await?;
             }
             None => sleep(4 * POLL_INTERVAL).await,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 use tributary_raft::DocumentChanges;
@@ -333,7 +334,7 @@ impl GroupTask {
     }
 
     /// The state for the cluster. If it is too large, the rules with the most alerts lose them.
-    fn packed_state(&mut self) -> Arc<str> {
+    fn packed_state(&mut self) -> Bytes {
         let (scheduled, state) = (&self.scheduled, &mut self.evaluation.state);
         if !state.gaps.is_empty() {
             let backfills = self.context.rules.backfills(&scheduled.tenant);

@@ -41,13 +41,11 @@ impl Role {
     /// Takes the role from any other core.
     pub(super) async fn claim(cluster: &Cluster, now_ms: i64) -> Option<Role> {
         // Epochs follow the clock, since shards that were restored from a backup know those of another cluster.
-        let epoch = (cluster.node.state().rules.evaluator.epoch + 1).max(now_ms.unsigned_abs());
+        let epoch = (cluster.node.rule_states().evaluator.epoch + 1).max(now_ms.unsigned_abs());
         let evaluator = Evaluator { core: cluster.node.id, epoch };
-        cluster
-            .groups
-            .change_state(&MetadataCommand::ChangeRules(RuleChange::Claim(evaluator)))
-            .await
-            .ok()?;
+        cluster.groups.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
+        // The evaluator deletes the states of rule groups that it does not know, so it needs the latest rule files.
+        cluster.groups.change_state(&MetadataCommand::Barrier).await.ok()?;
         let (has_ended, confirmed, unsaved, proposing) = Default::default();
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),
@@ -77,7 +75,7 @@ impl Role {
     /// Whether this core knows that it has lost the role.
     pub fn has_ended(&self) -> bool {
         *self.0.has_ended.borrow()
-            || self.0.cluster.node.state().rules.evaluator != self.0.evaluator
+            || self.0.cluster.node.rule_states().evaluator != self.0.evaluator
     }
 
     pub(super) fn end(&self) {
@@ -94,7 +92,7 @@ impl Role {
             while bytes < ENTRY_BYTES
                 && let Some((key, state)) = { lock(&self.0.unsaved).pop_first() }
             {
-                bytes += key.len() + state.as_ref().map_or(0, |state| state.len());
+                bytes += key.len() + state.as_ref().map_or(0, bytes::Bytes::len);
                 entry.insert(key, state);
             }
             self.propose(entry).await?;
@@ -182,14 +180,11 @@ impl Role {
 
     async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {
         let (began, mut has_ended) = (Instant::now(), self.0.has_ended.subscribe());
-        let command = MetadataCommand::ChangeRules(RuleChange::PutStates {
-            evaluator: Some(self.0.evaluator),
-            states,
-        });
+        let command = RuleChange::PutStates { evaluator: Some(self.0.evaluator), states };
         let is_accepted = tokio::select! {
             biased;
             _ = has_ended.wait_for(|has_ended| *has_ended) => false,
-            answer = self.0.cluster.groups.change_state_eventually(&command) => answer.is_ok(),
+            answer = self.0.cluster.groups.change_rule_states_eventually(&command) => answer.is_ok(),
         };
         if !is_accepted {
             self.end();

@@ -1,6 +1,7 @@
 //! The section `cluster`: the timers that all cores share.
 
 use tributary_model::Duration;
+use tributary_raft::Settings;
 
 use crate::checks::Checks;
 use crate::yaml::section;
@@ -9,11 +10,11 @@ section! {
     /// The timers that all cores share.
     pub struct Cluster {
         /// The longest round trip between two cores. A leader that is silent for 700ms and three times this long is replaced.
-        pub max_round_trip: Duration = Duration::ms(100),
+        pub max_round_trip: Duration = Settings::default().max_round_trip,
         /// How long a core may be unreachable before the other cores take over its shards. With 0s, they never do.
-        pub replace_after: Duration = Duration::minutes(15),
+        pub replace_after: Duration = Settings::default().replace_after,
         /// How long the certificates live by which nodes recognise each other. Nodes renew them after half of this time.
-        pub certificate_lifetime: Duration = Duration::days(1),
+        pub certificate_lifetime: Duration = Settings::default().certificate_lifetime,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_model::Duration;
+use tributary_raft::Settings;
 
 use crate::checks::Checks;
 use crate::yaml::section;
@@ -10,13 +11,13 @@ section! {
     /// How long data is retained, by resolution.
     pub struct Retention {
         /// Windows at full resolution, and stored samples. Counters keep their values when windows expire.
-        pub raw: Duration = Duration::days(366),
+        pub raw: Duration = Settings::default().retention.raw,
         /// Older windows, added up by the minute. 0s: no longer than `raw`.
-        pub minutes: Duration = Duration::ZERO,
+        pub minutes: Duration = Settings::default().retention.minutes,
         /// Still older windows, added up by the hour. 0s: no longer than `minutes`.
-        pub hours: Duration = Duration::ZERO,
+        pub hours: Duration = Settings::default().retention.hours,
         /// Exemplars: the slowest span of each label set and minute, with a link to its trace.
-        pub exemplars: Duration = Duration::days(14),
+        pub exemplars: Duration = Settings::default().retention.exemplars,
     }
 }
 
@@ -39,22 +40,6 @@ const LEAST: Duration = Duration::days(1);
 const MOST: Duration = Duration::days(36_600);
 
 impl Retention {
-    /// How long data is kept at any resolution.
-    pub fn longest(&self) -> Duration {
-        self.raw.max(self.minutes).max(self.hours)
-    }
-
-    /// Checks that no tier is kept for a shorter time than in `before`, unless the operator confirms it by `force`.
-    pub fn check_not_shorter(&self, before: &Retention, force: bool) -> Result<(), String> {
-        let tiers = |kept: &Retention| {
-            [kept.raw, kept.raw.max(kept.minutes), kept.longest(), kept.exemplars]
-        };
-        if !force && tiers(self).into_iter().zip(tiers(before)).any(|(new, old)| new < old) {
-            return Err("this shortens the retention, and older data is deleted immediately and permanently: --force confirms it".into());
-        }
-        Ok(())
-    }
-
     pub fn with(&self, own: &TenantRetention) -> Retention {
         Retention {
             raw: own.raw.unwrap_or(self.raw),

@@ -1,0 +1,93 @@
+//! Maps the types of this folder to the messages of `metadata.proto`.
+
+use tributary_access::stored::messages;
+use tributary_access::{stored_enum, stored_field, stored_struct};
+
+use super::checkpoint::{Checkpoint, Content};
+use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use super::membership::{Departure, Membership, SkippedEntry};
+use super::metadata_command::MetadataCommand;
+use super::raft_group_id::RaftGroupId;
+use super::registrations::{Applicant, Registration, Registrations, Token};
+use super::rollout::{Installation, Rollout, RolloutChange, UpgradeLock};
+use super::rule_states::{Evaluator, RuleChange, RuleStates};
+use super::settings::{RetentionPolicy, Settings};
+
+stored_struct!(Checkpoint { entries, term, node, content });
+stored_struct!(ClusterMetadata {
+    membership,
+    tenant_registry,
+    registrations,
+    rollout,
+    rule_files,
+    edges,
+    placements
+});
+stored_struct!(Membership {
+    cluster,
+    version,
+    shards,
+    level,
+    settings,
+    cores,
+    departures,
+    revoked_keys,
+    edges_of_cores,
+    skipped_entries
+});
+stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
+stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars });
+stored_struct!(SkippedEntry { shard, index, hash });
+stored_struct!(Placement { entries, voters, learners });
+stored_struct!(EdgeMember { name, region, levels });
+stored_struct!(Registrations { tokens, nodes, ended });
+stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms });
+stored_struct!(Registration { key, location, hosts });
+stored_struct!(Rollout { latest, nodes });
+stored_struct!(Installation { release, is_automatic, lock, failures });
+stored_struct!(UpgradeLock { release, until_ms });
+stored_struct!(Applicant { token, key, is_core, wanted_name, now_ms });
+stored_struct!(RuleStates { evaluator, states });
+stored_struct!(Evaluator { core, epoch });
+stored_enum!(Content in content {} wrapping Metadata, RuleStates);
+stored_enum!(MetadataCommand in metadata_command {
+    Barrier {},
+    JoinEdge { id, member },
+    RemoveEdges { ids },
+    PutCore { id, member },
+    DrainCore { id, force },
+    JournalSent { id },
+    RemoveCore { id },
+    ReplaceCore { id },
+    Placed { placements },
+    ChangeSettings { from, to },
+    FinishUpgrade {},
+    CreateToken { fingerprint, token, now_ms },
+    RevokeToken { fingerprint },
+    EndRegistration { key, now_ms },
+    PutRuleFiles { files },
+} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry);
+stored_enum!(RolloutChange in rollout_change {
+    AcquireLock { node, release, now_ms },
+    Installed { node, release, is_automatic },
+    Failed { node, release, reason },
+    ForgetFailures {},
+});
+stored_enum!(RuleChange in rule_change {
+    PutStates { evaluator, states },
+} wrapping Claim);
+
+stored_field!(RaftGroupId as u32, |id| id.0, |number| Some(RaftGroupId(number)));
+stored_field!(
+    Departure as i32,
+    |departure| match departure {
+        Departure::Draining => messages::Departure::Draining,
+        Departure::JournalSent => messages::Departure::JournalSent,
+        Departure::Lost => messages::Departure::Lost,
+    } as i32,
+    |number| Some(match messages::Departure::try_from(number).ok()? {
+        messages::Departure::Draining => Departure::Draining,
+        messages::Departure::JournalSent => Departure::JournalSent,
+        messages::Departure::Lost => Departure::Lost,
+    })
+);

@@ -1,0 +1,207 @@
+//! Pins the bytes of the cluster metadata. Data folders and other releases depend on them: only add lines to `encoding.txt`.
+
+use std::fmt::Debug;
+
+use expect_test::expect_file;
+use tributary_access::stored::Stored;
+use tributary_access::{
+    Fingerprint, Key, Limits, MetricRules, RegistryChange, Retention, Role, Scope, TenantSpec,
+};
+use tributary_link::pki::PeerName;
+use tributary_model::{
+    AttributeSum, Duration, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
+};
+use tributary_proto::link::{CoreMember, Levels};
+
+use super::checkpoint::{Checkpoint, Content};
+use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use super::membership::{Membership, SkippedEntry};
+use super::metadata_command::MetadataCommand::{self, *};
+use super::raft_group_id::RaftGroupId;
+use super::registrations::{Applicant, Token};
+use super::rollout::RolloutChange;
+use super::rule_states::{Evaluator, RuleChange, RuleStates};
+use super::settings::{RetentionPolicy, Settings};
+
+const LEVELS: Levels = Levels { oldest: 1, newest: 2 };
+
+#[test]
+fn commands_and_checkpoints_keep_their_bytes() {
+    let mut metadata = ClusterMetadata::first(Membership::first(1, core(1), 1, settings(1)));
+    let mut lines = String::new();
+    for command in additions() {
+        lines += &line(&command);
+        metadata.apply(command).unwrap();
+    }
+    lines.extend(removals().iter().map(line));
+    let (mut rules, evaluator) = (RuleStates::default(), Evaluator { core: 1, epoch: 2 });
+    let states = [("kept".into(), Some("state".into())), ("gone".into(), None)].into();
+    for change in
+        [RuleChange::Claim(evaluator), RuleChange::PutStates { evaluator: Some(evaluator), states }]
+    {
+        lines += &line(&change);
+        rules.apply(change).unwrap();
+    }
+    for content in [Content::Metadata(Box::new(metadata)), Content::RuleStates(rules)] {
+        lines += &line(&Checkpoint { entries: 3, term: 2, node: 1, content });
+    }
+    expect_file!["encoding.txt"].assert_eq(&lines);
+}
+
+#[test]
+fn every_flipped_bit_is_noticed() {
+    let encoded = DrainCore { id: 366, force: true }.encode();
+    for bit in 0..8 * encoded.len() {
+        let mut damaged = encoded.to_vec();
+        damaged[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(MetadataCommand::decode(&damaged), None, "bit {bit}");
+    }
+}
+
+/// The kind of a value, and its encoding in hexadecimal digits.
+fn line<T: Stored + Debug + PartialEq>(value: &T) -> String {
+    assert_eq!(T::decode(&value.encode()).as_ref(), Some(value));
+    let kind =
+        String::from_iter(format!("{value:?}").chars().take_while(char::is_ascii_alphabetic));
+    format!("{kind} {:x}\n", value.encode())
+}
+
+/// Commands after which every field of the cluster metadata has a value.
+fn additions() -> Vec<MetadataCommand> {
+    let (shop, fingerprint) = (Tenant::new("shop").unwrap(), Fingerprint([7; 32]));
+    let node = || PeerName::Core("1".into());
+    let put_key = |name: &str, role| {
+        let key = Key { name: name.into(), role, created_ms: 1, expires_ms: Some(2) };
+        ChangeRegistry(RegistryChange::PutKey {
+            fingerprint: Fingerprint::of(name),
+            key,
+            replace: true,
+        })
+    };
+    let token = |is_for_cores| Token {
+        is_for_cores,
+        name: Some("eu".into()),
+        location: "west".into(),
+        hosts: vec!["host".into()],
+        uses_left: 3,
+        expires_ms: 9,
+    };
+    let join = |token, key: &str, is_core| {
+        Join(Applicant { token, key: key.into(), is_core, wanted_name: "wish".into(), now_ms: 4 })
+    };
+    let placement = Placement { entries: 5, voters: [1, 2].into(), learners: [3].into() };
+    vec![
+        PutCore { id: 2, member: core(2) },
+        PutCore { id: 3, member: core(3) },
+        PutCore { id: 4, member: core(4) },
+        Placed { placements: [(RaftGroupId(0), placement)].into() },
+        DrainCore { id: 2, force: true },
+        DrainCore { id: 3, force: true },
+        JournalSent { id: 3 },
+        RemoveCore { id: 4 },
+        JoinEdge {
+            id: "0a".into(),
+            member: EdgeMember { name: node(), region: "eu".into(), levels: LEVELS },
+        },
+        ChangeSettings { from: settings(1), to: settings(2) },
+        ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec: Box::new(tenant()) }),
+        ChangeRegistry(RegistryChange::SetFullTenants { tenants: [shop.clone()].into() }),
+        put_key("app", Role::Tenants { tenants: [shop].into(), scopes: Scope::ALL.into() }),
+        put_key("viewer", Role::Operator { is_read_only: true }),
+        CreateToken { fingerprint, token: token(false), now_ms: 1 },
+        CreateToken { fingerprint: Fingerprint([8; 32]), token: token(true), now_ms: 1 },
+        join(fingerprint, "e", false),
+        join(Fingerprint([8; 32]), "c", true),
+        EndRegistration { key: "e".into(), now_ms: 5 },
+        ChangeRollout(RolloutChange::Installed {
+            node: node(),
+            release: "a".into(),
+            is_automatic: true,
+        }),
+        ChangeRollout(RolloutChange::Failed {
+            node: node(),
+            release: "b".into(),
+            reason: "it ends".into(),
+        }),
+        ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
+        PutRuleFiles { files: [("file".into(), Some("text".into()))].into() },
+        SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
+    ]
+}
+
+/// The remaining kinds of commands.
+fn removals() -> Vec<MetadataCommand> {
+    let fingerprint = Fingerprint([7; 32]);
+    vec![
+        Barrier,
+        FinishUpgrade,
+        RemoveEdges { ids: vec!["0a".into()] },
+        ReplaceCore { id: 2 },
+        RevokeToken { fingerprint },
+        ChangeRegistry(RegistryChange::RevokeKey { fingerprint }),
+        ChangeRegistry(RegistryChange::DeleteTenant { name: Tenant::default() }),
+        ChangeRollout(RolloutChange::ForgetFailures),
+    ]
+}
+
+fn core(id: u64) -> CoreMember {
+    let [address, admin_address, key, name, zone, release] =
+        ["a", "b", "k", "", "z", "r"].map(|prefix| format!("{prefix}{id}"));
+    CoreMember { address, admin_address, key, name, zone, release, levels: Some(LEVELS) }
+}
+
+fn settings(factor: u64) -> Settings {
+    let ms = |value| Duration::ms(factor * value);
+    let retention = RetentionPolicy { raw: ms(4), minutes: ms(5), hours: ms(6), exemplars: ms(7) };
+    Settings { max_round_trip: ms(1), replace_after: ms(2), certificate_lifetime: ms(3), retention }
+}
+
+fn tenant() -> TenantSpec {
+    let filter = || SpanFilter {
+        service: Some("cart".into()),
+        span_name: Some("GET".into()),
+        attributes: [("k".into(), "v".into())].into(),
+    };
+    let metrics = MetricRules {
+        dimensions: Some(vec!["version".into()]),
+        bounds_ns: Some(vec![1, 2]),
+        spans: SpanProcessing {
+            name_by_conventions: true,
+            rename: vec![Rename { from: "a".into(), to: "b".into() }],
+            leave_out: vec![filter()],
+        },
+        sampling: Sampling {
+            attribute: Some("rate".into()),
+            services: [("cart".into(), 0.5)].into(),
+            min_probability: Some(0.25),
+        },
+        instances: Some(true),
+        dependencies: Some(false),
+        tokens: Some(true),
+        sums: vec![AttributeSum {
+            name: "bytes".into(),
+            attribute: "size".into(),
+            labels: vec!["l".into()],
+            filter: Some(filter()),
+            leave_out: vec![filter()],
+        }],
+    };
+    let limits = Limits {
+        spans_per_second: Some(1),
+        samples_per_second: Some(2),
+        groups: Some(3),
+        running_queries: Some(4),
+        active_series: Some(5),
+        label_name_length: Some(6),
+        label_value_length: Some(7),
+        labels_per_series: Some(8),
+        labels_per_info_series: Some(9),
+    };
+    let retention = Retention {
+        raw_ms: Some(1),
+        minutes_ms: Some(2),
+        hours_ms: Some(3),
+        exemplars_ms: Some(4),
+    };
+    TenantSpec { revision: 0, retention, limits, metrics }
+}

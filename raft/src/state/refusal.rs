@@ -1,0 +1,96 @@
+//! Why a change of the cluster is refused. Each message says what to do.
+
+use thiserror::Error;
+use tributary_access::RegistryRefusal;
+use tributary_link::pki::PeerName;
+use tributary_proto::link::UnfitBuild;
+
+use crate::state::membership::ReplaceRefusal;
+use crate::state::raft_group_id::RaftGroupId;
+use crate::state::registrations::JoinRefusal;
+use crate::state::rollout::LockRefusal;
+
+/// The reason why a change was refused. Nothing has changed then.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    #[error(transparent)]
+    Registry(#[from] RegistryRefusal),
+    #[error(transparent)]
+    Join(#[from] JoinRefusal),
+    #[error(transparent)]
+    Lock(#[from] LockRefusal),
+    #[error(transparent)]
+    Replace(#[from] ReplaceRefusal),
+    #[error(transparent)]
+    Build(#[from] UnfitBuild),
+    #[error("the settings were changed meanwhile: try again")]
+    SettingsChanged,
+    #[error("these nodes cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", nodes.join(", "))]
+    NotUpgraded { level: u32, nodes: Vec<String> },
+
+    #[error("there is no core {0:?}: see 'tributary ctl node list'")]
+    UnknownCore(String),
+    #[error("{0} can only join with its own name and public key")]
+    OtherIdentity(PeerName),
+    #[error(
+        "a core named {0} is running in the cluster: give the new core a token with another name"
+    )]
+    CoreNameInUse(String),
+    #[error("{0} was removed from the cluster: start it with an empty data folder and a new token")]
+    CoreRemoved(String),
+    #[error("{0} has left the cluster: start it with an empty data folder")]
+    CoreLeft(String),
+    #[error("the core is being replaced already: wait until it has joined again under a new id")]
+    BeingReplaced,
+    #[error(
+        "fewer than three cores would remain, and the next failure would stop the cluster: add a core first, or use --force"
+    )]
+    TooFewCores,
+    #[error("the last core of a cluster cannot leave")]
+    LastCore,
+    #[error(
+        "{0} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
+    )]
+    DrainedCoreDown(String),
+    #[error(
+        "{0} is unreachable, and the drain would wait for it: start or remove it first, or use --force"
+    )]
+    OtherCoreDown(String),
+    #[error("{0} is running: use 'tributary ctl node drain {0}'")]
+    CoreRunning(String),
+    #[error(
+        "{group} has no majority without {core} ({shortage}): start the cores that are down first"
+    )]
+    NeededForMajority { group: RaftGroupId, core: String, shortage: String },
+
+    #[error("the region of {edge} is longer than {max_bytes} bytes")]
+    LongRegion { edge: PeerName, max_bytes: usize },
+    #[error(
+        "{edge} has had {folders} data folders: remove the earlier ones with 'tributary ctl edge remove ID'"
+    )]
+    TooManyFolders { edge: PeerName, folders: usize },
+    #[error(
+        "the data folder of {edge} is a copy of that of {owner}: start {edge} with an empty folder and a new token"
+    )]
+    CopiedFolder { edge: PeerName, owner: PeerName },
+
+    #[error("there is no shard {0}")]
+    UnknownShard(u32),
+    #[error(
+        "a replica of shard {shard} has applied the entry {index}, so nothing was skipped. A replica that has stopped copies the shard from it"
+    )]
+    EntryApplied { shard: u16, index: u64 },
+    #[error(
+        "{0} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl node remove'"
+    )]
+    ReplicaDown(String),
+    #[error(
+        "no replica of shard {shard} has stopped at the entry {index}: see 'tributary ctl status'"
+    )]
+    NotStopped { shard: u16, index: u64 },
+
+    #[error("all rule files together may have {max_mib} MiB after compression: delete some")]
+    RuleFilesTooLarge { max_mib: usize },
+    #[error("another core evaluates the rules")]
+    OtherEvaluator,
+}
