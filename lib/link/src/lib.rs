@@ -19,6 +19,7 @@ pub mod frame;
 pub mod pki;
 mod protocol_errors;
 mod server;
+mod server_certificates;
 mod tasks;
 #[cfg(feature = "tcp")]
 pub mod tcp;
@@ -28,5 +29,6 @@ pub use client::{Link, LinkError};
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService, PeerIdentity};
+pub use server_certificates::ServerCertificates;
 pub use tls::provider;
 pub use tls::{CongestionControl, Identity, IdentityError, Validity};

@@ -83,6 +83,15 @@ impl FromStr for PeerName {
     }
 }
 
+// The name is not checked, since that of the core of `tributary dev` is empty.
+tributary_access::stored_field!(PeerName as String, |name| name.to_string(), |text| {
+    match text.split_once('/')? {
+        ("core", name) => Some(PeerName::Core(name.into())),
+        ("edge", name) => Some(PeerName::Edge(name.into())),
+        _ => None,
+    }
+});
+
 impl fmt::Display for PeerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -93,6 +102,11 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
+    /// Checks a name without its role.
+    pub fn check_short(name: &str) -> Result<(), PkiError> {
+        format!("edge/{name}").parse::<PeerName>().map(drop)
+    }
+
     /// The name without `core/` or `edge/`.
     pub fn short(&self) -> &str {
         let (PeerName::Core(name) | PeerName::Edge(name)) = self;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use tokio::net::{TcpListener, TcpStream};
+use tributary_link::ServerCertificates;
 use tributary_link::pki::{CORE_DNS_NAME, CertificateAuthority, NodeKey, fingerprint_of};
-use tributary_link::tcp::{Alpn, ServerCertificates, TlsAcceptor, TlsPolicy, connect};
+use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy, connect};
 
 /// Connects to a server that has a certificate of `issuer`, and sends that of `trusted` after it.
 async fn handshake(

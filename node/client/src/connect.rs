@@ -1,7 +1,6 @@
 //! Connects to the admin port of a core.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -50,10 +49,4 @@ async fn channel(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -
         )
     });
     Ok(Endpoint::from_static("http://core.tributary").connect_with_connector(connector).await?)
-}
-
-/// Whether an address with a port, such as `localhost:7444`, is on this machine.
-pub fn is_on_loopback(address: &str) -> bool {
-    address.starts_with("localhost:")
-        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
 }

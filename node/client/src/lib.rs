@@ -1,12 +1,12 @@
 //! What `tributary ctl` and a joining node both need in order to talk to the admin port of a core.
 
 mod connect;
-mod identity_record;
-mod token;
+mod registration;
+mod secret;
 
-pub use connect::{connect, is_on_loopback};
-pub use identity_record::{CA_FILE, IdentityRecord, OPERATOR_KEY_FILE};
-pub use token::{JoinToken, Role, read_secret};
+pub use connect::connect;
+pub use registration::{GrpcRegistrar, call_any};
+pub use secret::read_secret;
 
 /// The path of the install script on the admin port.
 pub const SCRIPT_PATH: &str = "/install.sh";

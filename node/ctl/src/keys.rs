@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_key};
-use tributary_client::{IdentityRecord, OPERATOR_KEY_FILE, read_secret};
+use tributary_client::read_secret;
+use tributary_identity::{IdentityRecord, OPERATOR_KEY_FILE};
 use tributary_model::Duration;
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{

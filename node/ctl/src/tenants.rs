@@ -89,7 +89,9 @@ pub(crate) async fn run(command: TenantCommand) -> Result<()> {
 
 /// Checks all files before it applies the first one.
 async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> {
-    let usual = Config::from_settings(&Settings(admin.status().await?.settings)).store.retention;
+    let usual = Config::from_settings(&Settings::from_names(&admin.status().await?.settings))
+        .store
+        .retention;
     let mut checked = Vec::new();
     for file in files {
         let yaml = read(file).with_context(|| format!("cannot read {}", file.display()))?;

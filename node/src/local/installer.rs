@@ -9,15 +9,15 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tributary_access::Fingerprint;
-use tributary_client::{ARCHIVE_PATH, IdentityRecord};
-use tributary_link::pki::fingerprint_of;
+use tributary_client::{ARCHIVE_PATH, call_any};
+use tributary_identity::{CallError, IdentityRecord};
+use tributary_link::pki::{PeerName, fingerprint_of};
 use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{
     AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutAnswer,
 };
 
 use super::PortArgs;
-use crate::identity::{CallError, call_any};
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
@@ -66,8 +66,11 @@ struct Cores {
 
 pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) -> Result<()> {
     let (key, credentials) = IdentityRecord::read(&data)?;
-    let own =
-        credentials.name.starts_with("core/").then_some(node.ports()?.admin.local().to_string());
+    let own = credentials
+        .name
+        .parse::<PeerName>()?
+        .is_core()
+        .then_some(node.ports()?.admin.local().to_string());
     let known = credentials
         .cores
         .iter()

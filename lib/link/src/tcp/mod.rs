@@ -4,4 +4,4 @@ mod client;
 mod server;
 
 pub use client::connect;
-pub use server::{Alpn, ServerCertificates, Stream, TlsAcceptor, TlsPolicy};
+pub use server::{Alpn, Stream, TlsAcceptor, TlsPolicy};

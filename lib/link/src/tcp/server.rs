@@ -2,22 +2,18 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME};
-use crate::tls::{IdentityError, provider, tls};
+use crate::server_certificates::ServerCertificates;
+use crate::tls::provider;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -25,45 +21,6 @@ const NEEDS_TLS: &str = "this port speaks TLS: use https://, and trust the node'
 /// How long the rest of a refused request is read. Closing a connection with unread bytes resets it, and the client would lose
 /// the answer.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The certificates that a node shows on its TCP ports. A change applies to later connections.
-#[derive(Debug, Default)]
-pub struct ServerCertificates {
-    of_cluster: RwLock<Option<Arc<CertifiedKey>>>,
-    of_files: RwLock<Option<Arc<CertifiedKey>>>,
-}
-
-impl ServerCertificates {
-    /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the CA's certificate.
-    pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_cluster.write().expect("nothing panics while it is held") =
-            Some(parse(chain, key)?);
-        Ok(())
-    }
-
-    /// Sets the operator's own certificate. All clients get it, except those that ask for the cluster's own names.
-    pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_files.write().expect("nothing panics while it is held") = Some(parse(chain, key)?);
-        Ok(())
-    }
-}
-
-fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
-    let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>();
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-        .map_err(|_| tls("the private key is not valid PEM"))?;
-    CertifiedKey::from_der(chain.map_err(tls)?, key, &provider()).map(Arc::new).map_err(tls)
-}
-
-impl ResolvesServerCert for ServerCertificates {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let [of_cluster, of_files] = [&self.of_cluster, &self.of_files].map(|certificate| {
-            certificate.read().expect("nothing panics while it is held").clone()
-        });
-        let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
-        of_files.filter(|_| !is_from_cluster).or(of_cluster)
-    }
-}
 
 /// The versions of HTTP that a port speaks. Go's gRPC refuses a server that does not announce HTTP/2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use tokio::time::timeout;
-use tributary_client::Role;
+use tributary_identity::Role;
 use tributary_proto::admin::json::{cores_to_json, is_healthy};
 use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use tributary_client::Role;
+use tributary_identity::Role;
 use tributary_proto::admin::json::edge_to_json;
 use tributary_proto::admin::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
 

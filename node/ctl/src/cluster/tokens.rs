@@ -7,7 +7,8 @@ use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
-use tributary_client::{JoinToken, Role, SCRIPT_PATH};
+use tributary_client::SCRIPT_PATH;
+use tributary_identity::{JoinToken, Role};
 use tributary_model::Duration;
 use tributary_proto::admin::{
     CreateTokenRequest, GetCaRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,

@@ -7,11 +7,18 @@
 //!
 //! A core has the CA's private key, and issues its own certificates. An edge asks a core for new ones, with its own private key as proof.
 
+mod error;
+mod identity_record;
 mod join;
 mod node_identity;
+mod registrar;
 mod renewal;
+mod token;
 
-pub use join::Joining;
-pub(crate) use join::{CallError, call_any};
-pub(crate) use node_identity::{NodeIdentity, issue_credentials};
-pub(crate) use renewal::{follow_cores, renew_as_core, renew_as_edge};
+pub use error::CredentialsError;
+pub use identity_record::{CA_FILE, IdentityRecord, OPERATOR_KEY_FILE};
+pub use join::{JoinOptions, bootstrap, is_registered, join};
+pub use node_identity::{IdentityOptions, NodeIdentity, issue_credentials};
+pub use registrar::{CallError, Registrar, is_on_loopback};
+pub use renewal::{follow_cores, renew_as_core, renew_as_edge};
+pub use token::{JoinToken, Role};

@@ -1,16 +1,16 @@
 //! A token, as an operator passes it to a new node.
 
 use std::fmt;
-use std::io::Read;
-use std::path::Path;
 use std::str::FromStr;
 
-use anyhow::{Context, Error, Result};
 use tributary_access::Fingerprint;
+
+use crate::error::{CredentialsError, Result};
 
 const PREFIX: &str = "trb1";
 
 /// The hash lets the node recognise the cluster before it sends the secret, by which the cluster recognises the node.
+#[derive(Clone)]
 pub struct JoinToken {
     pub ca: Fingerprint,
     pub secret: String,
@@ -23,7 +23,7 @@ impl fmt::Display for JoinToken {
 }
 
 impl FromStr for JoinToken {
-    type Err = Error;
+    type Err = CredentialsError;
 
     fn from_str(text: &str) -> Result<Self> {
         let token = match Vec::from_iter(text.split('.'))[..] {
@@ -32,9 +32,7 @@ impl FromStr for JoinToken {
                 .map(|ca| JoinToken { ca, secret: secret.into() }),
             _ => None,
         };
-        token.with_context(|| {
-            format!("the token is malformed: copy all of it, beginning with {PREFIX}")
-        })
+        token.ok_or(CredentialsError::MalformedToken)
     }
 }
 
@@ -43,18 +41,4 @@ impl FromStr for JoinToken {
 pub enum Role {
     Core,
     Edge,
-}
-
-/// Reads a secret from a file, from standard input if the file is `-`, or else from an environment variable.
-pub fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<String>> {
-    let mut text = String::new();
-    match file {
-        Some(file) if file == "-" => drop(std::io::stdin().read_to_string(&mut text)?),
-        Some(file) => {
-            text = std::fs::read_to_string(file)
-                .with_context(|| format!("cannot read {}", file.display()))?;
-        }
-        None => text = std::env::var(variable).unwrap_or_default(),
-    }
-    Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
 }

@@ -3,18 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tonic::transport::Channel;
 use tracing::{debug, warn};
 use tributary_link::quinn::Endpoint;
-use tributary_proto::admin::registration_client::RegistrationClient;
 use tributary_proto::admin::{CoreAddress, NodeCredentials, RenewRequest};
-use tributary_raft::RaftNode;
 
-use super::join::{CallError, call_any};
-use super::node_identity::{NodeIdentity, issue_credentials};
+use crate::error::{CredentialsError, Result};
+use crate::node_identity::{NodeIdentity, issue_credentials};
+use crate::registrar::{CallError, Registrar};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// An edge whose link is down asks the admin ports this often, since all cores may have moved.
@@ -22,13 +19,13 @@ const ASK_EVERY: Duration = Duration::from_secs(30);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
 /// Issues new certificates for this core when half of their lifetime is over, or the cluster's setting has changed.
-pub(crate) async fn renew_as_core(
+pub async fn renew_as_core(
     identity: Arc<NodeIdentity>,
-    node: Arc<RaftNode>,
+    lifetime: impl Fn() -> Duration,
     link: Option<Endpoint>,
 ) -> Result<()> {
     loop {
-        let wanted = node.membership().settings.certificate_lifetime();
+        let wanted = lifetime();
         let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
         // More remains than the lifetime if the clock was set back.
         if lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
@@ -40,6 +37,7 @@ pub(crate) async fn renew_as_core(
                 own,
                 &identity.key.public(),
                 wanted,
+                identity.clock.now_ms(),
             )?)?;
             if let Some(link) = &link {
                 link.set_server_config(Some(identity.link.server_config()));
@@ -53,8 +51,9 @@ pub(crate) async fn renew_as_core(
 ///
 /// `joined` are the addresses on the command line. `problem` says whether the link is down, in which case `found` gets the
 /// addresses in the answer.
-pub(crate) async fn renew_as_edge(
+pub async fn renew_as_edge(
     identity: &NodeIdentity,
+    registrar: &dyn Registrar,
     joined: &[String],
     problem: watch::Receiver<Option<String>>,
     found: impl Fn(&[CoreAddress]),
@@ -72,11 +71,7 @@ pub(crate) async fn renew_as_edge(
                 .cloned()
                 .chain(known.filter(|admin| !joined.contains(admin)))
                 .collect();
-            let renew = |mut core: RegistrationClient<Channel>| {
-                let request = request.clone();
-                async move { core.renew(request).await }
-            };
-            match call_any(&addresses, identity.ca, renew).await {
+            match registrar.renew(&addresses, identity.ca, &request).await {
                 Ok(mut renewed) => {
                     identity.use_certificates(&renewed)?;
                     if is_down {
@@ -87,7 +82,7 @@ pub(crate) async fn renew_as_edge(
                     debug!("the edge has new certificates");
                     report(identity.update(|credentials| *credentials = renewed).await);
                 }
-                Err(CallError::Refused(reason)) => anyhow::bail!(reason),
+                Err(CallError::Refused(reason)) => return Err(CredentialsError::Refused(reason)),
                 Err(CallError::Unavailable(problems)) if Instant::now() >= log_next => {
                     log_next = Instant::now() + LOG_EVERY;
                     warn!(
@@ -103,7 +98,7 @@ pub(crate) async fn renew_as_edge(
 }
 
 /// Passes each new list of cores to `found`, and saves it for the next start.
-pub(crate) async fn follow_cores(
+pub async fn follow_cores(
     identity: &NodeIdentity,
     mut cores: watch::Receiver<Vec<CoreAddress>>,
     found: impl Fn(&[CoreAddress]),

@@ -1,10 +1,11 @@
 //! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued for that key.
 
-use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use tributary_journal::disk::Files;
 use tributary_link::pki::NodeKey;
 use tributary_proto::admin::NodeCredentials;
+
+use crate::error::{CredentialsError, Result};
 
 const FILE: &str = "IDENTITY";
 /// The certificate of the cluster's CA, for clients and for `tributary ctl`.
@@ -37,24 +38,23 @@ impl IdentityRecord {
     /// Reads the private key and the credentials of the registered node that may be running in a data folder.
     pub fn read(folder: &std::path::Path) -> Result<(NodeKey, NodeCredentials)> {
         let path = folder.join(FILE);
-        let stored = std::fs::read(&path).with_context(|| {
-            format!("cannot read {}: --data names the data folder of a node", path.display())
-        })?;
+        let stored =
+            std::fs::read(&path).map_err(|error| CredentialsError::Unreadable(path, error))?;
         let record = Self::parse(&stored)?;
         Ok((
             NodeKey::from_pem(&record.key)?,
-            record.credentials.context("this node has not joined a cluster yet")?,
+            record.credentials.ok_or(CredentialsError::NotJoined)?,
         ))
     }
 
     pub async fn save(&self, files: &dyn Files) -> Result<()> {
-        Ok(files.replace(FILE, serde_json::to_vec_pretty(self)?.into()).await?)
+        Ok(files
+            .replace(FILE, serde_json::to_vec_pretty(self).expect("text can be encoded").into())
+            .await?)
     }
 
     fn parse(stored: &[u8]) -> Result<Self> {
         // The error of the parser could quote the key.
-        serde_json::from_slice(stored).ok().with_context(|| {
-            format!("the file {FILE} in the data folder is damaged: delete it, and start the node with a token for its name")
-        })
+        serde_json::from_slice(stored).map_err(|_| CredentialsError::Damaged)
     }
 }

@@ -1,0 +1,50 @@
+//! The certificates of the TCP ports.
+
+use std::sync::{Arc, RwLock};
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME};
+use crate::tls::{IdentityError, provider, tls};
+
+/// The certificates that a node shows on its TCP ports. A change applies to later connections.
+#[derive(Debug, Default)]
+pub struct ServerCertificates {
+    of_cluster: RwLock<Option<Arc<CertifiedKey>>>,
+    of_files: RwLock<Option<Arc<CertifiedKey>>>,
+}
+
+impl ServerCertificates {
+    /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the CA's certificate.
+    pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+        *self.of_cluster.write().expect("nothing panics while it is held") =
+            Some(parse(chain, key)?);
+        Ok(())
+    }
+
+    /// Sets the operator's own certificate. All clients get it, except those that ask for the cluster's own names.
+    pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
+        *self.of_files.write().expect("nothing panics while it is held") = Some(parse(chain, key)?);
+        Ok(())
+    }
+}
+
+fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
+    let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+        .map_err(|_| tls("the private key is not valid PEM"))?;
+    CertifiedKey::from_der(chain.map_err(tls)?, key, &provider()).map(Arc::new).map_err(tls)
+}
+
+impl ResolvesServerCert for ServerCertificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let [of_cluster, of_files] = [&self.of_cluster, &self.of_files].map(|certificate| {
+            certificate.read().expect("nothing panics while it is held").clone()
+        });
+        let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
+        of_files.filter(|_| !is_from_cluster).or(of_cluster)
+    }
+}
