@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tributary_access::Caller;
+use tributary_control::EdgeRegistry;
 use tributary_edge::{Sample, SampleDelivery};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{DeltaSet, Labels, Metadata, Naming, Tenant};
@@ -23,7 +24,7 @@ use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_store::Scrubber;
 
 use crate::testing::{Rig, get, send_request};
-use crate::{Api, EdgeRegistry, Options, ProbedTarget, RequestCounts, Storage, routes};
+use crate::{Api, Options, ProbedTarget, RequestCounts, Storage, routes};
 
 struct World {
     rig: Rig,

@@ -18,7 +18,6 @@
 
 #[cfg(test)]
 mod api_test;
-mod edge_registry;
 mod extensions;
 mod metrics;
 mod options;
@@ -31,7 +30,6 @@ mod state;
 pub mod testing;
 mod workers;
 
-pub use edge_registry::EdgeRegistry;
 pub use metrics::ApiMetrics;
 pub use options::{Options, ProbedTarget, WebUiSettings};
 pub use request_counts::RequestCounts;

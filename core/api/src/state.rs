@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use tributary_access::Access;
+use tributary_control::EdgeRegistry;
 use tributary_journal::disk::real::RealDisk;
 use tributary_model::{Naming, Tenant};
 use tributary_proto::Clock;
@@ -14,7 +15,6 @@ use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_store::ScrubHandle;
 
-use crate::edge_registry::EdgeRegistry;
 use crate::metrics::ApiMetrics;
 use crate::options::Options;
 use crate::request::admission::Admission;

@@ -5,9 +5,9 @@ use tributary_model::Tenant;
 use tributary_proto::admin::{
     BackfillRequest, BackfillStatus, ListRulesAnswer, RuleGap, RuleGroupStatus,
 };
-use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules, RulesError};
+use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules};
 
-use super::changes::refusal;
+use super::status::status;
 
 pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesAnswer {
     ListRulesAnswer {
@@ -29,18 +29,6 @@ pub(super) async fn start_backfill(
     let BackfillRequest { file, group, rule, from_ms, to_ms, .. } = request;
     let backfill = rules.backfill(tenant, RuleFilter { file, group, rule }, from_ms, to_ms).await;
     Ok(backfill_status(tenant, backfill.map_err(status)?))
-}
-
-pub(super) fn status(error: RulesError) -> Status {
-    match error {
-        // The message of a status is a header, whose size is limited.
-        RulesError::InvalidFiles(_) | RulesError::Invalid(_) => {
-            Status::invalid_argument(String::from_iter(error.to_string().chars().take(2000)))
-        }
-        RulesError::NotFound(reason) => Status::not_found(reason),
-        RulesError::Unreadable(_) => Status::data_loss(error.to_string()),
-        RulesError::Change(error) => refusal(error),
-    }
 }
 
 fn group_status(GroupStatus { scheduled, state }: GroupStatus) -> RuleGroupStatus {

@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use tributary_link::pki::PeerName;
 use tributary_proto::admin::{EdgeStatus, StatusAnswer};
-use tributary_raft::{Cluster, EdgeMember};
+use tributary_raft::{Cluster, EdgeMember, MetadataCommand};
+
+use crate::error::ControlError;
 
 pub struct EdgeRegistry {
     pub cluster: Cluster,
@@ -19,6 +22,40 @@ impl EdgeRegistry {
     /// All edges, sorted by name.
     pub async fn list(&self) -> Vec<EdgeStatus> {
         self.list_from(&self.cluster.status().await)
+    }
+
+    /// Removes the edges with this name or id for good, and returns them. They are forgotten last, so that a repeated call finishes
+    /// an interrupted one.
+    pub async fn remove(&self, edge: &str, force: bool) -> Result<Vec<EdgeStatus>, ControlError> {
+        let (cluster, with_role) = (&self.cluster, PeerName::Edge(edge.into()).to_string());
+        let status = cluster.status().await;
+        let is_meant =
+            |known: &EdgeStatus| known.name == edge || known.name == with_role || known.id == edge;
+        let (removed, others): (Vec<_>, Vec<_>) =
+            self.list_from(&status).into_iter().partition(is_meant);
+        let name = &removed.first().ok_or_else(|| ControlError::UnknownEdge(edge.into()))?.name;
+        if !force && removed.iter().any(|known| known.is_connected) {
+            return Err(ControlError::EdgeConnected(name.clone()));
+        }
+        if let Some(down) = status.cores.into_iter().find(|core| !core.problem.is_empty() && !force)
+        {
+            return Err(ControlError::CoreDown { core: down.name, problem: down.problem });
+        }
+        // An id may stand for an earlier data folder of an edge that stays.
+        if let Some(registration) = cluster.node.state().registrations.nodes.get(&name.parse()?)
+            && others.iter().all(|other| other.name != *name)
+        {
+            cluster
+                .change(MetadataCommand::EndRegistration {
+                    key: registration.key.clone(),
+                    now_ms: cluster.now_ms(),
+                })
+                .await?;
+        }
+        let ids: Vec<_> = removed.iter().map(|known| known.id.clone()).collect();
+        cluster.close_edges(&ids).await.map_err(ControlError::Unavailable)?;
+        cluster.change(MetadataCommand::RemoveEdges { ids }).await?;
+        Ok(removed)
     }
 
     /// The time up to which each region is complete.
@@ -51,7 +88,7 @@ impl EdgeRegistry {
             let report =
                 reports.iter().find(|report| report.id == *id).cloned().unwrap_or_default();
             EdgeStatus {
-                name: member.name.clone(),
+                name: member.name.to_string(),
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
@@ -68,11 +105,11 @@ impl EdgeRegistry {
         );
         // An edge has an id only once it has reached a core over the link.
         for (name, registration) in
-            state.registrations.nodes.iter().filter(|(name, _)| name.starts_with("edge/"))
+            state.registrations.nodes.iter().filter(|(name, _)| !name.is_core())
         {
-            if edges.iter().all(|edge| edge.name != *name) {
+            if edges.iter().all(|edge| edge.name != name.to_string()) {
                 edges.push(EdgeStatus {
-                    name: name.clone(),
+                    name: name.to_string(),
                     region: registration.location.clone(),
                     is_lagging: true,
                     ..EdgeStatus::default()

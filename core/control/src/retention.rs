@@ -21,31 +21,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use tributary_access::TenantRegistry;
 use tributary_model::Tenant;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
-use tributary_raft::{Cluster, MetadataCommand, RaftGroups, Settings};
+use tributary_raft::{Cluster, MetadataCommand, RaftGroups, RetentionPolicy};
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
 
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The policy of tenants that are not in `tenants`.
-    pub policy: Policy,
-    pub tenants: BTreeMap<Tenant, Policy>,
-    pub interval: Duration,
-    /// Delay before the next round if a shard did not answer.
-    pub retry: Duration,
-}
-
-/// How long data is retained: windows at full resolution, by the minute and by the hour, and exemplars.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
-    pub raw: Duration,
-    pub minutes: Duration,
-    pub hours: Duration,
-    pub exemplars: Duration,
-}
-
+const ROUND_EVERY: Duration = Duration::from_secs(3600);
+/// The pause before the next round if a shard did not answer.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// If the clock is further ahead of the latest data than this, it may be wrong. A node may have been stopped for a
 /// week.
 const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
@@ -62,29 +45,18 @@ const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 pub struct RetentionTask {
     store: StoreHandle,
     groups: Arc<RaftGroups>,
-    read_options: fn(&Settings, &TenantRegistry) -> Options,
 }
 
-impl Policy {
-    fn cutoffs(&self, now_ms: i64) -> RetentionCutoffs {
-        let before = |retained: Duration| {
-            now_ms.saturating_sub(i64::try_from(retained.as_millis()).unwrap_or(i64::MAX))
-        };
-        RetentionCutoffs {
-            raw_ms: before(self.raw),
-            minutes_ms: before(self.minutes),
-            hours_ms: before(self.hours),
-            exemplars_ms: before(self.exemplars),
-        }
-    }
+/// The effective policies of all tenants.
+struct Policies {
+    /// The policy of tenants that are not in `tenants`.
+    policy: RetentionPolicy,
+    tenants: BTreeMap<Tenant, RetentionPolicy>,
 }
 
 impl RetentionTask {
-    pub fn new(
-        Cluster { store, groups, .. }: Cluster,
-        read_options: fn(&Settings, &TenantRegistry) -> Options,
-    ) -> Self {
-        RetentionTask { store, groups, read_options }
+    pub fn new(Cluster { store, groups, .. }: Cluster) -> Self {
+        RetentionTask { store, groups }
     }
 
     /// Runs a round at once, at every interval, and after each change of a policy, until shutdown.
@@ -92,7 +64,7 @@ impl RetentionTask {
         let work = Box::pin(async {
             let mut last_round: Option<(i64, Instant)> = None;
             loop {
-                let (options, now_ms) = self.agreed().await;
+                let (policies, now_ms) = self.agreed().await;
                 let is_suspect = match last_round.replace((now_ms, Instant::now())) {
                     None => self.is_far_ahead(now_ms),
                     Some((then_ms, then)) => {
@@ -106,12 +78,9 @@ impl RetentionTask {
                     sleep(CLOCK_CORRECTION_TIME).await;
                     continue;
                 }
-                let pause = if self.run_round(&options, now_ms).await {
-                    options.interval
-                } else {
-                    options.retry
-                };
-                let _ = timeout(pause, self.await_other_policies(&options)).await;
+                let pause =
+                    if self.run_round(&policies, now_ms).await { ROUND_EVERY } else { RETRY_PAUSE };
+                let _ = timeout(pause, self.await_other_policies(&policies)).await;
             }
         });
         tokio::select! {
@@ -121,29 +90,35 @@ impl RetentionTask {
     }
 
     /// Waits until the core knows the latest settings and the time of most cores. A core that was down may have old settings.
-    async fn agreed(&self) -> (Options, i64) {
+    async fn agreed(&self) -> (Policies, i64) {
         let node = &self.groups.node;
         loop {
             let is_current = node.is_alone()
                 || self.groups.change_state(&MetadataCommand::Barrier).await.is_ok();
             if let Some(now_ms) = node.agreed_now_ms().filter(|_| is_current) {
-                return (self.options(), now_ms);
+                return (self.policies(), now_ms);
             }
             sleep(AGREEMENT_PAUSE).await;
         }
     }
 
-    fn options(&self) -> Options {
+    fn policies(&self) -> Policies {
         let node = &self.groups.node;
-        (self.read_options)(&node.membership().settings, &node.state().tenant_registry)
+        let (usual, state) = (node.membership().settings.retention, node.state());
+        let own = state
+            .tenant_registry
+            .tenants
+            .iter()
+            .map(|(tenant, spec)| (tenant.clone(), usual.effective(spec.retention)));
+        Policies { policy: usual.effective(Default::default()), tenants: own.collect() }
     }
 
-    async fn await_other_policies(&self, known: &Options) {
+    async fn await_other_policies(&self, known: &Policies) {
         let node = &self.groups.node;
         let mut registries = node.access.subscribe();
         loop {
-            let settings = node.membership().settings.clone();
-            let Options { policy, mut tenants, .. } = self.options();
+            let settings = node.membership().settings;
+            let Policies { policy, mut tenants } = self.policies();
             // A new tenant with the usual policy needs no round.
             tenants.retain(|tenant, own| own != known.tenants.get(tenant).unwrap_or(&known.policy));
             if policy != known.policy || !tenants.is_empty() {
@@ -163,7 +138,7 @@ impl RetentionTask {
     }
 
     /// Sends the cutoffs of all tenants. Returns whether all shards answered.
-    async fn run_round(&self, options: &Options, now_ms: i64) -> bool {
+    async fn run_round(&self, policies: &Policies, now_ms: i64) -> bool {
         let views = self.store.views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();
         // Failed shards get the cutoffs in a later round, once they are open again.
@@ -171,8 +146,8 @@ impl RetentionTask {
         drop(views);
         let mut all_answered = true;
         for tenant in tenants {
-            let policy = options.tenants.get(&tenant).unwrap_or(&options.policy);
-            all_answered &= self.set_retention(&shards, &tenant, policy.cutoffs(now_ms)).await;
+            let policy = policies.tenants.get(&tenant).unwrap_or(&policies.policy);
+            all_answered &= self.set_retention(&shards, &tenant, cutoffs(policy, now_ms)).await;
             if let Err(error) = self.store.expire_series(&tenant).await {
                 warn!(%tenant, %error, "cannot remove series without data now; trying again later");
                 all_answered = false;
@@ -208,6 +183,9 @@ impl RetentionTask {
     }
 }
 
-#[cfg(test)]
-#[path = "retention_test.rs"]
-mod tests;
+fn cutoffs(policy: &RetentionPolicy, now_ms: i64) -> RetentionCutoffs {
+    let [raw_ms, minutes_ms, hours_ms, exemplars_ms] =
+        [policy.raw, policy.minutes, policy.hours, policy.exemplars]
+            .map(|kept| now_ms.saturating_sub_unsigned(kept.as_ms()));
+    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+}

@@ -1,0 +1,92 @@
+//! API keys. The cluster gets only their hashes.
+
+use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope};
+use tributary_model::Tenant;
+use tributary_proto::admin::{CreateKeyRequest, KeyInfo, RegistryChanged};
+use tributary_raft::Cluster;
+
+use crate::error::ControlError;
+use crate::registry_change::change_registry;
+
+/// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
+const OPERATOR: &str = "operator";
+const MAX_NAME_BYTES: usize = 64;
+
+pub struct ApiKeys {
+    pub(crate) cluster: Cluster,
+}
+
+impl ApiKeys {
+    pub async fn put_operator_key(
+        &self,
+        fingerprint: Fingerprint,
+    ) -> Result<RegistryChanged, ControlError> {
+        let role = Role::Operator { is_read_only: false };
+        let key = Key {
+            name: OPERATOR.into(),
+            role,
+            created_ms: self.cluster.now_ms(),
+            expires_ms: None,
+        };
+        change_registry(&self.cluster, RegistryChange::PutKey { fingerprint, key, replace: true })
+            .await
+    }
+
+    pub fn list(&self) -> Vec<KeyInfo> {
+        let info = |Key { name, role, created_ms, expires_ms }| {
+            let key = KeyInfo { name, created_ms, expires_ms, ..KeyInfo::default() };
+            match role {
+                Role::Operator { is_read_only } => {
+                    KeyInfo { is_operator: true, is_read_only, ..key }
+                }
+                Role::Tenants { tenants, scopes } => KeyInfo {
+                    tenants: tenants.iter().map(ToString::to_string).collect(),
+                    scopes: scopes.into_iter().map(|scope| scope.word().to_owned()).collect(),
+                    ..key
+                },
+            }
+        };
+        let mut keys: Vec<_> =
+            self.cluster.node.access.tenant_registry().keys.values().cloned().map(info).collect();
+        keys.sort_by(|a, b| a.name.cmp(&b.name));
+        keys
+    }
+
+    pub async fn create(&self, request: CreateKeyRequest) -> Result<RegistryChanged, ControlError> {
+        let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
+        let key = read_key(request.key.unwrap_or_default(), self.cluster.now_ms())
+            .map_err(ControlError::invalid)?;
+        change_registry(&self.cluster, RegistryChange::PutKey { fingerprint, key, replace: false })
+            .await
+    }
+
+    pub async fn revoke(&self, name: &str) -> Result<RegistryChanged, ControlError> {
+        let fingerprint = self.cluster.latest_metadata().await?.tenant_registry.key_named(name);
+        let fingerprint = fingerprint.ok_or_else(|| ControlError::UnknownKey(name.into()))?;
+        change_registry(&self.cluster, RegistryChange::RevokeKey { fingerprint }).await
+    }
+}
+
+fn read_key(info: KeyInfo, created_ms: i64) -> Result<Key, String> {
+    let KeyInfo { name, tenants, scopes, is_operator, is_read_only, expires_ms, .. } = info;
+    let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
+    if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        return Err(format!(
+            "the name of an API key has 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.'"
+        ));
+    }
+    let scope = |word: &String| {
+        Scope::named(word)
+            .ok_or_else(|| format!("there is no scope {word:?}: give write, read or delete"))
+    };
+    let tenant = |name: &String| Tenant::new(name).map_err(|error| error.to_string());
+    let role = match (is_operator, tenants.is_empty(), scopes.is_empty()) {
+        (true, true, true) => Role::Operator { is_read_only },
+        (false, false, false) => Role::Tenants {
+            tenants: tenants.iter().map(tenant).collect::<Result<_, _>>()?,
+            scopes: scopes.iter().map(scope).collect::<Result<_, _>>()?,
+        },
+        _ => return Err("an API key is either an operator key, or has tenants and scopes".into()),
+    };
+    Ok(Key { name, role, created_ms, expires_ms })
+}

@@ -1,0 +1,159 @@
+//! How nodes join and renew their certificates. Anyone can call this service, so it trusts only tokens and signatures.
+
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+use tributary_access::Fingerprint;
+use tributary_identity::issue_credentials;
+use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
+use tributary_proto::admin::{
+    JoinRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
+};
+use tributary_raft::{Applicant, Cluster, JoinRefusal, MetadataCommand, Refusal};
+
+use crate::api_keys::ApiKeys;
+use crate::error::ControlError;
+
+/// A name leaves room for the suffix that makes it unique.
+const MAX_WANTED_NAME_BYTES: usize = 54;
+/// The least time between two entries that callers without a known token or key cause.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const REMOVED: ControlError = ControlError::Refused(Refusal::Join(JoinRefusal::Removed));
+
+pub struct Registrations {
+    cluster: Cluster,
+    ca: Option<CertificateAuthority>,
+    /// When the latest catch-up began that has succeeded.
+    caught_up: Mutex<Option<Instant>>,
+}
+
+impl Registrations {
+    pub(crate) fn new(cluster: Cluster, ca: Option<CertificateAuthority>) -> Self {
+        Registrations { cluster, ca, caught_up: Mutex::default() }
+    }
+
+    /// Registers a node that has a valid token. A node that is registered already gets its credentials again.
+    pub async fn join(&self, request: JoinRequest) -> Result<NodeCredentials, ControlError> {
+        let JoinRequest { proof, secret, is_core, wanted_name } = request;
+        let key = PublicKey::proven(&proof.unwrap_or_default(), "Join", &secret)?;
+        if wanted_name.len() > MAX_WANTED_NAME_BYTES || PeerName::check_short(&wanted_name).is_err()
+        {
+            return Err(ControlError::Invalid(format!(
+                "a node's name has 1 to {MAX_WANTED_NAME_BYTES} of a-z, 0-9 and -"
+            )));
+        }
+        let (token, now_ms) = (Fingerprint::of(secret), self.cluster.now_ms());
+        self.enter(Applicant {
+            token,
+            key: key.fingerprint().to_string(),
+            is_core,
+            wanted_name,
+            now_ms,
+        })
+        .await?;
+        self.credentials(&key, is_core)
+    }
+
+    /// Issues new certificates for an edge.
+    pub async fn renew(&self, request: RenewRequest) -> Result<NodeCredentials, ControlError> {
+        let key = PublicKey::proven(&request.proof.unwrap_or_default(), "Renew", "")?;
+        self.name_of(&key).await?;
+        self.credentials(&key, false)
+    }
+
+    /// Replaces the operator key, for a caller that has the private key of a core.
+    pub async fn recover_key(
+        &self,
+        request: RecoverKeyRequest,
+    ) -> Result<RegistryChanged, ControlError> {
+        let RecoverKeyRequest { proof, sha256 } = request;
+        let key = PublicKey::proven(&proof.unwrap_or_default(), "RecoverKey", &sha256)?
+            .fingerprint()
+            .to_string();
+        let membership = self.cluster.node.membership();
+        let core =
+            membership.staying().find(|(_, core)| core.key == key && !membership.has_revoked(&key));
+        let (_, core) = core.ok_or(ControlError::NotACore)?;
+        warn!(
+            core = core.name,
+            "the operator key was replaced by a request signed with a core's private key"
+        );
+        let fingerprint = Fingerprint::try_from(sha256).map_err(ControlError::invalid)?;
+        ApiKeys { cluster: self.cluster.clone() }.put_operator_key(fingerprint).await
+    }
+
+    /// The name of the registered node that has signed a call of `method` with this argument.
+    pub async fn caller(
+        &self,
+        proof: Option<KeyProof>,
+        method: &str,
+        argument: &str,
+    ) -> Result<PeerName, ControlError> {
+        self.name_of(&PublicKey::proven(&proof.unwrap_or_default(), method, argument)?).await
+    }
+
+    /// The name of the registered node that has this public key.
+    async fn name_of(&self, key: &PublicKey) -> Result<PeerName, ControlError> {
+        let key = key.fingerprint().to_string();
+        let find =
+            || self.cluster.node.state().registrations.of_key(&key).map(|(name, _)| name.clone());
+        if find().is_none() {
+            self.catch_up().await?;
+        }
+        find().ok_or(REMOVED)
+    }
+
+    /// Registers a joining node in the cluster metadata, unless it is already there.
+    async fn enter(&self, applicant: Applicant) -> Result<(), ControlError> {
+        if !self.cluster.node.state().registrations.tokens.contains_key(&applicant.token) {
+            self.catch_up().await?;
+        }
+        let registrations = self.cluster.node.state().registrations.clone();
+        if registrations.of_key(&applicant.key).is_some() {
+            return Ok(());
+        }
+        let (name, _) = registrations.admit(&applicant).map_err(Refusal::Join)?;
+        if registrations.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
+            return Err(ControlError::NameConnected(name));
+        }
+        info!(%name, "a node is joining the cluster");
+        Ok(self.cluster.change(MetadataCommand::Join(applicant)).await?)
+    }
+
+    /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so all
+    /// requests that wait share one entry.
+    async fn catch_up(&self) -> Result<(), ControlError> {
+        let asked = Instant::now();
+        let mut caught_up = self.caught_up.lock().await;
+        if caught_up.is_none_or(|began| began < asked) {
+            sleep(CATCH_UP_PAUSE).await;
+            let began = Instant::now();
+            self.cluster.change(MetadataCommand::Barrier).await?;
+            *caught_up = Some(began);
+        }
+        Ok(())
+    }
+
+    /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the CA's private key.
+    fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
+        let (state, membership) = (self.cluster.node.state(), self.cluster.node.membership());
+        let registered = state.registrations.of_key(&key.fingerprint().to_string());
+        let Some((name, registration)) = registered.filter(|(name, _)| name.is_core() == is_core)
+        else {
+            return Err(REMOVED);
+        };
+        let ca = self.ca.as_ref().ok_or(ControlError::NoCa)?;
+        let node = NodeCredentials {
+            name: name.to_string(),
+            location: registration.location.clone(),
+            hosts: registration.hosts.clone(),
+            ca_key: if is_core { ca.key.clone() } else { String::new() },
+            cores: membership.addresses(),
+            ..NodeCredentials::default()
+        };
+        let lifetime = membership.settings.certificate_lifetime.get();
+        Ok(issue_credentials(ca, node, key, lifetime, self.cluster.now_ms())?)
+    }
+}

@@ -1,0 +1,130 @@
+//! Tenants: their configuration, their use of the cluster, and their deletion.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tributary_access::{Key, RegistryChange, Role, TenantSpec};
+use tributary_model::{Naming, Tenant};
+use tributary_proto::DAY_MS;
+use tributary_proto::admin::{RegistryChanged, TenantStatus, TenantUse};
+use tributary_raft::{Cluster, MetadataCommand};
+use tributary_rules::Rules;
+use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
+
+use crate::error::ControlError;
+use crate::registry_change::change_registry;
+
+pub struct Tenants {
+    pub(crate) cluster: Cluster,
+    pub(crate) rules: Arc<Rules>,
+}
+
+impl Tenants {
+    pub async fn list(&self) -> Vec<TenantStatus> {
+        let tenant_registry = self.cluster.node.access.tenant_registry();
+        let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
+        names.extend(tenant_registry.tenants.keys().cloned());
+        let usage = self.cluster.usage(names.iter().map(ToString::to_string).collect()).await;
+        let status = |tenant: Tenant| {
+            let (name, limits) = (tenant.to_string(), tenant_registry.limits(&tenant));
+            let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
+            let by_node = usage.tenants.get(&name).map_or(&[][..], Vec::as_slice);
+            TenantStatus {
+                revision: tenant_registry.tenants.get(&tenant).map_or(0, |spec| spec.revision),
+                keys: tenant_registry.keys.values().filter(opens).count() as u32,
+                total: Some(combine(by_node, |a, b| a + b)),
+                highest: Some(combine(by_node, f64::max)),
+                groups: usage.groups.get(&name).copied().unwrap_or(0),
+                is_full: tenant_registry.full_tenants.contains(&tenant),
+                spans_per_second_limit: limits.spans_per_second,
+                samples_per_second_limit: limits.samples_per_second,
+                groups_limit: limits.groups,
+                running_queries_limit: limits.running_queries,
+                name,
+            }
+        };
+        names.into_iter().map(status).collect()
+    }
+
+    /// Returns the configuration of a tenant, as this core knows it.
+    pub fn get(&self, name: &str) -> Result<(Tenant, TenantSpec), ControlError> {
+        let (tenant, tenant_registry) =
+            (self.find(name)?, self.cluster.node.access.tenant_registry());
+        let spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
+        Ok((tenant, spec))
+    }
+
+    /// Adds or changes a tenant. `spec` gets the tenant's present revision, and returns the configuration with the revision on which
+    /// it is based. A shorter retention needs `force`.
+    pub async fn apply(
+        &self,
+        name: Tenant,
+        spec: impl FnOnce(u64) -> TenantSpec,
+        force: bool,
+    ) -> Result<RegistryChanged, ControlError> {
+        let tenant_registry = self.cluster.latest_metadata().await?.tenant_registry.clone();
+        let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_default();
+        let (spec, usual) =
+            (Box::new(spec(known.revision)), self.cluster.node.membership().settings.retention);
+        let is_shorter =
+            usual.effective(spec.retention).is_shorter_than(usual.effective(known.retention));
+        if is_shorter && !force && self.find_in_use(name.as_str()).is_ok() {
+            return Err(ControlError::ShorterRetention);
+        }
+        change_registry(&self.cluster, RegistryChange::PutTenant { name, spec }).await
+    }
+
+    /// The data goes first, so that a repeated call finishes an interrupted one.
+    pub async fn delete(&self, name: &str) -> Result<RegistryChanged, ControlError> {
+        self.cluster.change(MetadataCommand::Barrier).await?;
+        // Counts that were on their way may have arrived after an earlier call.
+        let name = self.find_in_use(name)?;
+        if name.is_built_in() {
+            return Err(ControlError::BuiltInTenant(name));
+        }
+        self.rules.delete_all(&name).await?;
+        let everything = DeleteRequest {
+            id: DeleteId(rand::random()),
+            tenant: name.clone(),
+            groups: Some(Vec::new()),
+            naming: Naming::default(),
+            series: Vec::new(),
+            range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
+        };
+        self.cluster
+            .store
+            .delete(everything)
+            .await
+            .map_err(|error| ControlError::Unavailable(error.to_string()))?;
+        change_registry(&self.cluster, RegistryChange::DeleteTenant { name }).await
+    }
+
+    /// Finds a tenant that was applied or has data. Behind a proxy, a tenant needs no file.
+    pub fn find_in_use(&self, name: &str) -> Result<Tenant, ControlError> {
+        let with_data = self
+            .cluster
+            .store
+            .views()
+            .iter()
+            .flat_map(View::tenants)
+            .find(|tenant| tenant.as_str() == name);
+        with_data.map_or_else(|| self.find(name), Ok)
+    }
+
+    fn find(&self, name: &str) -> Result<Tenant, ControlError> {
+        let known = Tenant::new(name)
+            .ok()
+            .filter(|tenant| self.cluster.node.access.tenant_registry().has_tenant(tenant));
+        known.ok_or_else(|| ControlError::UnknownTenant(name.into()))
+    }
+}
+
+fn combine(by_node: &[TenantUse], with: fn(f64, f64) -> f64) -> TenantUse {
+    let of = |field: fn(&TenantUse) -> f64| by_node.iter().map(field).fold(0.0, with);
+    TenantUse {
+        spans_per_second: of(|used| used.spans_per_second),
+        samples_per_second: of(|used| used.samples_per_second),
+        running_queries: of(|used| used.running_queries as f64) as u64,
+        ..TenantUse::default()
+    }
+}

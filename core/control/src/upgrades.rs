@@ -1,0 +1,171 @@
+//! Rolling upgrades: the upgrade lock, which a node must hold to restart with a new release.
+
+use tracing::{info, warn};
+use tributary_link::pki::PeerName;
+use tributary_proto::admin::json::is_healthy;
+use tributary_proto::admin::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusAnswer};
+use tributary_raft::{
+    ChangeError, Cluster, LockRefusal, MetadataCommand, Refusal, RolloutChange, archive_of,
+};
+
+use crate::error::ControlError;
+
+const MAX_RELEASE_BYTES: usize = 64;
+/// A longer reason for a failure is truncated to this many characters.
+const MAX_REASON_CHARS: usize = 300;
+
+/// Why a node has to ask again later.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpgradeWait {
+    #[error(transparent)]
+    Lock(LockRefusal),
+    #[error(
+        "a core is unreachable or a shard is under-replicated, as 'tributary ctl status' shows"
+    )]
+    Unhealthy,
+    #[error("the cluster has only two cores, and would lose its quorum while this one restarts")]
+    TwoCores,
+    #[error("the replicas of this core have not caught up")]
+    CatchingUp,
+}
+
+pub struct Upgrades {
+    pub(crate) cluster: Cluster,
+}
+
+impl Upgrades {
+    pub fn status(&self) -> RolloutStatus {
+        let (state, now_ms) = (self.cluster.node.state(), self.cluster.now_ms());
+        let node = |name: &PeerName| {
+            let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
+            NodeRelease {
+                name: name.to_string(),
+                installing: known
+                    .lock_at(now_ms)
+                    .map(|lock| lock.release.clone())
+                    .unwrap_or_default(),
+                release: known.release,
+                is_automatic: known.is_automatic,
+                failures: known.failures.into_iter().collect(),
+            }
+        };
+        RolloutStatus {
+            latest: state.rollout.latest.clone(),
+            nodes: state.registrations.nodes.keys().map(node).collect(),
+        }
+    }
+
+    /// Allows the releases again that have failed.
+    pub async fn forget_failures(&self) -> Result<(), ControlError> {
+        Ok(self
+            .cluster
+            .change(MetadataCommand::ChangeRollout(RolloutChange::ForgetFailures))
+            .await?)
+    }
+
+    /// Raises the format level to that of the new release, and returns it.
+    pub async fn finish(&self) -> Result<u32, ControlError> {
+        self.cluster.change(MetadataCommand::FinishUpgrade).await?;
+        Ok(self.cluster.node.membership().level)
+    }
+
+    /// Returns `None` if the node now holds the upgrade lock.
+    ///
+    /// A core gets the upgrade lock only while the cluster is healthy. The previous core released the lock only once its replicas had
+    /// caught up, so the check stays valid even if that core has acquired and released the lock since.
+    pub async fn acquire_lock(
+        &self,
+        node: PeerName,
+        release: String,
+    ) -> Result<Option<UpgradeWait>, ControlError> {
+        check_name(&release)?;
+        if let Err(refusal) =
+            self.cluster.node.state().rollout.check_lock(&node, &release, self.cluster.now_ms())
+        {
+            return wait_or_fail(refusal);
+        }
+        if node.is_core() {
+            let status = self.cluster.status().await;
+            if !is_healthy(&status) {
+                return Ok(Some(UpgradeWait::Unhealthy));
+            }
+            if status.cores.len() == 2 {
+                return Ok(Some(UpgradeWait::TwoCores));
+            }
+        }
+        let lock = RolloutChange::AcquireLock {
+            node: node.clone(),
+            release: release.clone(),
+            now_ms: self.cluster.now_ms(),
+        };
+        match self.cluster.groups.change_state(&MetadataCommand::ChangeRollout(lock)).await {
+            Ok(()) => {
+                info!(%node, release, "a node has acquired the upgrade lock");
+                Ok(None)
+            }
+            Err(ChangeError::Refused(Refusal::Lock(refusal))) => wait_or_fail(refusal),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns `None` if the report is recorded, which releases the upgrade lock.
+    ///
+    /// Timers repeat their report every minute, so one that says nothing new causes no entry.
+    pub async fn report(
+        &self,
+        node: PeerName,
+        request: ReportReleaseRequest,
+    ) -> Result<Option<UpgradeWait>, ControlError> {
+        let ReportReleaseRequest { release, failure, is_automatic, .. } = request;
+        check_name(&release)?;
+        let rollout = self.cluster.node.state().rollout.clone();
+        let known = rollout.nodes.get(&node).cloned().unwrap_or_default();
+        let is_latest = !node.is_core() || archive_of(&rollout.latest) == archive_of(&release);
+        let reported = if !failure.is_empty() {
+            let reason: String =
+                failure.chars().filter(|c| !c.is_control()).take(MAX_REASON_CHARS).collect();
+            warn!(%node, release, reason, "a release has failed on a node");
+            RolloutChange::Failed { node, release, reason }
+        } else if is_latest
+            && known.lock.is_none()
+            && (&known.release, known.is_automatic) == (&release, is_automatic)
+        {
+            return Ok(None);
+        } else {
+            if node.is_core()
+                && known.lock.is_some()
+                && !has_caught_up(&self.cluster.status().await, node.short())
+            {
+                return Ok(Some(UpgradeWait::CatchingUp));
+            }
+            RolloutChange::Installed { node, release, is_automatic }
+        };
+        self.cluster.change(MetadataCommand::ChangeRollout(reported)).await?;
+        Ok(None)
+    }
+}
+
+fn wait_or_fail(refusal: LockRefusal) -> Result<Option<UpgradeWait>, ControlError> {
+    match refusal {
+        LockRefusal::HasFailed { .. } => Err(Refusal::Lock(refusal).into()),
+        _ => Ok(Some(UpgradeWait::Lock(refusal))),
+    }
+}
+
+fn has_caught_up(status: &StatusAnswer, name: &str) -> bool {
+    status.cores.iter().filter(|core| core.name == name).any(|core| {
+        let replicas = status.shards.iter().flat_map(|shard| &shard.replicas);
+        let current = replicas.filter(|replica| replica.node == core.node && replica.is_current);
+        core.problem.is_empty() && current.count() >= core.holds as usize
+    })
+}
+
+fn check_name(release: &str) -> Result<(), ControlError> {
+    let is_allowed = |c: char| c.is_ascii_hexdigit() || c == '+';
+    if release.is_empty() || release.len() > MAX_RELEASE_BYTES || !release.chars().all(is_allowed) {
+        return Err(ControlError::invalid(format!(
+            "a release is named by 1 to {MAX_RELEASE_BYTES} hexadecimal digits and +"
+        )));
+    }
+    Ok(())
+}

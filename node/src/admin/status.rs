@@ -1,0 +1,42 @@
+//! The errors of the control plane as gRPC statuses.
+
+use tonic::{Code, Response, Status};
+use tributary_control::ControlError;
+use tributary_rules::RulesError;
+
+/// The message of a status is a header, whose size is limited.
+const MAX_MESSAGE_CHARS: usize = 2000;
+
+pub(super) type Answer<T> = Result<Response<T>, Status>;
+
+pub(super) fn answer<T>(result: Result<T, impl Into<ControlError>>) -> Answer<T> {
+    result.map(Response::new).map_err(status)
+}
+
+pub(super) fn status(error: impl Into<ControlError>) -> Status {
+    use ControlError::*;
+    let error = error.into();
+    let code = match &error {
+        denial if denial.is_denial() => Code::PermissionDenied,
+        Rules(RulesError::Change(change)) => return status(change.clone()),
+        Invalid(_) | Rules(RulesError::Invalid(_) | RulesError::InvalidFiles(_)) => {
+            Code::InvalidArgument
+        }
+        UnknownTenant(_)
+        | UnknownKey(_)
+        | UnknownToken(_)
+        | UnknownEdge(_)
+        | Rules(RulesError::NotFound(_)) => Code::NotFound,
+        Unavailable(_) | NameConnected(_) => Code::Unavailable,
+        Rules(RulesError::Unreadable(_)) => Code::DataLoss,
+        Pki(_) => Code::Internal,
+        Refused(_)
+        | BuiltInTenant(_)
+        | ShorterRetention
+        | EdgeConnected(_)
+        | CoreDown { .. }
+        | NotACore
+        | NoCa => Code::FailedPrecondition,
+    };
+    Status::new(code, String::from_iter(error.to_string().chars().take(MAX_MESSAGE_CHARS)))
+}
