@@ -37,6 +37,17 @@ pub struct BootIdentity {
     pub seed: u64,
 }
 
+impl BootIdentity {
+    /// Draws the ids of a new start. An edge that was started before keeps its edge id.
+    pub fn random() -> Self {
+        BootIdentity {
+            edge: EdgeId(rand::random()),
+            boot: BootId(rand::random()),
+            seed: rand::random(),
+        }
+    }
+}
+
 pub struct Edge {
     pub(crate) sequencer: Sequencer,
     outbox: StreamsService,

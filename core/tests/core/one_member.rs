@@ -2,50 +2,45 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tributary_core::testing::{SHARDS, batch, join_edge, watermark};
+use tributary_core::{Core, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
-use tributary_raft::{CoreOptions, LinkedCore, MetadataCommand, RaftGroups, ReplicatedStore};
-use tributary_store::{Options, StoreHandle};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
+use tributary_raft::{Cluster, MetadataCommand, RaftGroups};
+use tributary_store::StoreHandle;
 
-use crate::support::{batch, join_edge};
-
-const SHARDS: u16 = 4;
+use crate::support::start;
 
 struct Node {
     disk: MemoryDisk,
     store: StoreHandle,
     groups: Arc<RaftGroups>,
-    stop: watch::Sender<bool>,
-    running: JoinHandle<()>,
+    core: Core,
 }
 
 impl Node {
     async fn start(disk: MemoryDisk) -> Self {
         // A checkpoint after each entry, so that the log is purged.
-        let options = Options { shards: SHARDS, head_bytes: 0, ..Options::default() };
-        let core = CoreOptions { shards: SHARDS, ..CoreOptions::default() };
-        let core = LinkedCore::open(Arc::new(disk.clone()), core, None).await.expect("opens");
-        let node = core.join(Arc::new(ManualClock::at_ms(0))).await.expect("is alone");
-        let (opened, store) = ReplicatedStore::open(&disk, options, node).await.expect("opens");
-        let groups = opened.groups().clone();
-        let (stop, stopped) = Shutdown::channel();
-        let running = tokio::spawn(opened.run(stopped));
-        groups.ready().await;
-        Node { disk, store, groups, stop, running }
+        let store = tributary_store::Options { head_bytes: 0, ..Default::default() };
+        let core = start(
+            disk.clone(),
+            Arc::new(ManualClock::at_ms(0)),
+            Options { store, ..Options::default() },
+        )
+        .await;
+        let Cluster { store, groups, .. } = core.handle().cluster.clone();
+        Node { disk, store, groups, core }
     }
 
     async fn stop(self) -> MemoryDisk {
-        self.stop.send_replace(true);
-        self.running.await.expect("ends");
+        self.core.stop().await.expect("ends");
         self.disk.reopen()
     }
 
     fn crash(self, seed: u64) -> MemoryDisk {
         self.disk.crash(seed);
-        self.running.abort();
+
         self.disk.reopen()
     }
 
@@ -54,7 +49,7 @@ impl Node {
     }
 
     fn watermark(&self, shard: u16) -> Option<i64> {
-        self.store.views()[usize::from(shard)].completeness().complete_to_ms
+        watermark(&self.store.views()[usize::from(shard)])
     }
 }
 
@@ -90,17 +85,16 @@ async fn a_shard_whose_data_was_dropped_goes_on() {
 }
 
 #[tokio::test]
-async fn an_export_is_imported_into_another_node() {
+async fn a_shard_that_was_replaced_by_its_export_goes_on() {
     let node = Node::start(MemoryDisk::new()).await;
     assert_eq!(node.propose(2, batch(2, 1)).await, Ack::Applied);
     node.store.export("backup", &[ShardId(2)]).await.expect("exports");
-    let other = Node::start(MemoryDisk::new()).await;
-    let from = Arc::new(node.disk.clone());
-    other.store.import(ShardId(2), from, "exports/backup").await.expect("imports");
-    assert_eq!(other.watermark(2), Some(1000));
-    assert_eq!(other.propose(2, batch(2, 2)).await, Ack::Applied);
-    let other = Node::start(other.crash(3)).await;
-    assert_eq!(other.watermark(2), Some(2000));
+    assert_eq!(node.propose(2, batch(2, 2)).await, Ack::Applied);
+    node.store.replace(ShardId(2), Some("backup"), true).await.expect("replaces");
+
+    assert_eq!(node.propose(2, batch(2, 2)).await, Ack::Applied);
+    let node = Node::start(node.crash(3)).await;
+    assert_eq!(node.watermark(2), Some(2000));
 }
 
 #[tokio::test]

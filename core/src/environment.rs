@@ -1,0 +1,54 @@
+//! What a core uses of the world around it.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tributary_identity::NodeIdentity;
+use tributary_link::quinn::Endpoint;
+use tributary_link::{LinkService, ProtocolErrors};
+use tributary_proto::Clock;
+use tributary_rules::Notifier;
+
+pub struct Environment<D> {
+    /// The data folder, which the caller has locked.
+    pub disk: D,
+    pub clock: Arc<dyn Clock>,
+    /// A core without an identity has no CA, no operator key and no link.
+    pub identity: Option<Arc<NodeIdentity>>,
+    /// A core without a link is a cluster of its own.
+    pub link: Option<LinkPort>,
+    /// Receives the alerts while this core evaluates the rules.
+    pub notifier: Arc<dyn Notifier>,
+    /// Runs the reads of this core's shards for the queries of other cores.
+    pub query_executor: Executor,
+    pub rule_executor: Executor,
+}
+
+/// The UDP port on which a core talks to other nodes.
+pub struct LinkPort {
+    pub endpoint: Endpoint,
+    pub protocol_errors: ProtocolErrors,
+    /// Wraps the service that answers other nodes. The simulator sees all requests and answers in this way.
+    pub middleware: Box<dyn FnOnce(Service) -> Service + Send>,
+}
+
+type Service = Arc<dyn LinkService>;
+
+/// Returns a future that runs the given one, on other threads if there are any. Dropping it cancels the work.
+pub type Executor = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
+
+impl<D> Environment<D> {
+    /// An environment without an identity, a link or threads of its own.
+    pub fn new(disk: D, clock: Arc<dyn Clock>, notifier: Arc<dyn Notifier>) -> Self {
+        let inline: Executor = Arc::new(|work| work);
+        Environment {
+            disk,
+            clock,
+            identity: None,
+            link: None,
+            notifier,
+            query_executor: inline.clone(),
+            rule_executor: inline,
+        }
+    }
+}

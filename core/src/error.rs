@@ -1,0 +1,28 @@
+//! Why a core cannot start, or has ended.
+
+use thiserror::Error;
+use tributary_control::ControlError;
+use tributary_edge::EdgeError;
+use tributary_identity::CredentialsError;
+use tributary_journal::disk::DiskError;
+use tributary_raft::MembershipError;
+
+use crate::stage::TaskFailure;
+
+#[derive(Debug, Error)]
+pub enum CoreError {
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("the cluster metadata is damaged: see the log, and docs/guides/backup.md")]
+    DamagedMetadata,
+    #[error("cannot open the edge of this core")]
+    Edge(#[from] EdgeError),
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error(transparent)]
+    Task(#[from] TaskFailure),
+}

@@ -1,0 +1,24 @@
+//! Starts and stops a core. The binary, the simulator and the tests all call [`Core::start`].
+//!
+//! ```text
+//! start:  link ─▶ find the cluster ─▶ shards and Raft ─▶ built-in edge ─▶ serve other nodes ─▶ retention, rules
+//! stop:   retention, rules ─▶ built-in edge ─▶ transfer leaderships, shards ─▶ link
+//! ```
+//!
+//! A core gets its disk, its link, its clock and its threads from an [`Environment`]. It opens no TCP port: the binary serves
+//! OTLP, the HTTP API and the admin API from the parts in a [`CoreHandle`].
+
+mod environment;
+mod error;
+mod options;
+mod running;
+mod series;
+mod stage;
+#[cfg(feature = "testing")]
+pub mod testing;
+
+pub use environment::{Environment, Executor, LinkPort};
+pub use error::CoreError;
+pub use options::Options;
+pub use running::{Core, CoreHandle};
+pub use stage::{Stage, TaskFailure};

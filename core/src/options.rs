@@ -1,0 +1,21 @@
+//! The options of all parts of a core.
+
+use std::time::Duration;
+
+use tributary_query::span_series;
+use tributary_raft::CoreOptions;
+
+#[derive(Default)]
+pub struct Options {
+    /// The core's identity adds its name, its public key, and what its token has said. A core without a link applies the
+    /// settings at each start, and any other only when it bootstraps a cluster.
+    pub member: CoreOptions,
+    pub store: tributary_store::Options,
+    /// The time in which the scrubber reads all data once. With zero, it runs only on request.
+    pub scrub_every: Duration,
+    /// The built-in edge, which receives the core's own metrics and the data that is sent to it directly.
+    pub edge: tributary_edge::Options,
+    /// The core adds what the cluster metadata says about tenants and edges.
+    pub series: span_series::Options,
+    pub rules: tributary_rules::Options,
+}

@@ -1,0 +1,292 @@
+//! The order in which a core starts, drains and stops.
+
+use std::sync::Arc;
+
+use tracing::{error, info};
+use tributary_access::{Fingerprint, new_key};
+use tributary_control::{Control, ControlError, RetentionTask};
+use tributary_edge::{BootIdentity, Edge, EdgeHandle};
+use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
+use tributary_journal::disk::{Disk, Files};
+use tributary_link::LinkServer;
+use tributary_link::quinn::Endpoint;
+use tributary_proto::{Clock, Shutdown};
+use tributary_query::span_series::SpanSeries;
+use tributary_raft::{
+    Cluster, CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MembershipError,
+    MetadataCommand, ReplicatedStore, ShardReads,
+};
+use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
+use tributary_store::{ScrubHandle, Scrubber};
+
+use crate::environment::{Environment, Executor};
+use crate::error::CoreError;
+use crate::options::Options;
+use crate::series::{Reader, local_series};
+use crate::stage::{Stage, TaskFailure};
+
+/// A running core, which owns all its tasks.
+pub struct Core {
+    handle: CoreHandle,
+    stages: Stages,
+    files: Arc<dyn Files>,
+    clock: Arc<dyn Clock>,
+    edge_options: tributary_edge::Options,
+    /// What the evaluator of rules needs, until it is started.
+    evaluation: Option<(Arc<dyn Notifier>, Executor)>,
+}
+
+/// The parts of a running core that answer requests.
+#[derive(Clone)]
+pub struct CoreHandle {
+    pub cluster: Cluster,
+    pub control: Arc<Control>,
+    /// The built-in edge.
+    pub edge: EdgeHandle,
+    /// The series of all shards of the cluster.
+    pub series: SpanSeries,
+    pub rules: Arc<Rules>,
+    pub rule_metrics: Arc<RuleMetrics>,
+    pub scrub: ScrubHandle,
+}
+
+/// The stages stop in the order of the fields, since each sends through the later ones.
+#[derive(Default)]
+struct Stages {
+    services: Stage,
+    edge: Stage,
+    store: Stage,
+    link: Stage,
+}
+
+impl Core {
+    /// Finds the core's cluster, and opens its data. A core without data waits until it has joined or bootstrapped a cluster.
+    pub async fn start<D: Disk + Clone>(
+        environment: Environment<D>,
+        options: Options,
+    ) -> Result<Core, CoreError> {
+        let Environment { disk, clock, identity, link, notifier, query_executor, rule_executor } =
+            environment;
+        let (files, mut stages) = (Arc::new(disk.clone()), Stages::default());
+        let links = link.as_ref().zip(identity.as_ref()).map(|(link, identity)| CoreLinks {
+            endpoint: link.endpoint.clone(),
+            identity: identity.link.clone(),
+            protocol_errors: link.protocol_errors.clone(),
+        });
+        let member = with_identity(options.member, identity.as_deref(), links.is_some());
+        let (settings, levels) = (member.settings, member.levels);
+        let linked = LinkedCore::open(files.clone(), member, links.clone()).await?;
+        // Cores that start at the same time ask each other for the membership.
+        if let Some(link) = link {
+            let server = LinkServer::new(link.endpoint, (link.middleware)(linked.clone()));
+            stages.link.spawn("the link", |shutdown| server.run(shutdown));
+        }
+        let node = linked.join(clock.clone()).await?;
+
+        let (store, shards) = ReplicatedStore::open(&disk, options.store, node.clone()).await?;
+        let cluster = Cluster::new(shards.with_clock(clock.clone()), store.groups().clone());
+        stages.store.spawn("the store", |shutdown| store.run(shutdown));
+        cluster.groups.ready().await;
+        if node.is_alone() && !cluster.groups.has_state() {
+            return Err(CoreError::DamagedMetadata);
+        }
+        let (scrubber, scrub) =
+            Scrubber::new(cluster.store.clone(), files.clone(), options.scrub_every, clock.clone());
+        stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
+
+        let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
+        let control = Arc::new(Control::new(
+            cluster.clone(),
+            rules.clone(),
+            identity.as_deref().map(NodeIdentity::issuer),
+        ));
+        if links.is_none() && control.settings.get() != settings {
+            control.settings.change(control.settings.get(), settings, true).await?;
+        }
+        if let Some(identity) = identity {
+            finish_bootstrap(&identity, &control, &*files).await?;
+            let endpoint = links.as_ref().map(|links| links.endpoint.clone());
+            stages.link.spawn_endless(
+                "the renewal of the certificates",
+                renew_certificates(identity, control.clone(), endpoint),
+            );
+        }
+
+        let edge_options = tributary_edge::Options { access: node.access.clone(), ..options.edge };
+        let (own_edge, edge) = Edge::open(
+            edge_options.clone(),
+            BootIdentity::random(),
+            files.clone(),
+            clock.clone(),
+            Arc::new(cluster.store.clone()),
+        )
+        .await?;
+        stages.edge.spawn("the built-in edge", |shutdown| own_edge.run(shutdown));
+
+        let mut series = local_series(&cluster, options.series, clock.clone());
+        if let Some(links) = links {
+            let reader = Reader { series: series.clone(), executor: query_executor };
+            linked.serve(CoreService::new(cluster.clone(), Arc::new(reader)));
+            series = series.with_others(ShardReads::new(cluster.clone()));
+            let member =
+                EdgeMember { name: links.identity.name().clone(), region: String::new(), levels };
+            stages.services.spawn_finite(
+                "the registration of the built-in edge",
+                register_edge(cluster.clone(), edge.id().to_string(), member),
+            );
+        }
+        let handle = CoreHandle {
+            cluster,
+            control,
+            edge,
+            series,
+            rules,
+            rule_metrics: Arc::default(),
+            scrub,
+        };
+        Ok(Core {
+            handle,
+            stages,
+            files,
+            clock,
+            edge_options,
+            evaluation: Some((notifier, rule_executor)),
+        })
+    }
+
+    pub fn handle(&self) -> &CoreHandle {
+        &self.handle
+    }
+
+    /// Applies the retention, evaluates rules and takes part in changes of the cluster. Returns `Ok` when the core was drained and
+    /// has left. The caller may drop the future at any time, and then calls [`stop`](Self::stop) in any case.
+    pub async fn run(&mut self) -> Result<(), CoreError> {
+        self.start_services();
+        let cluster = self.handle.cluster.clone();
+        let work = Box::pin(async {
+            tokio::select! {
+                failure = self.stages.failed() => return Err(failure.into()),
+                () = cluster.await_drain() => {}
+            }
+            self.drain_edge().await?;
+            Err(self.stages.failed().await.into())
+        });
+        tokio::select! {
+            failed = work => failed,
+            reason = cluster.keep_up() => match reason {
+                MembershipError::Drained => Ok(()),
+                other => Err(other.into()),
+            },
+        }
+    }
+
+    /// Stops all stages in order, even if one fails.
+    pub async fn stop(self) -> Result<(), TaskFailure> {
+        let Stages { services, edge, store, link } = self.stages;
+        let mut stopped = Ok(());
+        for mut stage in [services, edge, store, link] {
+            stopped = stopped.and(stage.stop().await);
+        }
+        stopped
+    }
+
+    fn start_services(&mut self) {
+        let Some((notifier, executor)) = self.evaluation.take() else { return };
+        let CoreHandle { cluster, rules, series, rule_metrics, .. } = self.handle.clone();
+        let evaluator = EvaluatorService { rules, source: series, notifier, metrics: rule_metrics };
+        let services = &mut self.stages.services;
+        services.spawn("the evaluator of rules", |shutdown| {
+            executor(Box::pin(evaluator.run(shutdown)))
+        });
+        services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
+    }
+
+    /// Makes the built-in edge refuse spans, waits until the shards have all that it has accepted, and tells the cluster so.
+    async fn drain_edge(&mut self) -> Result<(), CoreError> {
+        info!(
+            "this core is being drained: it accepts no more spans, and sends what its journal holds"
+        );
+        self.stages.edge.stop().await?;
+        let cluster = &self.handle.cluster;
+        let edge = Edge::open_to_drain(
+            self.edge_options.clone(),
+            self.files.clone(),
+            self.clock.clone(),
+            Arc::new(cluster.store.clone()),
+        )
+        .await?;
+        let (_stop, shutdown) = Shutdown::channel();
+        Box::pin(edge.run(shutdown)).await;
+        let sent = MetadataCommand::JournalSent { id: cluster.node.id };
+        Ok(cluster.groups.change_state_eventually(&sent).await.map_err(ControlError::from)?)
+    }
+}
+
+impl Stages {
+    async fn failed(&mut self) -> TaskFailure {
+        tokio::select! {
+            failure = self.services.failed() => failure,
+            failure = self.edge.failed() => failure,
+            failure = self.store.failed() => failure,
+            failure = self.link.failed() => failure,
+        }
+    }
+}
+
+fn with_identity(
+    mut member: CoreOptions,
+    identity: Option<&NodeIdentity>,
+    has_link: bool,
+) -> CoreOptions {
+    let Some(identity) = identity else { return member };
+    member.key = identity.link.key().to_string();
+    if has_link {
+        let credentials = identity.credentials();
+        member.name = identity.link.name().short().into();
+        member.bootstraps = identity.is_bootstrapping();
+        member.peers.extend(credentials.cores.into_iter().map(|core| core.link));
+        if member.zone.is_empty() {
+            member.zone = credentials.location;
+        }
+    }
+    member
+}
+
+/// Makes the first operator key of a new cluster. After a crash in between, the next start makes another one.
+async fn finish_bootstrap(
+    identity: &NodeIdentity,
+    control: &Control,
+    files: &dyn Files,
+) -> Result<(), CoreError> {
+    if identity.is_bootstrapping() {
+        let key = new_key();
+        files.replace(OPERATOR_KEY_FILE, format!("{key}\n").into()).await?;
+        Box::pin(control.api_keys.put_operator_key(Fingerprint::of(key))).await?;
+        info!(
+            "this core has bootstrapped a cluster, whose operator key is in the file {OPERATOR_KEY_FILE} of the data folder"
+        );
+        identity.finish_bootstrap().await?;
+    }
+    Ok(())
+}
+
+async fn renew_certificates(
+    identity: Arc<NodeIdentity>,
+    control: Arc<Control>,
+    link: Option<Endpoint>,
+) {
+    let lifetime = || control.settings.get().certificate_lifetime.get();
+    if let Err(error) = renew_as_core(identity, lifetime, link).await {
+        error!("the core cannot issue its certificates: {error}");
+    }
+}
+
+/// Registers the built-in edge, so that queries on other cores do not wait for it while this core is down.
+async fn register_edge(cluster: Cluster, id: String, member: EdgeMember) {
+    cluster.node.await_membership(|membership| membership.cores.len() > 1).await;
+    if let Err(reason) =
+        cluster.groups.change_state_eventually(&MetadataCommand::JoinEdge { id, member }).await
+    {
+        error!("the cluster refuses the core's own edge: {reason}");
+    }
+}

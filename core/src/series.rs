@@ -1,0 +1,47 @@
+//! The shards of a core as a source of series, for its own queries and for those of other cores.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use tributary_proto::{Clock, ShardId};
+use tributary_query::span_series::{Options, SpanSeries};
+use tributary_raft::{Cluster, ShardReader};
+
+use crate::environment::Executor;
+
+/// The series of this core's shards. A tenant's own bounds win over those in `options`.
+pub(crate) fn local_series(
+    cluster: &Cluster,
+    mut options: Options,
+    clock: Arc<dyn Clock>,
+) -> SpanSeries {
+    let (node, usual_bounds) = (cluster.node.clone(), options.bounds_ns);
+    options.bounds_ns = Arc::new(move |tenant| {
+        let state = node.state();
+        let spec = state.tenant_registry.tenants.get(tenant);
+        spec.and_then(|spec| spec.metrics.bounds_ns.clone()).or_else(|| usual_bounds(tenant))
+    });
+    let node = cluster.node.clone();
+    options.is_awaited = Arc::new(move |edge| node.membership().is_awaited(edge));
+    let node = cluster.node.clone();
+    options.edge_name = Arc::new(move |edge| node.state().edge_name(edge));
+    SpanSeries::new(cluster.store.clone(), options, clock)
+}
+
+/// Reads shards of this core for others. The core that asks has admitted the query.
+pub(crate) struct Reader {
+    pub(crate) series: SpanSeries,
+    pub(crate) executor: Executor,
+}
+
+#[async_trait]
+impl ShardReader for Reader {
+    async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, String> {
+        let (series, (answer, answered)) = (self.series.clone(), oneshot::channel());
+        let read = async move { drop(answer.send(series.answer_node(&shards, &request).await)) };
+        (self.executor)(Box::pin(read)).await;
+        answered.await.map_err(|_| "the core is stopping")?.map(Bytes::from)
+    }
+}

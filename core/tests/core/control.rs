@@ -1,0 +1,56 @@
+//! The decisions of the control plane that depend on the clock or on `force`.
+
+use std::sync::Arc;
+
+use tributary_access::Fingerprint;
+use tributary_control::ControlError;
+use tributary_core::Options;
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_link::pki::NodeKey;
+use tributary_model::Duration;
+use tributary_proto::admin::{CreateTokenRequest, JoinRequest, TokenInfo};
+use tributary_proto::testing::ManualClock;
+use tributary_raft::{JoinRefusal, Refusal, TokenFault};
+
+use crate::support::start;
+
+#[tokio::test]
+async fn a_shorter_retention_needs_force_and_a_change_needs_the_latest_settings() {
+    let core = start(MemoryDisk::new(), Arc::new(ManualClock::at_ms(0)), Options::default()).await;
+    let settings = &core.handle().control.settings;
+    let [usual, mut shorter, mut longer] = [settings.get(); 3];
+    (shorter.retention.raw, longer.retention.hours) = (Duration::days(30), Duration::days(900));
+    assert!(matches!(
+        settings.change(usual, shorter, false).await,
+        Err(ControlError::ShorterRetention)
+    ));
+    settings.change(usual, shorter, true).await.unwrap();
+    let stale = settings.change(usual, longer, false).await;
+    assert!(matches!(stale, Err(ControlError::Refused(Refusal::SettingsChanged))));
+    settings.change(shorter, longer, false).await.unwrap();
+    assert_eq!(settings.get(), longer);
+}
+
+#[tokio::test]
+async fn a_token_expires_by_the_clock_of_the_core() {
+    let clock = Arc::new(ManualClock::at_ms(999));
+    let core = start(MemoryDisk::new(), clock.clone(), Options::default()).await;
+    let control = &core.handle().control;
+    let token = Some(TokenInfo { uses_left: 1, expires_ms: 1000, ..TokenInfo::default() });
+    control
+        .tokens
+        .create(CreateTokenRequest { sha256: Fingerprint::of("secret").to_string(), token })
+        .await
+        .unwrap();
+    assert_eq!(control.tokens.list().len(), 1);
+    clock.set_ms(1000);
+    assert_eq!(control.tokens.list(), []);
+    let proof = NodeKey::generate().prove("Join", "secret").ok();
+    let join =
+        JoinRequest { proof, secret: "secret".into(), is_core: false, wanted_name: "eu".into() };
+    let expired = Refusal::Join(JoinRefusal::Token { fault: TokenFault::Expired, is_core: false });
+    let error = control.registrations.join(join).await.unwrap_err();
+    assert!(
+        error.is_denial() && matches!(error, ControlError::Refused(refusal) if refusal == expired)
+    );
+}
