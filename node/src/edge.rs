@@ -20,10 +20,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use tributary_access::Permission;
-use tributary_client::Role;
+use tributary_client::GrpcRegistrar;
 use tributary_config::Config;
 use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards};
 use tributary_http::{Methods, Routes};
+use tributary_identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
@@ -31,7 +32,6 @@ use tributary_proto::admin::CoreAddress;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::health::ComponentHealth;
-use crate::identity::{NodeIdentity, follow_cores, renew_as_edge};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, Options, Process, StopSignals, announce_readiness};
 use crate::{LEVELS, self_metrics};
@@ -60,7 +60,7 @@ pub async fn run(mut options: Options) -> Result<()> {
     let name = identity.link.name().short().to_owned();
     follow_token(&identity, &ports, &mut options.config);
     spread_flushes(&name, &mut options.config);
-    let mut process = Process::new(options, ports, folder, Some(identity.clone()), Arc::default())?;
+    let mut process = Process::new(options, ports, folder, Some(identity.clone()))?;
     process.serve_health(health_listeners);
     let otlp = ports.listen_for_otlp().await?;
     let cores =
@@ -83,7 +83,7 @@ pub async fn run(mut options: Options) -> Result<()> {
         biased;
         () = signals.received() => Ok(()),
         removed = shards.clone().keep_in_touch(edge.id(), edge.metrics().clone()) => Err(removed.into()),
-        failed = Box::pin(renew_as_edge(&identity, &joined, shards.problem(), found)) => failed,
+        failed = Box::pin(renew_as_edge(&identity, &GrpcRegistrar, &joined, shards.problem(), found)) => failed.map_err(Into::into),
         () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
         failure = process.failed() => Err(failure),
     };

@@ -2,12 +2,10 @@
 //!
 //! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
 //! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
-//! - [`identity`]: how a node joins a cluster, and renews its certificates.
 //! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
 //! - `admin`: the admin port, which `tributary ctl` calls. [`web`]: the web UI at `/`.
 //! - `options`: turns the configuration into the options of each part. [`logs`]: the log on standard error.
 //! - [`restore`]: creates a data folder from an export.
-//! - [`retention`]: the task that expires old data.
 //! - [`scrape`]: the span metrics as an endpoint that Prometheus can scrape.
 //! - [`health`], [`self_metrics`], [`probe`]: the node's own health and metrics.
 //! - [`demo`]: generated traffic of a small web shop.
@@ -17,7 +15,6 @@ pub mod core;
 pub mod demo;
 pub mod edge;
 pub mod health;
-pub mod identity;
 pub mod local;
 pub mod logs;
 mod options;
@@ -25,11 +22,9 @@ pub mod probe;
 pub mod process;
 mod remote_write;
 pub mod restore;
-pub mod retention;
 mod rules;
 pub mod scrape;
 pub mod self_metrics;
-mod shard_reader;
 pub mod web;
 
 use tributary_proto::link::Levels;

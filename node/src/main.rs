@@ -9,9 +9,10 @@ use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_config::{Config, Format, Machine};
+use tributary_core::CoreError;
 use tributary_ctl as ctl;
 use tributary_memory::{CountingAllocator, tune_for_limit};
-use tributary_node::identity::Joining;
+use tributary_node::process::Joining;
 use tributary_node::{core, edge, local, logs, process, restore};
 use tributary_raft::MembershipError;
 
@@ -152,10 +153,12 @@ fn main() {
             Machine::core,
             Joining::default(),
             args.demo.then_some(args.demo_seed),
-            core::run_dev,
+            |options| core::run(core::DEV, options),
         ),
         Command::Core(CoreArgs { node, init, join, zone }) => {
-            run(node, Machine::core, Joining { zone, ..join.joining(init) }, None, core::run)
+            run(node, Machine::core, Joining { zone, ..join.joining(init) }, None, |options| {
+                core::run(core::CORE, options)
+            })
         }
         Command::Edge(EdgeArgs { node: args, join }) => run(
             args.node,
@@ -267,7 +270,12 @@ fn run<F: Future<Output = Result<()>>>(
     runtime.shutdown_background();
     match (ended, format) {
         (Ok(()), _) => Ok(ExitCode::SUCCESS),
-        (Err(error), _) if matches!(error.downcast_ref(), Some(MembershipError::Replaced)) => {
+        (Err(error), _)
+            if matches!(
+                error.downcast_ref(),
+                Some(CoreError::Membership(MembershipError::Replaced))
+            ) =>
+        {
             tracing::warn!(
                 "the cluster has replaced this core while it was unreachable; it restarts, and joins under a new id"
             );

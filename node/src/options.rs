@@ -1,23 +1,22 @@
 //! Converts the configuration into the options of the edge, the receivers, the store and the retention task.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use tributary_access::TenantRegistry;
-use tributary_config::{Config, Edge, Query, Receivers, Retention, Store};
+use tributary_config::{Config, Edge, Query, Receivers, Store};
+use tributary_identity::{IdentityOptions, Role};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
+use tributary_link::CongestionControl;
 use tributary_memory as memory;
 use tributary_model::codec::Writer;
 use tributary_model::{Labels, Layout};
 use tributary_otlp::{Config as CountingConfig, ConfigVersion};
 use tributary_query::MemoryCheck;
+use tributary_query::span_series;
 use tributary_raft::CoreOptions;
 use tributary_receivers::serving::{Limits, Timeouts};
 use tributary_receivers::{MemoryLimits, serving as receivers};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::retention::{self, Policy};
 
 /// Minimum number of segments of a journal. Small journals have smaller segments.
 const MIN_SEGMENTS: u64 = 4;
@@ -87,9 +86,8 @@ pub(crate) fn memory_check(query: &Query) -> MemoryCheck {
 }
 
 /// `usual_shards` is the number of shards of a new cluster, unless the file has one.
-pub(crate) fn core(config: &Config, name: &str, usual_shards: u16) -> CoreOptions {
+pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
     CoreOptions {
-        name: name.into(),
         zone: config.link.zone.clone(),
         address: config.link.address.clone(),
         peers: config.link.cores.clone(),
@@ -98,6 +96,38 @@ pub(crate) fn core(config: &Config, name: &str, usual_shards: u16) -> CoreOption
         levels: crate::LEVELS,
         ..CoreOptions::default()
     }
+}
+
+pub(crate) fn identity(role: Role, config: &Config) -> IdentityOptions {
+    IdentityOptions {
+        role,
+        hosts: config.listen.names.clone(),
+        ip: config.listen.resolve("", 0).and_then(|address| address.ip),
+        congestion_control: match config.link.congestion_control {
+            tributary_config::CongestionControl::Bbr => CongestionControl::Bbr,
+            tributary_config::CongestionControl::Cubic => CongestionControl::Cubic,
+        },
+    }
+}
+
+pub(crate) fn series(config: &Config) -> span_series::Options {
+    // With the default bounds, those of the edges apply: they may have been set only there.
+    let histogram = &config.edge.histogram;
+    let bounds_ns = (*histogram != Default::default()).then(|| histogram.bounds_ns());
+    span_series::Options {
+        naming: config.names.naming(),
+        has_service_graph: config.names != tributary_config::Names::Tributary,
+        bounds_ns: Arc::new(move |_| bounds_ns.clone()),
+        max_points: config.query.max_points(),
+        memory: memory_check(&config.query),
+        parallel_tasks: processors(),
+        wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
+        ..span_series::Options::default()
+    }
+}
+
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The number of shards is not set here, since a store has that of its cluster.
@@ -111,25 +141,6 @@ pub(crate) fn store(store: &Store) -> tributary_store::Options {
         log: streams::Options { segment_bytes, max_bytes, ..usual.log },
         ..usual
     }
-}
-
-pub(crate) fn retention(store: &Store, tenant_registry: &TenantRegistry) -> retention::Options {
-    let own = tenant_registry.tenants.iter().map(|(tenant, spec)| {
-        (tenant.clone(), policy(&store.retention.with(&spec.retention.into())))
-    });
-    retention::Options {
-        policy: policy(&store.retention),
-        tenants: own.collect(),
-        interval: Duration::from_secs(3600),
-        retry: Duration::from_secs(60),
-    }
-}
-
-fn policy(retention: &Retention) -> Policy {
-    let raw = retention.raw.get();
-    let minutes = retention.minutes.get().max(raw);
-    let (hours, exemplars) = (retention.hours.get().max(minutes), retention.exemplars.get());
-    Policy { raw, minutes, hours, exemplars }
 }
 
 pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
@@ -181,8 +192,7 @@ fn version(rules: &CountingConfig) -> ConfigVersion {
 mod tests {
     use std::path::Path;
 
-    use tributary_config::{Config, TenantRetention};
-    use tributary_model::Tenant;
+    use tributary_config::Config;
 
     use super::*;
 
@@ -260,30 +270,6 @@ receivers:
         };
         assert_eq!(engine("{}"), (64, 32));
         assert_eq!(engine("edge: { memory: { soft: 192MiB, hard: 256MiB } }"), (16, 16));
-    }
-
-    #[test]
-    fn retention_of_a_tenant_overrides_the_general_one() {
-        let days = |policy: &Policy| {
-            [policy.raw, policy.minutes, policy.hours].map(|kept| kept.as_secs() / 86_400)
-        };
-        assert_eq!(
-            days(&retention(&parsed("{}").store, &TenantRegistry::first()).policy),
-            [366, 366, 366]
-        );
-        let (shop, mut tenant_registry) =
-            (Tenant::new("shop").expect("valid"), TenantRegistry::first());
-        let own = TenantRetention {
-            minutes: Some(tributary_model::Duration::days(40)),
-            ..TenantRetention::default()
-        };
-        tenant_registry.tenants.entry(shop.clone()).or_default().retention = own.into();
-        let options = retention(
-            &parsed("store: { retention: { raw: 30d, hours: 90d } }").store,
-            &tenant_registry,
-        );
-        assert_eq!(days(&options.policy), [30, 30, 90]);
-        assert_eq!(days(&options.tenants[&shop]), [30, 40, 90]);
     }
 
     #[test]

@@ -3,16 +3,16 @@
 use tributary_model::Labels;
 use tributary_receivers::serving::Listeners;
 
-use super::running::Core;
+use super::running::CoreProcess;
 
 #[tokio::test]
 async fn metrics_include_drained_edges() {
     let dir = tempfile::tempdir().expect("creates a folder");
-    let mut earlier = Core::open_for_test(dir.path()).await;
+    let mut earlier = CoreProcess::open_for_test(dir.path()).await;
     earlier.start_edge("demo-east", "edges/demo-east", &Labels::default()).await.expect("opens");
     earlier.stop().await.expect("stops");
 
-    let mut core = Core::open_for_test(dir.path()).await;
+    let mut core = CoreProcess::open_for_test(dir.path()).await;
     core.start_local_edges(Listeners { grpc: Vec::new(), http: Vec::new() }).await.expect("starts");
     let metrics = core.process.registry.collect();
     let damaged = metrics.iter().find(|metric| {

@@ -9,30 +9,26 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use tracing::{info, warn};
+use tracing::warn;
 use tributary_edge::{Edge, EdgeHandle};
 use tributary_journal::disk::Files;
 use tributary_model::Labels;
-use tributary_proto::{Shards, Shutdown};
-use tributary_raft::MetadataCommand;
+use tributary_proto::Shards;
 use tributary_receivers::serving::Listeners;
 
-use super::running::Core;
+use super::running::CoreProcess;
 use crate::demo;
 use crate::health::ComponentHealth;
-use crate::process::Stage;
 
-const OWN_EDGE_DIR: &str = "edge";
 /// The folder of all edges other than the core's own.
 const EDGES_DIR: &str = "edges";
 
-impl Core {
-    /// Starts all edges of the process. Returns the core's own one, which receives on `otlp`.
-    pub(super) async fn start_local_edges(&mut self, otlp: Listeners) -> Result<EdgeHandle> {
-        let own_edge = self.start_edge("local", OWN_EDGE_DIR, &Labels::default()).await?;
+impl CoreProcess {
+    /// Lets the built-in edge receive on `otlp`, and starts the other edges of the process.
+    pub(super) async fn start_local_edges(&mut self, otlp: Listeners) -> Result<()> {
         // A core that was restarted during its drain may leave at any moment.
-        if !self.cluster.is_draining() {
-            self.process.start_receivers(otlp, own_edge.clone());
+        if !self.cluster().is_draining() {
+            self.process.start_receivers(otlp, self.core.handle().edge.clone());
         }
         let mut unused = self.process.folder.disk.list(EDGES_DIR).await?;
         if let Some(seed) = self.process.options.demo {
@@ -45,7 +41,7 @@ impl Core {
         for name in unused {
             self.drain_edge(&name).await;
         }
-        Ok(own_edge)
+        Ok(())
     }
 
     pub(super) async fn start_edge(
@@ -72,7 +68,6 @@ impl Core {
         let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
         let process = &self.process;
         let options = crate::options::edge(&process.options.config.edge, &dir, &Labels::default());
-        let journal_limit = options.journal_limit_bytes;
         let files = process.folder.disk.clone();
         match Edge::open_to_drain(options, files, process.clock.clone(), self.shards()).await {
             Ok(edge) => {
@@ -81,7 +76,7 @@ impl Core {
                     metrics.observe_time(clock.now_ms());
                     metrics.collect()
                 });
-                process.watch_edge(&component, edge.metrics().clone(), journal_limit);
+                process.watch_edge(&component, edge.metrics().clone());
                 self.draining_stage.spawn("a draining edge", |shutdown| edge.run(shutdown));
             }
             Err(error) => {
@@ -92,31 +87,7 @@ impl Core {
         }
     }
 
-    /// Makes the core's own edge refuse spans, waits until the shards have all that it has accepted, and tells the cluster so.
-    pub(super) async fn drain_own_edge(&mut self) -> Result<()> {
-        info!(
-            "this core is being drained: it accepts no more spans, and sends what its journal holds"
-        );
-        // Load balancers then send their clients to other cores.
-        self.process.health.stop();
-        std::mem::replace(&mut self.process.edge_stage, Stage::new()).stop().await?;
-        let process = &self.process;
-        let options =
-            crate::options::edge(&process.options.config.edge, OWN_EDGE_DIR, &Labels::default());
-        let edge = Edge::open_to_drain(
-            options,
-            process.folder.disk.clone(),
-            process.clock.clone(),
-            self.shards(),
-        )
-        .await;
-        let (_stop, shutdown) = Shutdown::channel();
-        Box::pin(edge.context("cannot open the core's own edge to drain it")?.run(shutdown)).await;
-        let sent = MetadataCommand::JournalSent { id: self.cluster.node.id };
-        self.cluster.groups.change_state_eventually(&sent).await.map_err(anyhow::Error::msg)
-    }
-
     fn shards(&self) -> Arc<dyn Shards> {
-        Arc::new(self.cluster.store.clone())
+        Arc::new(self.cluster().store.clone())
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_model::{Labels, Tenant};
+use tributary_model::Tenant;
 
-use super::running::Core;
+use super::running::CoreProcess;
 use super::servers::ServerListeners;
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
@@ -41,11 +41,10 @@ const OF_CLUSTERS: [&str; 19] = [
 #[tokio::test]
 async fn documented_metrics_are_those_of_a_running_node() {
     let dir = tempfile::tempdir().expect("creates a folder");
-    let mut core = Core::open_for_test(dir.path()).await;
-    let edge = core.start_edge("local", "edge", &Labels::default()).await.expect("opens");
+    let mut core = CoreProcess::open_for_test(dir.path()).await;
     // No listeners are needed: metrics exist before they are requested.
-    core.serve(ServerListeners::default(), edge).await.expect("serves");
-    core.cluster.node.access.account(&Tenant::default());
+    core.serve(ServerListeners::default()).await.expect("serves");
+    core.cluster().node.access.account(&Tenant::default());
     let mut exported = Labelled::new();
     for metric in core.process.registry.collect() {
         let labels = exported.entry(metric.name.to_owned()).or_default();

@@ -8,14 +8,15 @@
 //!  a Prometheus ◀─ span metrics of the local edges on 8889
 //! ```
 //!
-//! Two commands run a core. [`run`] is `tributary core`. [`run_dev`] is `tributary dev`: a cluster of one core for a
-//! laptop, which has no link and therefore needs no certificates.
+//! The crate `core` runs the core itself, and this module connects it to the configuration and the ports. `tributary core` and
+//! `tributary dev` differ only in their lists of roles.
 
 mod banner;
 mod commands;
 mod free_space;
 mod link;
 mod local_edges;
+mod roles;
 mod rules;
 mod running;
 mod servers;
@@ -27,4 +28,5 @@ mod metrics_test;
 #[cfg(test)]
 mod routes_test;
 
-pub use commands::{run, run_dev};
+pub use commands::run;
+pub use roles::{CORE, DEV, Profile};

@@ -3,9 +3,8 @@
 use expect_test::expect_file;
 use tributary_access::Permission;
 use tributary_http::{Methods, Route};
-use tributary_model::Labels;
 
-use super::running::Core;
+use super::running::CoreProcess;
 use super::servers::ServerListeners;
 use crate::scrape::{self, Scrape};
 use crate::{health, self_metrics};
@@ -27,9 +26,8 @@ An edge has the same routes on ports 8888, 8889 and 13133. On port 9090 it has o
 #[tokio::test]
 async fn documented_routes_are_those_of_a_running_core() {
     let dir = tempfile::tempdir().expect("creates a folder");
-    let mut core = Core::open_for_test(dir.path()).await;
-    let edge = core.start_edge("local", "edge", &Labels::default()).await.expect("opens");
-    core.serve(ServerListeners::default(), edge).await.expect("serves");
+    let mut core = CoreProcess::open_for_test(dir.path()).await;
+    core.serve(ServerListeners::default()).await.expect("serves");
     let scrape = Scrape::new(scrape::Options::default(), core.process.scraped_edges.clone());
     let sections = [
         section("Ports 9090 and 8428: the API and the web UI", &core.api_table),

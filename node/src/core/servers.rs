@@ -5,8 +5,9 @@ use std::sync::Arc;
 use anyhow::Result;
 use tokio::net::TcpListener;
 use tributary_api as api;
-use tributary_api::{Api, EdgeRegistry, RequestCounts};
-use tributary_config::Config;
+use tributary_api::{Api, RequestCounts};
+use tributary_control::EdgeRegistry;
+use tributary_core::CoreHandle;
 use tributary_edge::EdgeHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
@@ -14,9 +15,11 @@ use tributary_model::Tenant;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
 
-use super::running::Core;
+use super::roles::Role;
+use super::rules::load_files;
+use super::running::CoreProcess;
+use crate::admin::AdminService;
 use crate::admin::archive::Archive;
-use crate::admin::{AdminService, TenantAdmin};
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
@@ -48,29 +51,25 @@ impl ServerListeners {
     }
 }
 
-impl Core {
-    /// Starts the servers, the prober that checks them, and the rules. Samples are stored through `own_edge`.
-    pub(super) async fn serve(
-        &mut self,
-        listeners: ServerListeners,
-        own_edge: EdgeHandle,
-    ) -> Result<()> {
-        let files = self.start_rules().await?;
-        let rules = files.rules.clone();
+impl CoreProcess {
+    /// Starts the servers, and the prober that checks them.
+    pub(super) async fn serve(&mut self, listeners: ServerListeners) -> Result<()> {
+        let CoreHandle { rules, edge: own_edge, .. } = self.core.handle().clone();
         let target = self.process.own_target(self.process.ports.api, |address| {
             Target::page("tributary-api", address, "/health")
         });
         self.process.probe_targets.push(target);
         let (prober, probes) = self.process.prober(own_edge.clone());
         // In a cluster, the edges of cores are neither awaited nor listed.
-        let own = if self.is_dev { self.process.own_edges.clone() } else { Vec::new() };
-        let edges = Arc::new(EdgeRegistry { cluster: self.cluster.clone(), own });
+        let own =
+            if self.profile.has(Role::Edge) { self.process.own_edges.clone() } else { Vec::new() };
+        let edges = Arc::new(EdgeRegistry { cluster: self.cluster().clone(), own });
         let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
-        self.serve_admin(listeners.admin, api.clone(), rules);
+        self.serve_admin(listeners.admin, api.clone());
         let mut api = self.api_routes(api, own_edge);
-        if self.is_dev {
-            api = api.merge(files.routes());
+        if self.profile.has(Role::RuleLoader) {
+            api = api.merge(load_files(&mut self.process, rules).await?);
         }
         let (api, counts) = RequestCounts::of(api);
         self.process.registry.add(&[], move || counts.collect());
@@ -86,8 +85,9 @@ impl Core {
         Ok(())
     }
 
-    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, rules: Arc<Rules>) {
-        let (cluster, process) = (self.cluster.clone(), &mut self.process);
+    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api) {
+        let (CoreHandle { cluster, control, rules, .. }, process) =
+            (self.core.handle().clone(), &mut self.process);
         let Protection { keys, tls } =
             process.identity.as_ref().map_or_else(Protection::default, |identity| {
                 Protection::of_admin_port(
@@ -96,18 +96,16 @@ impl Core {
                     identity.server.clone(),
                 )
             });
-        let (tenants, identity) = (TenantAdmin(cluster.clone()), process.identity.clone());
-        let edges = Arc::new(EdgeRegistry::of(cluster.clone()));
+        let identity = process.identity.clone();
         let archive = Arc::new(Archive::of_this_program());
         let service = AdminService {
             api,
             cluster,
-            edges,
-            tenants,
+            control,
             rules,
             identity,
             archive,
-            is_dev: self.is_dev,
+            is_peer: self.profile.has(Role::Peer),
         };
         let router = Guard { keys, ..process.guard.clone() }
             .protect_grpc(service.router(), admin::permission_of);
@@ -119,17 +117,17 @@ impl Core {
 
     fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>, edges: Arc<EdgeRegistry>) -> Api {
         let config = &self.process.options.config;
-        let source = self.all_series();
+        let source = self.core.handle().series.clone();
         let storage = api::Storage {
-            scrub: self.scrub.clone(),
+            scrub: self.core.handle().scrub.clone(),
             disk: Some((*self.process.folder.disk).clone()),
             naming: config.names.naming(),
             source: source.clone(),
             rules,
-            cluster: self.cluster.clone(),
+            cluster: self.cluster().clone(),
             edges,
         };
-        let node = self.cluster.node.clone();
+        let node = self.cluster().node.clone();
         let ports = &self.process.ports;
         let options = api::Options {
             workers: self.query_workers.clone(),
@@ -147,11 +145,7 @@ impl Core {
                 .collect(),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
-                Config::from_settings(&node.membership().settings)
-                    .store
-                    .retention
-                    .longest()
-                    .to_string()
+                node.membership().settings.retention.effective(Default::default()).hours.to_string()
             }),
             ..api::Options::default()
         };
@@ -167,7 +161,7 @@ impl Core {
             engine,
             Arc::new(source),
             storage,
-            self.cluster.node.access.clone(),
+            self.cluster().node.access.clone(),
             clock,
         );
         let metrics = api.metrics().clone();
@@ -189,13 +183,13 @@ impl Core {
     /// The routes of the query API, and of what shares its port.
     fn api_routes(&self, api: Api, own_edge: EdgeHandle) -> Routes {
         let process = &self.process;
-        let node = self.cluster.node.clone();
+        let node = self.cluster().node.clone();
         let retention = move |tenant: &Tenant| {
-            let usual = Config::from_settings(&node.membership().settings).store.retention;
+            let usual = node.membership().settings.retention;
             let own = node.access.tenant_registry().tenants.get(tenant).map(|spec| spec.retention);
-            usual.with(&own.unwrap_or_default().into()).raw.get()
+            usual.effective(own.unwrap_or_default()).raw.get()
         };
-        let access = self.cluster.node.access.clone();
+        let access = self.cluster().node.access.clone();
         let remote_write =
             RemoteWrite::new(own_edge, access, Arc::new(retention), process.clock.clone());
         let metrics = remote_write.metrics().clone();

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use tributary_client::Role;
 use tributary_config::Config;
+use tributary_identity::{NodeIdentity, Role};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
+use tributary_proto::SystemClock;
 
+use super::joining::Joining;
 use super::options::Options;
-use crate::identity::{Joining, NodeIdentity};
 
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
@@ -44,7 +45,13 @@ impl DataFolder {
         set_permissions(&self.path, Permissions::from_mode(0o700)).with_context(|| {
             format!("{} contains private keys, and its permissions cannot be restricted: run the node as its owner", self.path.display())
         })?;
-        Box::pin(NodeIdentity::obtain(role, joining, config, self.disk.clone())).await
+        Box::pin(joining.register(role, &config.listen.names, &*self.disk)).await?;
+        Ok(NodeIdentity::open(
+            crate::options::identity(role, config),
+            self.disk.clone(),
+            Arc::new(SystemClock),
+        )
+        .await?)
     }
 
     /// The context for errors of opening something in the folder.

@@ -6,9 +6,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+use tributary_core::Stage;
 use tributary_proto::{Metric, MetricValue};
-
-use super::stage::Stage;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use rand::Rng;
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_model::Labels;
+use tributary_proto::Shards;
 use tributary_proto::admin::EdgeStatus;
-use tributary_proto::{BootId, EdgeId, Shards};
 use tributary_receivers::serving as receivers;
 use tributary_receivers::serving::{Listeners, Receivers};
 
@@ -31,12 +30,18 @@ impl Process {
             access,
             ..crate::options::edge(&self.options.config.edge, dir, labels)
         };
-        let journal_limit = options.journal_limit_bytes;
+
         let files = self.folder.disk.clone();
         let (edge, handle) =
-            Edge::open(options, boot_identity(), files, self.clock.clone(), shards).await?;
+            Edge::open(options, BootIdentity::random(), files, self.clock.clone(), shards).await?;
         self.edge_stage.spawn("an edge", |shutdown| edge.run(shutdown));
-        self.scraped_edges.add(&handle);
+        self.observe_edge(name, &handle);
+        Ok(handle)
+    }
+
+    /// Adds a running edge to the metrics and the health of the process.
+    pub(crate) fn observe_edge(&mut self, name: &str, handle: &EdgeHandle) {
+        self.scraped_edges.add(handle);
         self.own_edges.push(EdgeStatus {
             name: name.into(),
             id: handle.id().to_string(),
@@ -46,18 +51,13 @@ impl Process {
         });
         let observed = handle.clone();
         self.registry.add(&[("edge", name)], move || observed.collect());
-        self.watch_edge(&format!("edge:{name}"), handle.metrics().clone(), journal_limit);
-        Ok(handle)
+        self.watch_edge(&format!("edge:{name}"), handle.metrics().clone());
     }
 
     /// Reports the health of an edge as that of `component`.
-    pub(crate) fn watch_edge(
-        &self,
-        component: &str,
-        metrics: Arc<EdgeMetrics>,
-        journal_limit: u64,
-    ) {
-        let clock = self.clock.clone();
+    pub(crate) fn watch_edge(&self, component: &str, metrics: Arc<EdgeMetrics>) {
+        let (clock, journal_limit) =
+            (self.clock.clone(), self.options.config.edge.journal.limit.get());
         self.health.watch(component, move || {
             metrics.observe_time(clock.now_ms());
             health::edge(&metrics, journal_limit)
@@ -99,15 +99,5 @@ impl Process {
         let traffic = demo::Traffic::open(seed, region, grpc_address, clock, files).await?;
         self.input_stage.spawn("the demo", |shutdown| traffic.run(shutdown));
         Ok(Target::receiver("tributary-edge", http_address).with_label("region", region))
-    }
-}
-
-/// Draws the ids of a new start. An edge that was started before keeps its edge id.
-fn boot_identity() -> BootIdentity {
-    let mut random = rand::thread_rng();
-    BootIdentity {
-        edge: EdgeId(random.r#gen()),
-        boot: BootId(random.r#gen()),
-        seed: random.r#gen(),
     }
 }

@@ -4,20 +4,20 @@
 mod data_folder;
 mod disk_space;
 mod edges;
+mod joining;
 mod options;
 pub(crate) mod ports;
 mod protection;
 mod running;
 mod signals;
-mod stage;
 mod system;
 
 pub(crate) use data_folder::DataFolder;
 pub(crate) use disk_space::DiskSpace;
+pub use joining::Joining;
 pub use options::Options;
 pub(crate) use protection::Protection;
 pub(crate) use running::Process;
 pub(crate) use signals::StopSignals;
-pub(crate) use stage::Stage;
 pub(crate) use system::announce_readiness;
 pub use system::memory_limit_bytes;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tributary_config::Config;
 
-use crate::identity::Joining;
+use super::joining::Joining;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {

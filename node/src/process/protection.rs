@@ -9,7 +9,8 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_access::KeyPolicy;
 use tributary_config::{Listen, Tls};
-use tributary_link::tcp::{ServerCertificates, TlsPolicy};
+use tributary_link::ServerCertificates;
+use tributary_link::tcp::TlsPolicy;
 
 const READ_FILES_EVERY: Duration = Duration::from_secs(5);
 

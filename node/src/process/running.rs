@@ -6,12 +6,11 @@ use std::sync::Arc;
 use anyhow::Result;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tributary_access::Access;
-use tributary_client::is_on_loopback;
 use tributary_config::ListenAddress;
+use tributary_core::{Stage, TaskFailure};
 use tributary_edge::EdgeHandle;
-use tributary_http::{Guard, Routes};
-use tributary_link::tcp::TlsPolicy;
+use tributary_http::{self as http, Guard, Routes};
+use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_memory as memory;
 use tributary_model::Tenant;
 use tributary_proto::admin::EdgeStatus;
@@ -22,12 +21,12 @@ use super::disk_space::DiskSpace;
 use super::options::Options;
 use super::ports::{Ports, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};
-use super::stage::Stage;
-use crate::health::{self, Health};
-use crate::identity::NodeIdentity;
+use crate::health::{self, ComponentHealth, Health};
 use crate::probe::{self, Prober, Target};
 use crate::scrape;
 use crate::self_metrics::{self, Registry};
+
+const RENEWAL_OVERDUE: &str = "the renewal of the node's certificate is overdue: the log says why. The node has to reach the admin port of a core";
 
 /// A running process with its metrics, its health and its tasks. The stages stop in the order of the fields.
 pub(crate) struct Process {
@@ -60,7 +59,6 @@ impl Process {
         ports: Ports,
         folder: DataFolder,
         identity: Option<Arc<NodeIdentity>>,
-        access: Arc<Access>,
     ) -> Result<Self> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
@@ -75,7 +73,7 @@ impl Process {
         }
         let certificates =
             identity.as_ref().map(|identity| identity.server.clone()).unwrap_or_default();
-        let mut input_stage = Stage::new();
+        let mut input_stage = Stage::default();
         if !listen.tls.certificate.is_empty() {
             input_stage.spawn_endless(
                 "the reader of listen.tls",
@@ -91,7 +89,7 @@ impl Process {
             disk_space,
             identity,
             guard: Guard {
-                access,
+                access: Arc::default(),
                 keys: protection.keys,
                 clock: clock.clone(),
                 denied: Arc::default(),
@@ -104,8 +102,8 @@ impl Process {
             probe_targets: Vec::new(),
             scraped_edges: scrape::Edges::default(),
             input_stage,
-            edge_stage: Stage::new(),
-            health_stage: Stage::new(),
+            edge_stage: Stage::default(),
+            health_stage: Stage::default(),
         };
         process.observe();
         let receiver = process
@@ -128,7 +126,13 @@ impl Process {
         if let Some(identity) = self.identity.clone() {
             let watched = identity.clone();
             self.registry.add(&[], move || identity.collect());
-            self.health.watch("certificate", move || watched.health());
+            self.health.watch("certificate", move || {
+                if watched.is_renewal_overdue() {
+                    ComponentHealth::degraded(RENEWAL_OVERDUE)
+                } else {
+                    ComponentHealth::Ok
+                }
+            });
         }
     }
 
@@ -204,12 +208,9 @@ impl Process {
         listeners: Vec<TcpListener>,
         routes: Routes,
     ) {
-        self.input_stage.serve(
-            name,
-            listeners,
-            self.guard.protect(routes),
-            self.protection.tls.clone(),
-        );
+        let (router, tls) = (self.guard.protect(routes), self.protection.tls.clone());
+        let options = http::Options { tls, ..http::Options::default() };
+        self.input_stage.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
     }
 
     pub(crate) fn serve_self_metrics(&mut self, listeners: Vec<TcpListener>) {
@@ -227,25 +228,26 @@ impl Process {
     }
 
     pub(crate) fn serve_health(&mut self, listeners: Vec<TcpListener>) {
-        self.health_stage.serve(
-            "the health port",
-            listeners,
-            health::routes(self.health.clone()).into_unguarded(),
-            TlsPolicy::Off,
-        );
+        let router = health::routes(self.health.clone()).into_unguarded();
+        self.health_stage.spawn("the health port", |shutdown| {
+            http::serve(listeners, router, http::Options::default(), shutdown)
+        });
     }
 
     /// Waits until a task ends unexpectedly.
     pub(crate) async fn failed(&mut self) -> anyhow::Error {
         tokio::select! {
-            failure = self.input_stage.failed() => failure,
-            failure = self.edge_stage.failed() => failure,
-            failure = self.health_stage.failed() => failure,
+            failure = self.input_stage.failed() => failure.into(),
+            failure = self.edge_stage.failed() => failure.into(),
+            failure = self.health_stage.failed() => failure.into(),
         }
     }
 
     /// Stops all stages in order, even if one fails. `stop_shards` runs once the edges have stopped sending.
-    pub(crate) async fn stop(self, stop_shards: impl Future<Output = Result<()>>) -> Result<()> {
+    pub(crate) async fn stop(
+        mut self,
+        stop_shards: impl Future<Output = Result<(), TaskFailure>>,
+    ) -> Result<()> {
         // First, so that load balancers send no more requests.
         self.health.stop();
         let results = [
@@ -254,6 +256,6 @@ impl Process {
             stop_shards.await,
             self.health_stage.stop().await,
         ];
-        results.into_iter().collect()
+        Ok(results.into_iter().collect::<Result<(), _>>()?)
     }
 }

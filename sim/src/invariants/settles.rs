@@ -33,7 +33,7 @@ pub(crate) async fn settles(
 /// Whether the cluster consists of all machines that are in use, and no replica is missing or left over.
 pub(crate) fn is_settled(cores: &[CoreNode], status: &StatusAnswer) -> bool {
     let in_use = cores.iter().filter(|core| core.state().is_in_use);
-    let mut groups = status.shards.iter().chain(&status.state);
+    let mut groups = status.raft_groups();
     in_use.map(|core| &core.name).eq(status.cores.iter().map(|core| &core.name))
         && status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
         && status.shards.iter().all(|shard| shard.replicas.len() == status.cores.len().min(3))

@@ -60,7 +60,7 @@ pub(super) async fn change(cores: &[CoreNode], trace: &Trace) -> Result<bool, Vi
             // No algorithm keeps an entry that only this disk and one other had.
             sleep(Duration::from_secs(6)).await;
             settles(cores, |status| {
-                let mut groups = status.shards.iter().chain(&status.state);
+                let mut groups = status.raft_groups();
                 groups.all(|group| {
                     !group.leader.is_empty()
                         && group.replicas.iter().all(|replica| replica.is_current)

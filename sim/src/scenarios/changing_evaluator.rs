@@ -53,7 +53,7 @@ pub(crate) async fn run(
         let known = cores
             .iter()
             .filter_map(CoreNode::life)
-            .map(|life| life.cluster.node.state().rules.evaluator);
+            .map(|life| life.cluster.node.rule_states().evaluator);
         let Some(evaluator) = known.max_by_key(|evaluator| evaluator.epoch) else { continue };
         let is_evaluator = |core: &&CoreNode| {
             core.life().is_some_and(|life| life.cluster.node.id == evaluator.core)
