@@ -28,6 +28,8 @@ mod routes;
 mod state;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[cfg(test)]
+mod typescript_test;
 mod workers;
 
 pub use metrics::ApiMetrics;

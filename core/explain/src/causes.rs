@@ -8,6 +8,7 @@ use serde::Serialize;
 use tributary_model::{Family, Labels, Metric, Naming};
 use tributary_proto::off_runtime;
 use tributary_query::source::{Grouping, SourceError};
+use ts_rs::TS;
 
 use crate::change::ChangeKind;
 use crate::reader::{FAILED, Period, Reader, Scope};
@@ -21,7 +22,7 @@ const MAX_OUTCOMES: usize = 8;
 const CLEARER: f64 = 1.3;
 
 /// All times are in milliseconds. For traffic, the counts are those of all requests.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Cause {
     pub kind: ChangeKind,
@@ -30,6 +31,7 @@ pub struct Cause {
     pub earlier_start: i64,
     pub earlier_end: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub slower_than_ms: Option<f64>,
     /// Empty if the change is everywhere.
     pub labels: Labels,
@@ -45,8 +47,10 @@ pub struct Cause {
     pub earlier_requests: f64,
     /// The mean durations of all these requests. If their labels are new, the earlier one is that of their operation.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub mean_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub earlier_mean_ms: Option<f64>,
     /// Whether the counts are estimated from sampled spans.
     pub is_estimated: bool,

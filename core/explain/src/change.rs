@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use serde::Serialize;
+use ts_rs::TS;
 
 use crate::history::{HOUR_MS, History, LEVELS_MS, Timeline, Totals};
 use crate::statistics::{Share, split_at_pauses, unusual_steps};
@@ -31,7 +32,7 @@ const STEADY_STEPS: usize = 5;
 /// Within a longer period, traffic changes with the time of day.
 const STEADY_TRAFFIC_MS: i64 = 2 * HOUR_MS;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
 #[serde(rename_all = "lowercase")]
 pub enum ChangeKind {
     Failures,
@@ -40,7 +41,7 @@ pub enum ChangeKind {
     Stopped,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
     pub kind: ChangeKind,
@@ -53,10 +54,13 @@ pub struct Change {
     pub now: f64,
     pub usual: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub slower_than_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub mean_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub usual_mean_ms: Option<f64>,
     /// How clearly the change exceeds chance.
     pub score: f64,

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use tributary_query::source::SourceError;
+use ts_rs::TS;
 
 use crate::causes::{Cause, Question};
 use crate::change::{ChangeKind, Detector};
@@ -9,7 +10,7 @@ use crate::graph::{Call, CallSummary, Graph, Observed};
 use crate::incident::{Incident, incidents};
 use crate::reader::{Period, Reader};
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, TS)]
 pub struct Explanation {
     /// How far back the earlier period is, in milliseconds. `None` if there is no older data.
     pub offset: Option<i64>,

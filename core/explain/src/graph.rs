@@ -10,6 +10,7 @@ use tributary_proto::{DAY_MS, off_runtime};
 use tributary_query::source::SourceError;
 use tributary_query::{Callees, Node};
 use tributary_store::MatchOp;
+use ts_rs::TS;
 
 use crate::change::{Change, ChangeKind, Detector};
 use crate::history::{HOUR_MS, History, Timeline, Totals};
@@ -62,7 +63,7 @@ pub(crate) struct Compared {
     pub(crate) usual: Totals,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct CallSummary {
     pub caller: String,

@@ -4,10 +4,11 @@ use serde::Serialize;
 use tributary_model::{Family, GRID_NS};
 use tributary_query::FineHistogram;
 use tributary_query::source::SourceError;
+use ts_rs::TS;
 
 use crate::reader::{Period, Reader, Scope, by};
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Heatmap {
     /// The bounds of the rows, one more than there are rows. They reach from the fastest request to the slowest.

@@ -7,6 +7,7 @@ use serde::Serialize;
 use tributary_model::PeerKind;
 use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
+use ts_rs::TS;
 
 use crate::change::{Change, ChangeKind};
 use crate::graph::{Call, Graph, Window};
@@ -26,7 +27,7 @@ const FAR_SLOWER: f64 = 10.0;
 const NOTICED_MS: f64 = 100.0;
 
 /// All times are in milliseconds.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, TS)]
 pub struct Incident {
     /// The service in which it arises, or at whose calls.
     pub service: String,

@@ -5,6 +5,7 @@ use tributary_model::{Family, Metric};
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 use tributary_store::MatchOp;
+use ts_rs::TS;
 
 use crate::change::{Change, ChangeKind, Detector, MISSED_COUNT};
 use crate::graph::{Call, CallSummary, Graph, Observed};
@@ -17,7 +18,7 @@ const HOURS_OF_A_SERVICE: usize = 6;
 /// The number of silent services whose last minute is looked up. For the others the hour has to do.
 const MAX_LOOKUPS: usize = 20;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Overview {
     pub start: i64,
@@ -32,7 +33,7 @@ pub struct Overview {
     pub calls: Vec<CallSummary>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Service {
     pub service: String,

@@ -30,7 +30,10 @@ pub struct Metric<'a>(pub &'a Labels);
 #[derive(Clone, Copy, Debug)]
 pub struct ExemplarsOf<'a>(pub &'a SeriesExemplars);
 
-struct Seconds(TimeMs);
+/// Milliseconds that are written as seconds. Whole seconds have no fraction.
+#[derive(Clone, Copy, Debug)]
+pub struct Seconds(pub TimeMs);
+
 struct Point(TimeMs, f64);
 
 impl Serialize for Data<'_> {

@@ -8,6 +8,7 @@ use std::fmt;
 use std::ops::Range;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use ts_rs::TS;
 
 use crate::codec::{DecodeError, Reader, Writer};
 
@@ -15,7 +16,8 @@ use crate::codec::{DecodeError, Reader, Writer};
 pub const METRIC_NAME: &str = "__name__";
 
 /// A label set in a single allocation, since a query may hold millions of them.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash, TS)]
+#[ts(type = "Record<string, string>")]
 pub struct Labels {
     /// Names and values in turn, each after its length.
     text: String,

@@ -1,23 +1,95 @@
 //! Cores, shards and edges as JSON, with the same fields in `tributary ctl -o json` and for the web UI.
 
-use serde_json::json;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use ts_rs::TS;
 
 use crate::generated::admin::v1::{
     CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer,
 };
 
-pub fn status_to_json(status: &StatusAnswer) -> serde_json::Value {
-    json!({
-        "cluster": status.cluster,
-        "version": status.version,
-        "level": status.level,
-        "node": status.node,
-        "evaluator": given(&status.evaluator).map(|node| name(status, node)),
-        "well": is_healthy(status),
-        "warnings": status.warnings,
-        "cores": cores_to_json(status),
-        "shards": shards_to_json(status),
-    })
+#[derive(Serialize, TS)]
+pub struct ClusterSummary<'a> {
+    cluster: &'a str,
+    version: &'a str,
+    level: u32,
+    node: &'a str,
+    evaluator: Option<&'a str>,
+    well: bool,
+    warnings: &'a [String],
+    cores: Vec<CoreSummary<'a>>,
+    shards: Vec<ShardSummary<'a>>,
+}
+
+#[derive(Serialize, TS)]
+pub struct CoreSummary<'a> {
+    node: &'a str,
+    name: &'a str,
+    zone: &'a str,
+    address: &'a str,
+    shards: u32,
+    leaderships: u32,
+    leads_state: bool,
+    release: &'a str,
+    newest_level: u32,
+    round_trips_ms: BTreeMap<&'a str, f64>,
+    leaving: Option<&'a str>,
+    problem: Option<&'a str>,
+}
+
+#[derive(Serialize, TS)]
+pub struct ShardSummary<'a> {
+    shard: u32,
+    leader: Option<&'a str>,
+    entries: u64,
+    complete_to_ms: Option<i64>,
+    failure: Option<&'a str>,
+    shortage: Option<&'a str>,
+    moving: bool,
+    bytes: u64,
+    bytes_to_copy: u64,
+    replicas: Vec<ReplicaSummary<'a>>,
+}
+
+#[derive(Serialize, TS)]
+pub struct ReplicaSummary<'a> {
+    node: &'a str,
+    name: &'a str,
+    entries: u64,
+    current: bool,
+    failure: Option<&'a str>,
+}
+
+#[derive(Serialize, TS)]
+pub struct EdgeSummary<'a> {
+    name: &'a str,
+    region: &'a str,
+    id: &'a str,
+    connected: bool,
+    core: &'a str,
+    complete_to_ms: Option<i64>,
+    /// When the edge last reported its backlog.
+    reported_ms: Option<i64>,
+    directory_version: u64,
+    /// Whether the edge lacks the latest tenants and API keys.
+    behind: bool,
+    waiting_messages: u64,
+    waiting_bytes: u64,
+}
+
+pub fn status_to_json(status: &StatusAnswer) -> ClusterSummary<'_> {
+    ClusterSummary {
+        cluster: &status.cluster,
+        version: &status.version,
+        level: status.level,
+        node: &status.node,
+        evaluator: given(&status.evaluator).map(|node| name(status, node)),
+        well: is_healthy(status),
+        warnings: &status.warnings,
+        cores: cores_to_json(status),
+        shards: shards_to_json(status),
+    }
 }
 
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
@@ -30,24 +102,24 @@ pub fn is_settled(shard: &ShardStatus) -> bool {
     shard.shortage.is_empty() && !shard.is_moving && !shard.leader.is_empty()
 }
 
-pub fn cores_to_json(status: &StatusAnswer) -> serde_json::Value {
-    let core = |core: &CoreStatus| {
+pub fn cores_to_json<'a>(status: &'a StatusAnswer) -> Vec<CoreSummary<'a>> {
+    let core = |core: &'a CoreStatus| {
         let round_trips =
             core.round_trips_us.iter().map(|(to, us)| (name(status, to), *us as f64 / 1000.0));
-        json!({
-            "node": core.node,
-            "name": core.name,
-            "zone": core.zone,
-            "address": core.address,
-            "shards": core.holds,
-            "leaderships": core.leaderships,
-            "leads_state": core.leads_metadata,
-            "release": core.release,
-            "newest_level": core.newest_level,
-            "round_trips_ms": round_trips.collect::<serde_json::Value>(),
-            "leaving": given(&core.leaving),
-            "problem": given(&core.problem),
-        })
+        CoreSummary {
+            node: &core.node,
+            name: &core.name,
+            zone: &core.zone,
+            address: &core.address,
+            shards: core.holds,
+            leaderships: core.leaderships,
+            leads_state: core.leads_metadata,
+            release: &core.release,
+            newest_level: core.newest_level,
+            round_trips_ms: round_trips.collect(),
+            leaving: given(&core.leaving),
+            problem: given(&core.problem),
+        }
     };
     status.cores.iter().map(core).collect()
 }
@@ -62,46 +134,42 @@ pub fn name<'a>(status: &'a StatusAnswer, node: &'a str) -> &'a str {
     core.and_then(|core| given(&core.name)).unwrap_or(node)
 }
 
-pub fn shards_to_json(status: &StatusAnswer) -> serde_json::Value {
-    let replica = |replica: &ReplicaStatus| {
-        json!({
-            "node": replica.node,
-            "name": name(status, &replica.node),
-            "entries": replica.entries,
-            "current": replica.is_current,
-            "failure": given(&replica.failure),
-        })
+pub fn shards_to_json<'a>(status: &'a StatusAnswer) -> Vec<ShardSummary<'a>> {
+    let replica = |replica: &'a ReplicaStatus| ReplicaSummary {
+        node: &replica.node,
+        name: name(status, &replica.node),
+        entries: replica.entries,
+        current: replica.is_current,
+        failure: given(&replica.failure),
     };
-    let shard = |shard: &ShardStatus| {
-        json!({
-            "shard": shard.shard,
-            "leader": given(&shard.leader).map(|leader| name(status, leader)),
-            "entries": shard.entries,
-            "complete_to_ms": shard.complete_to_ms,
-            "failure": given(&shard.failure),
-            "shortage": given(&shard.shortage),
-            "moving": shard.is_moving,
-            "bytes": shard.bytes,
-            "bytes_to_copy": shard.bytes_to_copy,
-            "replicas": shard.replicas.iter().map(replica).collect::<Vec<_>>(),
-        })
+    let shard = |shard: &'a ShardStatus| ShardSummary {
+        shard: shard.shard,
+        leader: given(&shard.leader).map(|leader| name(status, leader)),
+        entries: shard.entries,
+        complete_to_ms: shard.complete_to_ms,
+        failure: given(&shard.failure),
+        shortage: given(&shard.shortage),
+        moving: shard.is_moving,
+        bytes: shard.bytes,
+        bytes_to_copy: shard.bytes_to_copy,
+        replicas: shard.replicas.iter().map(replica).collect(),
     };
     status.shards.iter().map(shard).collect()
 }
 
 /// An edge for programs: the same fields in `tributary ctl -o json` and for the web UI.
-pub fn edge_to_json(edge: &EdgeStatus) -> serde_json::Value {
-    json!({
-        "name": edge.name,
-        "region": edge.region,
-        "id": edge.id,
-        "connected": edge.is_connected,
-        "core": edge.core,
-        "complete_to_ms": edge.complete_to_ms,
-        "reported_ms": edge.reported_ms,
-        "directory_version": edge.registry_version,
-        "behind": edge.is_lagging,
-        "waiting_messages": edge.waiting_messages,
-        "waiting_bytes": edge.waiting_bytes,
-    })
+pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
+    EdgeSummary {
+        name: &edge.name,
+        region: &edge.region,
+        id: &edge.id,
+        connected: edge.is_connected,
+        core: &edge.core,
+        complete_to_ms: edge.complete_to_ms,
+        reported_ms: edge.reported_ms,
+        directory_version: edge.registry_version,
+        behind: edge.is_lagging,
+        waiting_messages: edge.waiting_messages,
+        waiting_bytes: edge.waiting_bytes,
+    }
 }

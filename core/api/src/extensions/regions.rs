@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
-use serde_json::json;
+use serde::Serialize;
 use tributary_model::METRIC_NAME;
 use tributary_proto::DAY_MS;
 use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
 use tributary_store::{MatchOp, Matcher};
+use ts_rs::TS;
 
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
@@ -19,16 +20,26 @@ const LOOKBACK_MS: i64 = DAY_MS;
 /// How long that is remembered. It takes long to find all groups of a region, but not to find none.
 const REMEMBERED_MS: i64 = 3_600_000;
 
+#[derive(Serialize, TS)]
+pub(crate) struct Completeness {
+    now_ms: i64,
+    complete_to_ms: i64,
+    regions: Vec<RegionCompleteness>,
+}
+
+#[derive(Serialize, TS)]
+struct RegionCompleteness {
+    region: String,
+    complete_to_ms: i64,
+}
+
 pub(crate) async fn regions(api: TenantApi) -> Result<Response, ApiError> {
     let mut own = own_regions(&api, |_| true).await?;
     let complete_to_ms = complete_to_ms(&api, &own).await?;
     own.remove("");
-    let regions =
-        own.iter().map(|(region, to_ms)| json!({ "region": region, "complete_to_ms": to_ms }));
-    let regions = Vec::from_iter(regions);
-    let data =
-        json!({ "now_ms": api.now_ms(), "complete_to_ms": complete_to_ms, "regions": regions });
-    success(data, &[], &[])
+    let region = |(region, complete_to_ms)| RegionCompleteness { region, complete_to_ms };
+    let regions = own.into_iter().map(region).collect();
+    success(Completeness { now_ms: api.now_ms(), complete_to_ms, regions }, &[], &[])
 }
 
 /// Up to when each of the tenant's regions is complete. Edges without a region have the empty one.

@@ -3,15 +3,49 @@
 use std::collections::BTreeSet;
 
 use axum::response::Response;
-use serde_json::json;
+use serde::Serialize;
 use tributary_model::rfc3339;
 use tributary_rules::format_duration;
 use tributary_rules::slo::{self, Budget, PERIOD_MS};
+use ts_rs::TS;
 
 use crate::request::envelope::success;
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
+
+#[derive(Serialize, TS)]
+pub(crate) struct ErrorBudgets<'a> {
+    from: String,
+    to: String,
+    objectives: Vec<ErrorBudget<'a>>,
+}
+
+#[derive(Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+#[ts(optional_fields)]
+struct ErrorBudget<'a> {
+    service: &'a str,
+    slo: &'a str,
+    target: f64,
+    notify: bool,
+    requests: f64,
+    seen_spans: f64,
+    bad: f64,
+    budget: f64,
+    remaining: f64,
+    /// The latency threshold. Only latency SLOs have this field and the following ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    within: Option<String>,
+    /// Whether `within` was derived from the service's own history, and not configured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_derived: Option<bool>,
+    /// The range of `bad`, which is an estimate if the threshold lies inside a fine bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bad_at_least: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bad_at_most: Option<f64>,
+}
 
 pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let to_ms = parameters.time("time")?.unwrap_or_else(|| api.now_ms()).clamp(0, api.now_ms());
@@ -24,29 +58,32 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;
-        let mut json = json!({
-            "service": service,
-            "slo": objective.name(),
-            "target": objective.target,
-            "notify": objective.notify,
-            "requests": requests,
-            "seenSpans": seen,
-            "bad": bad,
-            "budget": budget.allowed(),
-            "remaining": budget.allowed() - bad,
-        });
-        if let Some(within_ms) = objective.within_ms {
-            let within = format_duration(within_ms);
-            if least < most {
-                infos.insert(format!(
-                    "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
-                ));
-            }
-            json["isDerived"] = objective.is_derived.into();
-            (json["within"], json["badAtLeast"], json["badAtMost"]) = (within.into(), (*least).into(), (*most).into());
+        let within = objective.within_ms.map(format_duration);
+        if let Some(within) = within.as_ref().filter(|_| least < most) {
+            infos.insert(format!(
+                "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
+            ));
         }
-        json
+        ErrorBudget {
+            service,
+            slo: objective.name(),
+            target: objective.target,
+            notify: objective.notify,
+            requests: *requests,
+            seen_spans: *seen,
+            bad: *bad,
+            budget: budget.allowed(),
+            remaining: budget.allowed() - bad,
+            is_derived: within.is_some().then_some(objective.is_derived),
+            bad_at_least: within.is_some().then_some(*least),
+            bad_at_most: within.is_some().then_some(*most),
+            within,
+        }
     }));
-    let data = json!({ "from": rfc3339::format(to_ms - PERIOD_MS), "to": rfc3339::format(to_ms), "objectives": objectives });
+    let data = ErrorBudgets {
+        from: rfc3339::format(to_ms - PERIOD_MS),
+        to: rfc3339::format(to_ms),
+        objectives,
+    };
     success(data, &warnings, &Vec::from_iter(infos))
 }

@@ -9,6 +9,7 @@ pub(crate) mod label_name;
 pub(crate) mod metadata;
 pub(crate) mod query;
 pub(crate) mod rules;
+pub(crate) mod rules_json;
 pub(crate) mod status;
 pub(crate) mod syntax;
 pub(crate) mod targets;

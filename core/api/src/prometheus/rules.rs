@@ -1,15 +1,17 @@
 //! `rules`, `alerts` and `alertmanagers`, in the format of Prometheus. Its clients ignore the fields `lateEdges` and `isSilent`.
 
-use std::collections::BTreeMap;
-
 use axum::response::Response;
-use serde_json::{Value, json};
 use tributary_model::{Labels, rfc3339};
+use tributary_query::json::Seconds;
 use tributary_rules::{Alert, GroupStatus, Rule, RuleState};
 use tributary_store::Matcher;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::discover::selectors;
+use super::rules_json::{
+    AlertList, AlertSummary, Alertmanager, AlertmanagerList, RuleGroupList, RuleGroupSummary,
+    RuleKind, RuleSummary,
+};
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::params::Parameters;
@@ -28,10 +30,10 @@ pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Resp
         groups.drain(..at.ok_or_else(|| ApiError::bad_parameter("group_next_token", problem))?);
     }
     let mut passing = groups.iter().filter_map(|group| Some((group, filter.group(group)?)));
-    let mut data = json!({ "groups": Vec::from_iter(passing.by_ref().take(filter.group_limit).map(|(_, json)| json)) });
-    if let Some((next, _)) = passing.next() {
-        data["groupNextToken"] = token(next).into();
-    }
+    let data = RuleGroupList {
+        groups: passing.by_ref().take(filter.group_limit).map(|(_, summary)| summary).collect(),
+        group_next_token: passing.next().map(|(next, _)| token(next)),
+    };
     success(data, &api.storage().rules.unreadable(api.tenant()), &[])
 }
 
@@ -41,7 +43,7 @@ pub(crate) async fn alerts(api: TenantApi) -> Result<Response, ApiError> {
         .iter()
         .flat_map(|of| of.scheduled.group.rules.iter().filter_map(|rule| of.state.of(rule)));
     success(
-        json!({ "alerts": Vec::from_iter(rules.flat_map(|rule| &rule.alerts).filter_map(alert)) }),
+        AlertList { alerts: rules.flat_map(|rule| &rule.alerts).filter_map(alert).collect() },
         &api.storage().rules.unreadable(api.tenant()),
         &[],
     )
@@ -52,8 +54,8 @@ pub(crate) async fn alertmanagers(api: TenantApi) -> Result<Response, ApiError> 
         tenants.is_empty() || tenants.iter().any(|tenant| tenant == api.tenant().as_str())
     };
     let own = api.options().alertmanagers.iter().filter(|(_, tenants)| is_own(tenants));
-    let active = Vec::from_iter(own.map(|(url, _)| json!({ "url": url })));
-    success(json!({ "activeAlertmanagers": active, "droppedAlertmanagers": [] }), &[], &[])
+    let active = Vec::from_iter(own.map(|(url, _)| Alertmanager { url }));
+    success(AlertmanagerList { active_alertmanagers: active, dropped_alertmanagers: [] }, &[], &[])
 }
 
 struct Filter<'a> {
@@ -92,7 +94,10 @@ impl<'a> Filter<'a> {
     }
 
     /// `None` if no rule of the rule group passes.
-    fn group(&self, GroupStatus { scheduled, state }: &GroupStatus) -> Option<Value> {
+    fn group(
+        &self,
+        GroupStatus { scheduled, state }: &'a GroupStatus,
+    ) -> Option<RuleGroupSummary<'a>> {
         let group = &scheduled.group;
         let evaluated = state
             .evaluated_ms
@@ -103,16 +108,14 @@ impl<'a> Filter<'a> {
         let rules = Vec::from_iter(
             rules.map(|rule| self.rule(rule, state.of(rule), &evaluated, group.is_silent)),
         );
-        (!rules.is_empty()).then(|| {
-            json!({
-                "name": group.name,
-                "file": scheduled.file,
-                "rules": rules,
-                "interval": seconds(group.interval_ms),
-                "limit": group.limit,
-                "evaluationTime": state.seconds,
-                "lastEvaluation": evaluated,
-            })
+        (!rules.is_empty()).then(|| RuleGroupSummary {
+            name: &group.name,
+            file: &scheduled.file,
+            rules,
+            interval: Seconds(group.interval_ms),
+            limit: group.limit,
+            evaluation_time: state.seconds.into(),
+            last_evaluation: evaluated,
         })
     }
 
@@ -133,66 +136,51 @@ impl<'a> Filter<'a> {
 
     fn rule(
         &self,
-        rule: &Rule,
-        state: Option<&RuleState>,
+        rule: &'a Rule,
+        state: Option<&'a RuleState>,
         evaluated: &str,
         is_silent: bool,
-    ) -> Value {
-        let mut json = json!({
-            "type": if rule.alerting.is_some() { "alerting" } else { "recording" },
-            "name": rule.name,
-            "query": rule.query,
-            "labels": rule.labels,
-            "health": state.map_or("unknown", |state| if state.error.is_some() { "err" } else { "ok" }),
-            "evaluationTime": state.map_or(0.0, |state| state.seconds),
-            "lastEvaluation": state.map_or(NEVER, |_| evaluated),
-        });
-        if let Some(error) = state.and_then(|state| state.error.clone()) {
-            json["lastError"] = error.into();
-        }
-        if let Some(state) = state.filter(|state| !state.late_edges.is_empty()) {
-            json["lateEdges"] = json!(state.late_edges);
-        }
-        let Some(alerting) = &rule.alerting else { return json };
-        let alerts = || state.iter().flat_map(|state| &state.alerts);
+    ) -> RuleSummary<'a> {
+        let alerts = || state.into_iter().flat_map(|state| &state.alerts);
         // In the alphabet, firing comes before pending.
-        json["state"] = state
-            .map_or("unknown", |_| alerts().filter_map(Alert::state).min().unwrap_or("inactive"))
-            .into();
-        json["duration"] = seconds(alerting.pending_ms);
-        json["keepFiringFor"] = seconds(alerting.keep_firing_ms);
-        json["annotations"] = json!(BTreeMap::from_iter(
-            alerting.annotations.iter().map(|(name, template)| (name, template.text()))
-        ));
-        json["alerts"] = json!(self.has_alerts.then(|| Vec::from_iter(alerts().filter_map(alert))));
-        if is_silent {
-            json["isSilent"] = true.into();
+        let worst = alerts().filter_map(Alert::state).min().unwrap_or("inactive");
+        let kind = rule.alerting.as_ref().map(|alerting| RuleKind::Alerting {
+            state: state.map_or("unknown", |_| worst),
+            duration: Seconds(alerting.pending_ms),
+            keep_firing_for: Seconds(alerting.keep_firing_ms),
+            annotations: alerting
+                .annotations
+                .iter()
+                .map(|(name, template)| (name.as_str(), template.text()))
+                .collect(),
+            alerts: self.has_alerts.then(|| alerts().filter_map(alert).collect()),
+            is_silent,
+        });
+        let last_error = state.and_then(|state| state.error.as_deref());
+        RuleSummary {
+            name: &rule.name,
+            query: &rule.query,
+            labels: &rule.labels,
+            health: state.map_or("unknown", |_| if last_error.is_some() { "err" } else { "ok" }),
+            evaluation_time: state.map_or(0.0, |state| state.seconds.into()),
+            last_evaluation: state.map_or(NEVER, |_| evaluated).to_owned(),
+            last_error,
+            late_edges: state.map(|state| &state.late_edges).filter(|edges| !edges.is_empty()),
+            kind: kind.unwrap_or(RuleKind::Recording),
         }
-        json
     }
 }
 
 /// `None` for an alert that is resolved.
-fn alert(alert: &Alert) -> Option<Value> {
-    let mut json = json!({
-        "labels": alert.labels,
-        "annotations": alert.annotations,
-        "state": alert.state()?,
-        "activeAt": rfc3339::format(alert.active_ms),
-        "value": alert.value_text(),
-    });
-    if let Some(since_ms) = alert.keep_firing_since_ms {
-        json["keepFiringSince"] = rfc3339::format(since_ms).into();
-    }
-    Some(json)
-}
-
-fn seconds(duration_ms: i64) -> Value {
-    if duration_ms % 1000 == 0 {
-        (duration_ms / 1000).into()
-    } else {
-        (duration_ms as f64 / 1000.0).into()
-    }
+fn alert(alert: &Alert) -> Option<AlertSummary<'_>> {
+    Some(AlertSummary {
+        labels: &alert.labels,
+        annotations: &alert.annotations,
+        state: alert.state()?,
+        active_at: rfc3339::format(alert.active_ms),
+        value: alert.value_text(),
+        keep_firing_since: alert.keep_firing_since_ms.map(rfc3339::format),
+    })
 }
 
 fn token(GroupStatus { scheduled, .. }: &GroupStatus) -> String {

@@ -1,48 +1,102 @@
 //! The `status` paths that need no data.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
-use serde_json::json;
+use serde::Serialize;
 use tributary_model::{Naming, rfc3339};
+use ts_rs::TS;
 
 use crate::options::WebUiSettings;
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::state::Api;
 
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BuildInfo<'a> {
+    version: &'a str,
+    revision: &'a str,
+    branch: &'a str,
+    build_user: &'a str,
+    build_date: &'a str,
+    go_version: &'a str,
+}
+
+#[derive(Serialize)]
+struct Configuration<'a> {
+    yaml: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RuntimeInfo<'a> {
+    start_time: &'a str,
+    #[serde(rename = "CWD")]
+    cwd: &'a str,
+    server_time: String,
+    reload_config_success: bool,
+    last_config_time: &'a str,
+    storage_retention: String,
+}
+
+#[derive(Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServerSettings<'a> {
+    otlp_http_port: u16,
+    otlp_grpc_port: u16,
+    trace_url: &'a str,
+    names: MetricNames<'a>,
+    functions: Vec<&'a str>,
+}
+
+#[derive(Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+struct MetricNames<'a> {
+    /// What the names of all metric families begin with.
+    prefix: &'a str,
+    calls: &'a str,
+    latency: &'a str,
+    unit_ms: f64,
+    service: &'a str,
+    span_name: &'a str,
+    kind: &'a str,
+    status: &'a str,
+}
+
+#[derive(Serialize)]
+struct WalReplay {
+    min: u64,
+    max: u64,
+    current: u64,
+}
+
 /// Clients use the version to find out which features of Prometheus the server has. The other fields are part of its
 /// format, and empty.
 pub(crate) async fn build_info() -> Result<Response, ApiError> {
-    let data = json!({
-        "version": concat!("3.5.0+tributary.", env!("CARGO_PKG_VERSION")),
-        "revision": "",
-        "branch": "",
-        "buildUser": "",
-        "buildDate": "",
-        "goVersion": "",
-    });
-    success(data, &[], &[])
+    let version = concat!("3.5.0+tributary.", env!("CARGO_PKG_VERSION"));
+    success(BuildInfo { version, ..BuildInfo::default() }, &[], &[])
 }
 
 pub(crate) async fn config(State(api): State<Api>) -> Result<Response, ApiError> {
-    success(json!({ "yaml": api.options().configuration }), &[], &[])
+    success(Configuration { yaml: &api.options().configuration }, &[], &[])
 }
 
 /// Those settings that are flags of Prometheus. Clients adapt their queries to them.
 pub(crate) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> {
     let query = api.engine().options();
     let seconds = |duration: Duration| format!("{}s", duration.as_secs());
-    let data = json!({
-        "query.lookback-delta": seconds(query.lookback),
-        "query.max-concurrency": api.options().max_running.to_string(),
-        "query.max-samples": query.max_samples.to_string(),
-        "query.timeout": seconds(query.timeout),
-        "storage.tsdb.retention.time": (api.options().retention)(),
-        "web.enable-admin-api": "true",
-        "web.enable-remote-write-receiver": "true",
-    });
+    let data = BTreeMap::from([
+        ("query.lookback-delta", seconds(query.lookback)),
+        ("query.max-concurrency", api.options().max_running.to_string()),
+        ("query.max-samples", query.max_samples.to_string()),
+        ("query.timeout", seconds(query.timeout)),
+        ("storage.tsdb.retention.time", (api.options().retention)()),
+        ("web.enable-admin-api", "true".into()),
+        ("web.enable-remote-write-receiver", "true".into()),
+    ]);
     success(data, &[], &[])
 }
 
@@ -50,15 +104,15 @@ pub(crate) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> 
 pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, ApiError> {
     let started = rfc3339::format(api.started_ms());
     let folder = std::env::current_dir().unwrap_or_default();
-    let data = json!({
-        "startTime": started,
-        "CWD": folder.to_string_lossy(),
-        "serverTime": rfc3339::format(api.now_ms()),
+    let data = RuntimeInfo {
+        start_time: &started,
+        cwd: &folder.to_string_lossy(),
+        server_time: rfc3339::format(api.now_ms()),
         // The configuration is read once, at startup.
-        "reloadConfigSuccess": true,
-        "lastConfigTime": started,
-        "storageRetention": (api.options().retention)(),
-    });
+        reload_config_success: true,
+        last_config_time: &started,
+        storage_retention: (api.options().retention)(),
+    };
     success(data, &[], &[])
 }
 
@@ -67,24 +121,30 @@ pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
         &api.storage().naming;
     let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url } = &api.options().web_ui;
-    let data = json!({
-        "otlpHttpPort": otlp_http_port,
-        "otlpGrpcPort": otlp_grpc_port,
-        "traceUrl": trace_url,
-        "names": {
-            "prefix": api.storage().naming.prefix(), "calls": calls, "latency": latency, "unitMs": *unit_ns as f64 / 1e6,
-            "service": service, "spanName": span_name, "kind": kind, "status": status,
+    let data = ServerSettings {
+        otlp_http_port: *otlp_http_port,
+        otlp_grpc_port: *otlp_grpc_port,
+        trace_url,
+        names: MetricNames {
+            prefix: api.storage().naming.prefix(),
+            calls,
+            latency,
+            unit_ms: *unit_ns as f64 / 1e6,
+            service,
+            span_name,
+            kind,
+            status,
         },
-        "functions": tributary_query::function_names(),
-    });
+        functions: tributary_query::function_names(),
+    };
     success(data, &[], &[])
 }
 
 /// Nothing is left to replay once the API answers.
 pub(crate) async fn wal_replay() -> Result<Response, ApiError> {
-    success(json!({ "min": 0, "max": 0, "current": 0 }), &[], &[])
+    success(WalReplay { min: 0, max: 0, current: 0 }, &[], &[])
 }
 
 pub(crate) async fn notifications() -> Result<Response, ApiError> {
-    success(json!([]), &[], &[])
+    success([(); 0], &[], &[])
 }

@@ -6,9 +6,8 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
-use serde_json::json;
-use tributary_model::rfc3339;
-use tributary_query::json::Metric;
+use tributary_model::{Labels, rfc3339};
+use ts_rs::TS;
 
 use crate::options::ProbedTarget;
 use crate::request::envelope::success;
@@ -16,29 +15,36 @@ use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::state::Api;
 
-#[derive(Serialize)]
+#[derive(Serialize, TS)]
 #[serde(rename_all = "camelCase")]
-struct Targets<'a> {
+pub(crate) struct Targets<'a> {
     active_targets: Vec<ActiveTarget<'a>>,
     /// Always empty: only relabelling drops targets, and there is none.
     dropped_targets: [(); 0],
     dropped_target_counts: BTreeMap<&'a str, usize>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 struct ActiveTarget<'a> {
     discovered_labels: BTreeMap<&'static str, String>,
-    labels: Metric<'a>,
+    labels: &'a Labels,
     scrape_pool: &'a str,
     scrape_url: String,
     global_url: String,
     last_error: &'a str,
     last_scrape: String,
     last_scrape_duration: f64,
+    #[ts(type = r#""up" | "down" | "unknown""#)]
     health: &'static str,
     scrape_interval: String,
     scrape_timeout: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ScrapePools<'a> {
+    scrape_pools: BTreeSet<&'a String>,
 }
 
 /// The `lastScrape` that Prometheus returns for a target that was not scraped yet.
@@ -66,8 +72,8 @@ pub(crate) async fn targets(
 
 pub(crate) async fn scrape_pools(State(api): State<Api>) -> Result<Response, ApiError> {
     let targets = (api.options().targets)();
-    let pools: BTreeSet<_> = targets.iter().map(|target| &target.job).collect();
-    success(json!({ "scrapePools": pools }), &[], &[])
+    let pools = targets.iter().map(|target| &target.job).collect();
+    success(ScrapePools { scrape_pools: pools }, &[], &[])
 }
 
 fn active(target: &ProbedTarget) -> ActiveTarget<'_> {
@@ -83,7 +89,7 @@ fn active(target: &ProbedTarget) -> ActiveTarget<'_> {
     ];
     ActiveTarget {
         discovered_labels: discovered.into(),
-        labels: Metric(&target.labels),
+        labels: &target.labels,
         scrape_pool: &target.job,
         scrape_url: url.clone(),
         global_url: url,

@@ -2,7 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde::Serialize;
 use tributary_query::source::SourceError;
 use tributary_query::{Error as QueryError, ErrorType};
 
@@ -142,15 +142,21 @@ impl From<SourceError> for ApiError {
     }
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ErrorBody<'a> {
+    status: &'a str,
+    error_type: &'a str,
+    error: &'a str,
+}
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = json!({
-            "status": "error",
-            "errorType": self.kind.error_type(),
-            "error": self.message,
-        });
+        let body =
+            ErrorBody { status: "error", error_type: self.kind.error_type(), error: &self.message };
+        let body = serde_json::to_string(&body).expect("it has only strings");
         let content_type = [(header::CONTENT_TYPE, "application/json")];
-        let mut response = (self.kind.status(), content_type, body.to_string()).into_response();
+        let mut response = (self.kind.status(), content_type, body).into_response();
         if self.kind == ApiErrorKind::TenantLimit {
             response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER_S.into());
         }

@@ -4,6 +4,7 @@
 //! of all families are journaled, sent and stored in the same way.
 
 use serde::Serialize;
+use ts_rs::TS;
 
 use crate::codec::{DecodeError, Reader, Writer};
 
@@ -46,7 +47,7 @@ pub const PEER: &str = "peer";
 pub const PEER_KIND: &str = "peer_kind";
 
 /// What is at one end of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
 #[serde(rename_all = "lowercase")]
 pub enum PeerKind {
     Service,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use serde_json::json;
 use tokio::time::timeout;
 use tributary_identity::Role;
 use tributary_proto::admin::json::{cores_to_json, is_healthy};
@@ -58,7 +59,7 @@ pub(crate) async fn run(command: NodeCommand) -> Result<()> {
         NodeCommand::List(admin) => {
             let status = admin.status().await?;
             match admin.output {
-                Output::Json => print_json(&cores_to_json(&status)),
+                Output::Json => print_json(&json!(cores_to_json(&status))),
                 Output::Table => print!("{}", table_of_cores(&status)),
             }
             Ok(())

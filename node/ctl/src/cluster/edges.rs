@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
+use serde_json::json;
 use tributary_identity::Role;
 use tributary_proto::admin::json::edge_to_json;
 use tributary_proto::admin::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
@@ -69,7 +70,7 @@ pub(crate) async fn run(command: EdgeCommand) -> Result<()> {
 
 fn print_edges(edges: &[EdgeStatus], output: Output) {
     if output == Output::Json {
-        return print_json(&edges.iter().map(edge_to_json).collect());
+        return print_json(&json!(Vec::from_iter(edges.iter().map(edge_to_json))));
     }
     let header = ["NAME", "REGION", "STATE", "COMPLETE UP TO", "BACKLOG", "API KEYS", "ID"]
         .map(str::to_owned);

@@ -46,7 +46,7 @@ pub(crate) async fn run(command: ShardCommand) -> Result<()> {
 async fn list(admin: AdminArgs) -> Result<()> {
     let status = admin.status().await?;
     if admin.output == Output::Json {
-        print_json(&shards_to_json(&status));
+        print_json(&json!(shards_to_json(&status)));
         return Ok(());
     }
     let header = ["SHARD", "LEADER", "REPLICAS", "ENTRIES", "COMPLETE UP TO", "PROBLEM"];

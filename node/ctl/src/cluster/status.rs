@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use serde_json::json;
 use tributary_proto::admin::json::{given, is_healthy, name, status_to_json};
 use tributary_proto::admin::{CoreStatus, StatusAnswer};
 
@@ -28,7 +29,7 @@ pub(crate) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<()> {
 
 pub(crate) fn print_status(status: &StatusAnswer, output: Output) {
     if output == Output::Json {
-        return print_json(&status_to_json(status));
+        return print_json(&json!(status_to_json(status)));
     }
     let open = status.shards.iter().filter(|shard| shard.failure.is_empty()).count();
     let complete = status.shards.iter().filter_map(|shard| shard.complete_to_ms).min();
