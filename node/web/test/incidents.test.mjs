@@ -116,7 +116,7 @@ test("a burning budget is one row with its window, and colours the dot of its se
     const labels = { alertname: "ErrorBudgetBurn", service_name: "orders", slo: "latency", severity };
     const annotations = { summary: "orders is using up its error budget", window };
     const alerts = [{ state: "firing", labels, annotations, activeAt: new Date().toISOString(), value: "0.2" }];
-    return { name: "ErrorBudgetBurn", query: severity, health: "ok", alerts };
+    return { type: "alerting", name: "ErrorBudgetBurn", query: severity, health: "ok", alerts };
   };
   await rewrite("rules*", (data) => (data.groups = [{ rules: [burn("warning", "1d"), burn("critical", "1h")] }]));
   await invent(SHOP);

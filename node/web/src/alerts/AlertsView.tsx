@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 import { count, number, plural } from "../core/format";
+import type { RuleSummary } from "../core/responses";
 import { queryHref, serviceHref } from "../core/url";
 import { Card, Problem } from "../ui/Card";
 import { Pager, Search, rowsOfPage, searchText } from "../ui/list";
 import { AlertList } from "./AlertList";
-import { type Alert, type Rule, useAlerts } from "./alerts";
+import { type Alert, useAlerts } from "./alerts";
 import { BudgetMeter, goalOf, shareLeft, useBudgets } from "./budgets";
 
 const ALERTS_AT_ONCE = 50;
@@ -87,8 +88,8 @@ function Budgets() {
   );
 }
 
-function Rules({ rules, failed }: { rules: Rule[]; failed: Rule[] }) {
-  const link = (rule: Rule) => <a href={queryHref(rule.query)}>{rule.name}</a>;
+function Rules({ rules, failed }: { rules: RuleSummary[]; failed: RuleSummary[] }) {
+  const link = (rule: RuleSummary) => <a href={queryHref(rule.query)}>{rule.name}</a>;
   return (
     <Card title="Rules">
       {failed.map((rule) => (

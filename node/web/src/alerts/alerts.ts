@@ -1,24 +1,11 @@
-import { type Labels, api } from "../core/api";
+import { api } from "../core/api";
 import { seriesName } from "../core/format";
 import { useLoad } from "../core/load";
+import type { AlertSummary, RuleGroupList, RuleSummary } from "../core/responses";
 import { settings } from "../core/status";
 
-export interface Rule {
-  name: string;
-  query: string;
-  health: string;
-  lastError?: string;
-  isSilent?: boolean;
-  alerts?: Omit<Alert, "rule">[];
-}
-
-export interface Alert {
-  rule: Rule;
-  state: "firing" | "pending";
-  labels: Labels;
-  annotations: Labels;
-  activeAt: string;
-  value: string;
+export interface Alert extends AlertSummary {
+  rule: RuleSummary & { type: "alerting" };
 }
 
 /** The watchdog always fires, to show that notifications arrive. */
@@ -27,8 +14,11 @@ const BUDGET_BURN = "ErrorBudgetBurn";
 
 export function useAlerts() {
   return useLoad("alerts", async (signal) => {
-    const { data } = await api<{ groups: { rules: Rule[] }[] }>("rules", { type: "alert" }, { signal });
-    const rules = data.groups.flatMap((group) => group.rules).filter((rule) => rule.name !== WATCHDOG);
+    const { data } = await api<RuleGroupList>("rules", { type: "alert" }, { signal });
+    const rules = data.groups
+      .flatMap((group) => group.rules)
+      .filter((rule) => rule.type === "alerting")
+      .filter((rule) => rule.name !== WATCHDOG);
     const alerts = rules.flatMap((rule) => (rule.alerts ?? []).map((alert): Alert => ({ ...alert, rule })));
     alerts.sort(
       (a, b) => Number(isCritical(b)) - Number(isCritical(a)) || Date.parse(b.activeAt) - Date.parse(a.activeAt),

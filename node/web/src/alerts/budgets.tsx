@@ -1,43 +1,27 @@
 import { api } from "../core/api";
 import { count, millis, number, percent } from "../core/format";
 import { useLoad } from "../core/load";
+import type { ErrorBudget, ErrorBudgets } from "../core/responses";
 import { parseDuration } from "../core/time";
 import { describeSampling } from "../start/services";
 
-export interface Budget {
-  service: string;
-  slo: string;
-  target: number;
-  within?: string;
-  /** Whether `within` was derived from the service's own history, and not configured. */
-  isDerived?: boolean;
-  requests: number;
-  seenSpans: number;
-  bad: number;
-  /** The range of `bad`, if the threshold lies inside a fine bucket. */
-  badAtLeast?: number;
-  badAtMost?: number;
-  budget: number;
-  remaining: number;
-}
-
 export function useBudgets() {
   return useLoad("budgets", async (signal) => {
-    const { data, infos = [] } = await api<{ objectives: Budget[] }>("slos", {}, { signal, maxAge: 60 });
+    const { data, infos = [] } = await api<ErrorBudgets>("slos", {}, { signal, maxAge: 60 });
     return { budgets: data.objectives, infos };
   });
 }
 
-export const isExhausted = ({ bad, remaining }: Budget) => bad > 0 && remaining <= 0;
-export const shareLeft = ({ budget, remaining }: Budget) => (budget > 0 ? remaining / budget : 1);
+export const isExhausted = ({ bad, remaining }: ErrorBudget) => bad > 0 && remaining <= 0;
+export const shareLeft = ({ budget, remaining }: ErrorBudget) => (budget > 0 ? remaining / budget : 1);
 
-export function goalOf({ target, within, isDerived }: Budget): string {
+export function goalOf({ target, within, isDerived }: ErrorBudget): string {
   if (!within) return `${target} % of requests succeed`;
   const origin = isDerived ? " (derived from the service's own history)" : "";
   return `${target} % of requests finish within ${millis(parseDuration(within) ?? NaN)}${origin}`;
 }
 
-export function BudgetMeter({ budget }: { budget: Budget }) {
+export function BudgetMeter({ budget }: { budget: ErrorBudget }) {
   const share = Math.max(0, shareLeft(budget));
   const { bad, badAtLeast = bad, badAtMost = bad } = budget;
   const range = badAtLeast < badAtMost ? ` (at least ${count(badAtLeast)}, at most ${count(badAtMost)})` : "";

@@ -1,23 +1,7 @@
+import type { CallSummary, PeerKind } from "../core/responses";
 import { href, serviceHref } from "../core/url";
-import type { Change } from "../start/changes";
 
-export type NodeKind = "service" | "database" | "queue" | "model" | "host";
-
-/** All calls from one node of the map to another. A queue is the callee of its producers and the caller of its consumers. */
-export interface Call {
-  caller: string;
-  callee: string;
-  callerKind: NodeKind;
-  calleeKind: NodeKind;
-  requests: number;
-  failures: number;
-  meanMs: number | null;
-  /** The values of the label `peer` that these calls have in the dependency metrics. */
-  peers: string[];
-  changes: Change[];
-}
-
-export const KIND_TITLES: Record<NodeKind, string> = {
+export const KIND_TITLES: Record<PeerKind, string> = {
   service: "service",
   database: "database",
   queue: "queue",
@@ -27,7 +11,7 @@ export const KIND_TITLES: Record<NodeKind, string> = {
 
 export const callId = (caller: string, callee: string) => JSON.stringify([caller, callee]);
 
-export function kindOf(name: string, calls: Call[]): NodeKind {
+export function kindOf(name: string, calls: CallSummary[]): PeerKind {
   const call = calls.find(({ caller, callee }) => caller === name || callee === name);
   return (call?.caller === name ? call.callerKind : call?.calleeKind) ?? "service";
 }
@@ -36,4 +20,4 @@ export function kindOf(name: string, calls: Call[]): NodeKind {
 export const focusHref = (name: string) => href("map", { focus: name });
 
 /** Only services have a view of their own. */
-export const nodeHref = (name: string, kind: NodeKind) => (kind === "service" ? serviceHref(name) : focusHref(name));
+export const nodeHref = (name: string, kind: PeerKind) => (kind === "service" ? serviceHref(name) : focusHref(name));

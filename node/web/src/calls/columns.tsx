@@ -1,11 +1,11 @@
 import { millis, perSecond, percent } from "../core/format";
+import type { CallSummary, Overview } from "../core/responses";
 import { describeChange, isOngoing, toneOf } from "../start/changes";
-import { type Overview, secondsWithData } from "../start/services";
+import { secondsWithData } from "../start/services";
 import type { Column } from "../ui/Table";
-import type { Call } from "./calls";
 
 /** The rate, the failures and the latency of calls in the whole range. */
-export function figureColumns(overview: Overview): Column<Call>[] {
+export function figureColumns(overview: Overview): Column<CallSummary>[] {
   const seconds = secondsWithData(overview);
   return [
     ["Rate", ({ requests }) => perSecond(requests / seconds), "number"],
@@ -14,7 +14,7 @@ export function figureColumns(overview: Overview): Column<Call>[] {
   ];
 }
 
-export function CallChanges({ call }: { call: Call }) {
+export function CallChanges({ call }: { call: CallSummary }) {
   return (
     <>
       {call.changes.map((change) => (
@@ -24,5 +24,5 @@ export function CallChanges({ call }: { call: Call }) {
   );
 }
 
-export const changedAndBusiestFirst = (a: Call, b: Call) =>
+export const changedAndBusiestFirst = (a: CallSummary, b: CallSummary) =>
   Number(b.changes.some(isOngoing)) - Number(a.changes.some(isOngoing)) || b.requests - a.requests;

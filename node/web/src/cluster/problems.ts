@@ -1,8 +1,9 @@
 // The advice follows docs/guides/operations.md and docs/guides/cluster.md.
 import { isBehind } from "../core/completeness";
 import { bytes, duration, plural } from "../core/format";
+import type { ActiveTarget, CoreSummary, EdgeSummary, ShardSummary } from "../core/responses";
 import { now } from "../core/status";
-import { type ClusterState, type Core, type Edge, type Shard, type Target, coreName, edgeName } from "./state";
+import { type ClusterState, coreName, edgeName } from "./state";
 
 export interface ClusterProblem {
   /** `bad` if data is late or at risk, and `warn` if it can wait. */
@@ -17,7 +18,7 @@ const FOLLOW: [string, string] = ["Follow the progress", "tributary ctl status -
 /** What needs attention, the most urgent first. */
 export function findProblems({ well, warnings, cores, shards, edges, targets }: ClusterState): ClusterProblem[] {
   // The server's warning about an unreachable core belongs to that core's problem.
-  const fateOf = (core: Core) => warnings.find((text) => text.startsWith(`${coreName(core)} is unreachable`));
+  const fateOf = (core: CoreSummary) => warnings.find((text) => text.startsWith(`${coreName(core)} is unreachable`));
   const others = warnings.filter((text) => !cores.some((core) => !core.leaving && fateOf(core) === text));
   const ofCores = [...cores.flatMap((core) => ofCore(core, fateOf(core))), ...ofShards(shards)];
   if (!well && !ofCores.length)
@@ -26,7 +27,7 @@ export function findProblems({ well, warnings, cores, shards, edges, targets }: 
   return all.sort((a, b) => a.level.localeCompare(b.level));
 }
 
-function ofCore(core: Core, fate?: string): ClusterProblem[] {
+function ofCore(core: CoreSummary, fate?: string): ClusterProblem[] {
   const name = coreName(core);
   if (core.leaving)
     return [{ level: "warn", text: `${name} is leaving the cluster: ${core.leaving}.`, steps: [FOLLOW] }];
@@ -40,9 +41,9 @@ function ofCore(core: Core, fate?: string): ClusterProblem[] {
 }
 
 /** Shards with the same fault are one problem. */
-function ofShards(shards: Shard[]): ClusterProblem[] {
+function ofShards(shards: ShardSummary[]): ClusterProblem[] {
   const list: [string, string] = ["See their replicas", "tributary ctl shard list"];
-  const fault = ({ failure, leader, shortage, moving }: Shard): ClusterProblem | undefined => {
+  const fault = ({ failure, leader, shortage, moving }: ShardSummary): ClusterProblem | undefined => {
     if (!leader)
       return {
         level: "bad",
@@ -62,7 +63,7 @@ function ofShards(shards: Shard[]): ClusterProblem[] {
   });
 }
 
-function ofEdge(edge: Edge): ClusterProblem[] {
+function ofEdge(edge: EdgeSummary): ClusterProblem[] {
   const { id, region, connected, behind, complete_to_ms: completeTo } = edge;
   const name = `The edge ${edgeName(edge)}${region && ` in ${region}`}`;
   const isLate = completeTo !== null && isBehind(completeTo);
@@ -92,7 +93,7 @@ function ofWarning(warning: string): ClusterProblem {
   return { level: "warn", text: `Warning: ${text}.`, steps: command ? [["Run", command]] : [] };
 }
 
-function ofTarget({ health, labels, lastError }: Target): ClusterProblem[] {
+function ofTarget({ health, labels, lastError }: ActiveTarget): ClusterProblem[] {
   if (health !== "down") return [];
   const text = `The port ${labels.instance} (${labels.job}) does not answer: ${lastError}`;
   return [{ level: "warn", text, steps: [["Look at the node's log", "journalctl -u tributary"]] }];

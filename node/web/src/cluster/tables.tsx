@@ -1,16 +1,17 @@
 import { isBehind } from "../core/completeness";
 import { ago, bytes, count, millis, plural } from "../core/format";
+import type { ActiveTarget, CoreSummary, EdgeSummary, ShardSummary } from "../core/responses";
 import { completeness } from "../core/status";
 import { Card } from "../ui/Card";
 import { Table } from "../ui/Table";
-import { type ClusterState, type Core, type Edge, type Shard, type Target, coreName, edgeName } from "./state";
+import { type ClusterState, coreName, edgeName } from "./state";
 
 const badge = (level: string, text: string) => <span class={`badge ${level}`}>{text}</span>;
 const completeTo = ({ complete_to_ms: time }: { complete_to_ms: number | null }) =>
   time === null ? "no data yet" : <span class={isBehind(time) ? "bad" : ""}>{ago(time)}</span>;
 
-export function EdgeTable({ edges }: { edges: Edge[] }) {
-  const rank = (edge: Edge) => (edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0);
+export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
+  const rank = (edge: EdgeSummary) => (edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0);
   return (
     <Table
       label="All edges"
@@ -28,9 +29,9 @@ export function EdgeTable({ edges }: { edges: Edge[] }) {
 }
 
 export function Cores({ cores, shards }: ClusterState) {
-  const state = ({ problem, leaving }: Core) =>
+  const state = ({ problem, leaving }: CoreSummary) =>
     leaving ? badge("warn", leaving) : problem ? badge("bad", "unreachable") : badge("good", "up");
-  const roundTrip = (core: Core) => millis(Math.max(...Object.values(core.round_trips_ms)));
+  const roundTrip = (core: CoreSummary) => millis(Math.max(...Object.values(core.round_trips_ms)));
   const note =
     cores.length > 1
       ? "each shard has replicas on up to three cores, one of which is its leader"
@@ -60,12 +61,12 @@ export function Cores({ cores, shards }: ClusterState) {
   );
 }
 
-function ShardTable({ shards }: { shards: Shard[] }) {
-  const state = ({ failure, leader, shortage, moving }: Shard) => {
+function ShardTable({ shards }: { shards: ShardSummary[] }) {
+  const state = ({ failure, leader, shortage, moving }: ShardSummary) => {
     if (failure || !leader) return badge("bad", failure ? "failed" : "no leader");
     return shortage || moving ? badge("warn", shortage ? "under-replicated" : "moving") : badge("good", "healthy");
   };
-  const replicas = (shard: Shard) =>
+  const replicas = (shard: ShardSummary) =>
     shard.replicas.map(({ name, failure, current, entries }) => {
       if (failure) return `${name} (failed)`;
       return current || entries >= shard.entries
@@ -88,13 +89,13 @@ function ShardTable({ shards }: { shards: Shard[] }) {
   );
 }
 
-export function Targets({ targets }: { targets: Target[] }) {
-  const job = ({ labels: { job, instance: _, ...others } }: Target) => (
+export function Targets({ targets }: { targets: ActiveTarget[] }) {
+  const job = ({ labels: { job, instance: _, ...others } }: ActiveTarget) => (
     <>
       {job} <span class="note">{Object.values(others).join(", ")}</span>
     </>
   );
-  const ifChecked = (text: (target: Target) => string) => (target: Target) =>
+  const ifChecked = (text: (target: ActiveTarget) => string) => (target: ActiveTarget) =>
     target.health === "unknown" ? "–" : text(target);
   return (
     <Card title="Targets" note="the ports that this node checks">

@@ -1,6 +1,7 @@
 import { signal } from "@preact/signals";
+import type { Labels } from "./responses";
 
-export type Labels = Record<string, string>;
+export type { Labels };
 export type Parameters = Record<string, string | number | undefined>;
 
 export interface Answer<T> {

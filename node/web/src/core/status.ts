@@ -1,35 +1,12 @@
 // What all views need from the server: its settings, its clock, and how complete the data is.
 import { batch, signal } from "@preact/signals";
 import { ApiError, api, keyRefusal } from "./api";
-
-export interface Settings {
-  otlpHttpPort: number;
-  otlpGrpcPort: number;
-  traceUrl: string;
-  names: {
-    /** What the names of all metric families begin with. */
-    prefix: string;
-    calls: string;
-    latency: string;
-    unitMs: number;
-    service: string;
-    spanName: string;
-    kind: string;
-    status: string;
-  };
-  functions: string[];
-}
-
-export interface Completeness {
-  now_ms: number;
-  complete_to_ms: number | null;
-  regions: { region: string; complete_to_ms: number }[];
-}
+import type { Completeness, ServerSettings } from "./responses";
 
 export const REFRESH_MS = 10_000;
 
 /** Views are shown only after the settings have been loaded. */
-export let settings: Settings;
+export let settings: ServerSettings;
 export const completeness = signal<Completeness>();
 /** The server's time, rounded down so that all viewers send equal requests. It stands still in a hidden tab. */
 export const now = signal(0);
@@ -48,7 +25,7 @@ export async function keepRefreshing() {
 
 async function refresh() {
   const [page, { data }] = await Promise.all([
-    settings ? { data: settings } : api<Settings>("status/page"),
+    settings ? { data: settings } : api<ServerSettings>("status/page"),
     api<Completeness>("status/regions"),
   ]);
   settings = page.data;

@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 import { NodeLink } from "../calls/NodeLink";
-import { type Call, kindOf } from "../calls/calls";
+import { kindOf } from "../calls/calls";
+import type { CallSummary, Incident } from "../core/responses";
 import { describeTime, isOngoing, toneOf } from "../start/changes";
 import { Card } from "../ui/Card";
 import { Sentence } from "./Sentence";
-import { type Incident, pathHref } from "./incidents";
+import { pathHref } from "./incidents";
 import "./incidents.css";
 
 const INCIDENTS_AT_ONCE = 5;
@@ -12,7 +13,7 @@ const MAX_AFFECTED = 6;
 
 interface Props {
   incidents: Incident[];
-  calls: Call[];
+  calls: CallSummary[];
   isStale: boolean;
 }
 
@@ -33,7 +34,7 @@ export function IncidentList({ incidents, calls, isStale }: Props) {
   );
 }
 
-function IncidentRow({ incident, calls }: { incident: Incident; calls: Call[] }) {
+function IncidentRow({ incident, calls }: { incident: Incident; calls: CallSummary[] }) {
   const { root, service, services, kind } = incident;
   const affected = [...new Set([service, ...services])].filter((name) => name !== root);
   return (

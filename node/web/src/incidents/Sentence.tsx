@@ -1,6 +1,6 @@
 import { clock } from "../core/format";
+import type { Incident } from "../core/responses";
 import { DAY } from "../core/time";
-import type { Incident } from "./incidents";
 
 const CODE = /`([^`]*)`/;
 /** The first sentence ends at the first full stop that is followed by a space and is not in code or in quotes. */

@@ -1,7 +1,7 @@
 import { NodeLink } from "../calls/NodeLink";
-import { type Call, callId } from "../calls/calls";
+import { callId } from "../calls/calls";
 import { CallChanges, changedAndBusiestFirst, figureColumns } from "../calls/columns";
-import type { Overview } from "../start/services";
+import type { CallSummary, Overview } from "../core/responses";
 import { Card } from "../ui/Card";
 import { type Column, Table } from "../ui/Table";
 import { Pager, rowsOfPage } from "../ui/list";
@@ -16,12 +16,14 @@ interface Props {
 /** The calls of the map as text, those of incidents first. */
 export function CallTable({ overview, selection, isStale }: Props) {
   const path = pathOf(selection.incidents);
-  const rootsOf = ({ caller, callee }: Call) => [...new Set(path.get(callId(caller, callee))?.map(({ root }) => root))];
+  const rootsOf = ({ caller, callee }: CallSummary) => [
+    ...new Set(path.get(callId(caller, callee))?.map(({ root }) => root)),
+  ];
   const calls = [...selection.calls].sort(
     (a, b) => rootsOf(b).length - rootsOf(a).length || changedAndBusiestFirst(a, b),
   );
   if (!calls.length) return null;
-  const changeColumns: Column<Call>[] = [
+  const changeColumns: Column<CallSummary>[] = [
     ["Root of its incident", (call) => rootsOf(call).join(", "), "nowrap"],
     ["Change", (call) => <CallChanges call={call} />, "nowrap"],
   ];

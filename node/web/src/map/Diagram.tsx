@@ -1,6 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
-import { type Call, callId } from "../calls/calls";
+import { callId } from "../calls/calls";
 import { count, millis, perSecond, percent } from "../core/format";
+import type { CallSummary } from "../core/responses";
 import { parameters } from "../core/url";
 import { toneOf } from "../start/changes";
 import { Legend } from "./Legend";
@@ -33,7 +34,7 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
   const detail = names.length > MAX_DETAILED_NODES ? "compact" : "detailed";
   const { path, drawn, layout } = useMemo(() => {
     const path = pathOf(incidents);
-    const isMarked = ({ caller, callee }: Call) => path.has(callId(caller, callee));
+    const isMarked = ({ caller, callee }: CallSummary) => path.has(callId(caller, callee));
     const isComplete = calls.length <= MAX_LINES || selection.kind === "focus";
     const drawn = new Set(isComplete ? calls : [...busiestCalls(calls), ...calls.filter(isMarked)]);
     // The API's order changes with the traffic, and the nodes must not move with it.
@@ -41,7 +42,7 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
     return { path, drawn, layout: layOut([...names].sort(), edges, NODE_HEIGHTS[detail]) };
   }, [selection]);
 
-  const isPointed = ({ caller, callee }: Call) => caller === pointed || callee === pointed;
+  const isPointed = ({ caller, callee }: CallSummary) => caller === pointed || callee === pointed;
   const neighbours = new Set([pointed, ...calls.filter(isPointed).flatMap(({ caller, callee }) => [caller, callee])]);
   const lines = calls
     .filter((call) => call.caller !== call.callee && (drawn.has(call) || isPointed(call)))
@@ -101,9 +102,9 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
 }
 
 /** The busiest call to each node, and the busiest call from each node that would otherwise have no line. */
-function busiestCalls(calls: Call[]): Call[] {
+function busiestCalls(calls: CallSummary[]): CallSummary[] {
   // Calls with similar counts rank alike, so that the map does not change at each refresh.
-  const size = ({ requests }: Call) => Math.round(Math.log2(requests + 1));
+  const size = ({ requests }: CallSummary) => Math.round(Math.log2(requests + 1));
   const ascending = calls
     .filter(({ caller, callee }) => caller !== callee)
     .sort((a, b) => size(a) - size(b) || byNames(a, b));
@@ -113,7 +114,8 @@ function busiestCalls(calls: Call[]): Call[] {
   return [...incoming, ...[...outgoing.values()].filter(({ caller }) => !connected.has(caller))];
 }
 
-const byNames = (a: Call, b: Call) => a.caller.localeCompare(b.caller) || a.callee.localeCompare(b.callee);
+const byNames = (a: CallSummary, b: CallSummary) =>
+  a.caller.localeCompare(b.caller) || a.callee.localeCompare(b.callee);
 
-const describeCall = ({ caller, callee, requests, failures, meanMs }: Call, seconds: number) =>
+const describeCall = ({ caller, callee, requests, failures, meanMs }: CallSummary, seconds: number) =>
   `${caller} → ${callee}\n${perSecond(requests / seconds)}, ${millis(meanMs ?? NaN)}, ${percent(failures / requests)} failed`;

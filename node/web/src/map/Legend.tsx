@@ -1,12 +1,13 @@
 import { KindIcon } from "../calls/NodeLink";
-import { KIND_TITLES, type NodeKind } from "../calls/calls";
+import { KIND_TITLES } from "../calls/calls";
+import type { PeerKind } from "../core/responses";
 
 export function Legend() {
   return (
     <div class="map-legend note">
       {Object.entries(KIND_TITLES).map(([kind, title]) => (
         <span>
-          <KindIcon kind={kind as NodeKind} />
+          <KindIcon kind={kind as PeerKind} />
           {title}
         </span>
       ))}

@@ -1,10 +1,11 @@
 import { useEffect, useMemo } from "preact/hooks";
 import { kindOf } from "../calls/calls";
 import { count, plural } from "../core/format";
+import type { Overview } from "../core/responses";
 import { parameters, serviceHref, update } from "../core/url";
 import { IncidentList } from "../incidents/IncidentList";
 import { isOngoing } from "../start/changes";
-import { type Overview, secondsWithData, useOverview } from "../start/services";
+import { secondsWithData, useOverview } from "../start/services";
 import { Card, Problem, Warnings } from "../ui/Card";
 import { Search, searchText } from "../ui/list";
 import { CallTable } from "./CallTable";

@@ -1,9 +1,10 @@
 import { KindIcon } from "../calls/NodeLink";
 import { KIND_TITLES } from "../calls/calls";
 import { millis, perSecond, percent } from "../core/format";
+import type { Change, Incident } from "../core/responses";
 import { hrefWith, parameters } from "../core/url";
-import { type Incident, nodesOf } from "../incidents/incidents";
-import { type Change, describeChange, isOngoing, toneOf } from "../start/changes";
+import { nodesOf } from "../incidents/incidents";
+import { describeChange, isOngoing, toneOf } from "../start/changes";
 import { NODE_WIDTH, type Point } from "./layout";
 import type { MapNode } from "./nodes";
 import { NO_SELECTION } from "./selection";

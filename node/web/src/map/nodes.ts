@@ -1,10 +1,8 @@
-import type { Call, NodeKind } from "../calls/calls";
-import type { Change } from "../start/changes";
-import type { Overview } from "../start/services";
+import type { CallSummary, Change, Overview, PeerKind } from "../core/responses";
 
 export interface MapNode {
   name: string;
-  kind: NodeKind;
+  kind: PeerKind;
   requests: number;
   failures: number;
   totalMs: number;
@@ -19,7 +17,7 @@ export function nodesByName({ services, calls }: Overview): Map<string, MapNode>
     nodes.set(name, { name, kind: "service", requests, failures, totalMs, changes });
   }
   const measured = new Set(nodes.keys());
-  function nodeOf(name: string, kind: NodeKind): MapNode {
+  function nodeOf(name: string, kind: PeerKind): MapNode {
     if (!nodes.has(name)) nodes.set(name, { name, kind, requests: 0, failures: 0, totalMs: 0, changes: [] });
     return nodes.get(name)!;
   }
@@ -30,7 +28,7 @@ export function nodesByName({ services, calls }: Overview): Map<string, MapNode>
   return nodes;
 }
 
-function add(node: MapNode, { requests, failures, meanMs, changes }: Call) {
+function add(node: MapNode, { requests, failures, meanMs, changes }: CallSummary) {
   node.requests += requests;
   node.failures += failures;
   node.totalMs += requests * (meanMs ?? 0);

@@ -1,9 +1,9 @@
 // The part of the map that the URL selects: by `search`, by `focus` on a node, or by the `root` of an incident.
-import { type Call, callId } from "../calls/calls";
+import { callId } from "../calls/calls";
+import type { CallSummary, Incident, Overview } from "../core/responses";
 import { parameters } from "../core/url";
-import { type Incident, nodesOf } from "../incidents/incidents";
+import { nodesOf } from "../incidents/incidents";
 import { isOngoing } from "../start/changes";
-import type { Overview } from "../start/services";
 import { searchText } from "../ui/list";
 
 /** A map with more nodes begins with the paths of the ongoing incidents, if there are any. */
@@ -12,7 +12,7 @@ const MAX_NODES_AT_FIRST = 40;
 export interface Selection {
   kind: "search" | "focus" | "root" | "incidents" | "all";
   names: string[];
-  calls: Call[];
+  calls: CallSummary[];
   /** The incidents whose paths are marked. */
   incidents: Incident[];
 }

@@ -1,7 +1,7 @@
 import type { Labels } from "../core/api";
 import { clock, count, millis, percent } from "../core/format";
+import type { Cause } from "../core/responses";
 import { settings } from "../core/status";
-import type { Cause } from "./explanation";
 import { filterHref, filters, labelTitle, valueTitle } from "./scope";
 
 /** A cause, as a link that filters by its labels. With `isFiltered`, the link keeps the present filters. */

@@ -1,9 +1,10 @@
 import type { Labels } from "../core/api";
 import type { Loaded } from "../core/load";
+import type { Cause, Explanation } from "../core/responses";
 import { describeOffset } from "../start/services";
 import { Card, Problem } from "../ui/Card";
 import { CauseRow } from "./CauseRow";
-import { type Cause, type Explanation, useExplanation } from "./explanation";
+import { useExplanation } from "./explanation";
 import { filters } from "./scope";
 
 /** The causes in the whole service, and above them those among the filtered requests. */

@@ -1,7 +1,7 @@
 import { NodeLink } from "../calls/NodeLink";
-import type { Call } from "../calls/calls";
 import { useLoad } from "../core/load";
 import { anyOf, regionMatchers } from "../core/promql";
+import type { CallSummary } from "../core/responses";
 import { settings } from "../core/status";
 import { Card, Problem } from "../ui/Card";
 import { type Column, Table } from "../ui/Table";
@@ -21,7 +21,7 @@ const MAX_OPERATIONS = 30;
 
 interface Props {
   service: string;
-  calls: Call[];
+  calls: CallSummary[];
   comparison: Comparison;
 }
 

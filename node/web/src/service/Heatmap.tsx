@@ -2,6 +2,7 @@ import { api } from "../core/api";
 import { millis, perSecond } from "../core/format";
 import { useLoad } from "../core/load";
 import { selector } from "../core/promql";
+import type { Heatmap as Counts } from "../core/responses";
 import { Graph } from "../graph/Graph";
 import type { Mark } from "../graph/Overlay";
 import { type Chart, type Line, extremes, loadLines } from "../graph/chart";
@@ -88,7 +89,6 @@ function roundLatencies(rows: Line[]): number[] {
 
 /** One line for each fine bucket, with its requests per second. Its bounds are the labels `from` and `to`. */
 function loadRows({ matchers, regions }: Scope, signal: AbortSignal): Promise<Chart> {
-  type Counts = { boundsMs: number[]; counts: number[][] };
   return loadLines(
     async (times) => {
       const answer = await api<Counts>("heatmap", { ...times, match: selector("", matchers) }, { signal });

@@ -1,8 +1,8 @@
 import { useState } from "preact/hooks";
 import { NodeLink } from "../calls/NodeLink";
-import { type Call, focusHref } from "../calls/calls";
+import { focusHref } from "../calls/calls";
 import { CallChanges, changedAndBusiestFirst, figureColumns } from "../calls/columns";
-import type { Overview } from "../start/services";
+import type { CallSummary, Overview } from "../core/responses";
 import { Card } from "../ui/Card";
 import { Table } from "../ui/Table";
 
@@ -27,10 +27,10 @@ export function Neighbours(props: Props) {
   );
 }
 
-function Side(props: Props & { title: string; other: "caller" | "callee"; calls: Call[] }) {
+function Side(props: Props & { title: string; other: "caller" | "callee"; calls: CallSummary[] }) {
   const { service, overview, isStale, title, other, calls } = props;
   const [shown, setShown] = useState(CALLS_AT_ONCE);
-  const name = (call: Call) => (
+  const name = (call: CallSummary) => (
     <>
       <NodeLink name={call[other]} kind={call[`${other}Kind`]} />
       <CallChanges call={call} />

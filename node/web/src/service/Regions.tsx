@@ -1,6 +1,7 @@
 import { isBehind } from "../core/completeness";
 import { useLoad } from "../core/load";
 import { equal } from "../core/promql";
+import type { ChangeKind } from "../core/responses";
 import { parameters, update } from "../core/url";
 import { Graph } from "../graph/Graph";
 import { type Chart, extremes, loadChart, mergeCharts } from "../graph/chart";
@@ -14,13 +15,14 @@ interface Props {
   scope: Scope;
   offset?: number;
   /** What is compared unless the URL names something else. */
-  suggested?: Kind;
+  suggested?: ChangeKind;
 }
 
 /** The regions side by side, on one scale. */
 export function Regions({ scope, offset, suggested = "slow" }: Props) {
   const kinds = Object.keys(MEASURES) as Kind[];
-  const kind = kinds.find((kind) => kind === parameters.value.compare) ?? suggested;
+  const kind =
+    kinds.find((kind) => kind === parameters.value.compare) ?? (suggested === "stopped" ? "traffic" : suggested);
   const loaded = useLoad([scope, offset, kind], async (signal) => {
     const measure = MEASURES[kind];
     const query = measure.query(scope.matchers, ["region"]);

@@ -1,9 +1,9 @@
 // The periods before and after a service's change, and the figures of its operations in each.
 import { type Labels, instant } from "../core/api";
 import { clock } from "../core/format";
+import type { Change, Overview } from "../core/responses";
 import { period } from "../core/time";
-import { type Change, ongoingFirst } from "../start/changes";
-import type { Overview } from "../start/services";
+import { ongoingFirst } from "../start/changes";
 import { inMillis, increase, onlyFailed, quantile } from "./measures";
 
 /** A period in milliseconds. */

@@ -1,12 +1,13 @@
 import { type Alert, isCritical, serviceOf } from "../alerts/alerts";
-import { type Budget, BudgetMeter } from "../alerts/budgets";
+import { BudgetMeter } from "../alerts/budgets";
 import { count, millis, percent } from "../core/format";
+import type { ErrorBudget, Overview, Service } from "../core/responses";
 import { parameters, serviceHref } from "../core/url";
 import { Card } from "../ui/Card";
 import { Pager, Search, SortHeader, isReversed, rowsOfPage, searchText } from "../ui/list";
 import { Sparkline } from "./Sparkline";
 import { describeChange, isOngoing, toneOf } from "./changes";
-import { type Overview, type Service, describeSampling } from "./services";
+import { describeSampling } from "./services";
 
 /** The sparkline of failures reaches its full height at this share, or at a higher one. */
 const FAILURES_TOP = 0.05;
@@ -23,7 +24,7 @@ const ORDERS = new Map<string | undefined, (a: Service, b: Service) => number>([
 interface Props {
   overview: Overview;
   alerts: Alert[];
-  budgets: Budget[];
+  budgets: ErrorBudget[];
   isStale: boolean;
 }
 

@@ -1,5 +1,5 @@
 import { isBehind } from "../core/completeness";
-import type { Overview } from "./services";
+import type { Overview } from "../core/responses";
 
 interface Props {
   overview: Overview;

@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 import { AlertList } from "../alerts/AlertList";
 import { type Alert, useAlerts } from "../alerts/alerts";
-import { type Budget, isExhausted, useBudgets } from "../alerts/budgets";
+import { isExhausted, useBudgets } from "../alerts/budgets";
 import { isBehind } from "../core/completeness";
 import { clock, plural } from "../core/format";
 import { regionMatchers } from "../core/promql";
+import type { ErrorBudget, Overview, Service } from "../core/responses";
 import { to } from "../core/time";
 import { href, region, serviceHref } from "../core/url";
 import { FirstMinutes } from "../first-minutes/FirstMinutes";
@@ -14,7 +15,7 @@ import { Card, Problem, Warnings } from "../ui/Card";
 import { describeChange, isOngoing, toneOf } from "./changes";
 import { useRejections } from "./rejections";
 import { ServiceTable } from "./ServiceTable";
-import { type Overview, type Service, describeOffset, useOverview } from "./services";
+import { describeOffset, useOverview } from "./services";
 import "./start.css";
 
 const MAX_ALERTS = 5;
@@ -101,7 +102,7 @@ function Verdict({ overview, firing, failedRules, exhausted, unreadableRules, ha
   );
 }
 
-function Firing({ alerts, exhausted }: { alerts: Alert[]; exhausted: Budget[] }) {
+function Firing({ alerts, exhausted }: { alerts: Alert[]; exhausted: ErrorBudget[] }) {
   const names = [...new Set(exhausted.map(({ service }) => service))];
   const all = <a href={href("alerts")}>{alerts.length > MAX_ALERTS ? `All ${alerts.length} alerts` : "Details"}</a>;
   return (

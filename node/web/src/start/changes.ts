@@ -1,15 +1,5 @@
 import { clock, millis, number, percent } from "../core/format";
-
-export interface Change {
-  kind: "failures" | "slow" | "traffic" | "stopped";
-  since: number;
-  until: number | null;
-  now: number;
-  usual: number;
-  /** Only changes of the kind `slow` have the means. */
-  meanMs?: number;
-  usualMeanMs?: number;
-}
+import type { Change } from "../core/responses";
 
 /** A change or an incident. */
 type Episode = Pick<Change, "kind" | "since" | "until">;

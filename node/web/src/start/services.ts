@@ -1,38 +1,14 @@
-import type { Call } from "../calls/calls";
 import { api } from "../core/api";
 import { count, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { regionMatch } from "../core/promql";
+import type { Overview, Service } from "../core/responses";
 import { now } from "../core/status";
-import { DAY, HOUR, type Range, period } from "../core/time";
-import type { Incident } from "../incidents/incidents";
-import { type Change, ongoingFirst } from "./changes";
-
-export interface Service {
-  service: string;
-  requests: number;
-  /** The spans from which the requests were counted. Behind a sampler they are fewer. */
-  seenSpans: number;
-  failures: number;
-  p95Ms: number | null;
-  /** This list and the next two have one value for each step. */
-  counts: number[];
-  failureCounts: number[];
-  meansMs: (number | null)[];
-  changes: Change[];
-}
-
-export interface Overview extends Range {
-  offset: number | null;
-  completeTo: number | null;
-  services: Service[];
-  calls: Call[];
-  incidents: Incident[];
-  warnings?: string[];
-}
+import { DAY, HOUR, period } from "../core/time";
+import { ongoingFirst } from "./changes";
 
 export function useOverview() {
-  return useLoad("services", async (signal): Promise<Overview> => {
+  return useLoad("services", async (signal) => {
     const { data, warnings } = await api<Overview>("services", { ...period.value, match: regionMatch() }, { signal });
     return { ...data, incidents: data.incidents.sort(ongoingFirst), warnings };
   });
