@@ -56,5 +56,5 @@ pub fn join_edge(id: usize, name: &str) -> MetadataCommand {
 
 /// The watermark of the last of these batches that a replica has applied.
 pub fn watermark(view: &View) -> Option<i64> {
-    view.completeness().of_awaited(|edge| edge == PRODUCER.edge)
+    view.completeness().live.iter().find(|(producer, _)| *producer == PRODUCER).map(|(_, ms)| *ms)
 }

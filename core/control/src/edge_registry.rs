@@ -37,8 +37,7 @@ impl EdgeRegistry {
         if !force && removed.iter().any(|known| known.is_connected) {
             return Err(ControlError::EdgeConnected(name.clone()));
         }
-        if let Some(down) = status.cores.into_iter().find(|core| !core.problem.is_empty() && !force)
-        {
+        if let Some(down) = status.cores.into_iter().find(|core| !core.is_up && !force) {
             return Err(ControlError::CoreDown { core: down.name, problem: down.problem });
         }
         // An id may stand for an earlier data folder of an edge that stays.

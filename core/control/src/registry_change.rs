@@ -27,11 +27,7 @@ pub(crate) async fn change_registry(
         let edges = EdgeRegistry::of(cluster.clone()).list_from(&status).into_iter();
         let edges = edges.map(|edge| (edge.name, edge.registry_version, edge.is_connected));
         let cores = status.cores.iter().map(|core| {
-            (
-                PeerName::Core(core.name.clone()).to_string(),
-                core.registry_version,
-                core.problem.is_empty(),
-            )
+            (PeerName::Core(core.name.clone()).to_string(), core.registry_version, core.is_up)
         });
         let behind: Vec<_> = cores.chain(edges).filter(|(_, used, _)| *used < version).collect();
         if began.elapsed() >= SPREAD_TIMEOUT || !behind.iter().any(|(_, _, runs)| *runs) {

@@ -156,7 +156,7 @@ fn has_caught_up(status: &StatusAnswer, name: &str) -> bool {
     status.cores.iter().filter(|core| core.name == name).any(|core| {
         let replicas = status.shards.iter().flat_map(|shard| &shard.replicas);
         let current = replicas.filter(|replica| replica.node == core.node && replica.is_current);
-        core.problem.is_empty() && current.count() >= core.holds as usize
+        core.is_up && current.count() >= core.holds as usize
     })
 }
 

@@ -62,7 +62,7 @@ pub(crate) async fn wait_until(
             size(backlog.bytes)
         );
         for core in &status.cores {
-            let state = given(&core.leaving).or(given(&core.problem).map(|_| "unreachable"));
+            let state = core.phase().leaving().or(given(&core.problem).map(|_| "unreachable"));
             line.extend(state.map(|state| format!("; {} is {state}", core.name)));
         }
         if line != printed && Instant::now() >= print_next {

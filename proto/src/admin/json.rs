@@ -94,7 +94,7 @@ pub fn status_to_json(status: &StatusAnswer) -> ClusterSummary<'_> {
 
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
 pub fn is_healthy(status: &StatusAnswer) -> bool {
-    status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
+    status.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
         && status.raft_groups().all(is_settled)
 }
 
@@ -117,7 +117,7 @@ pub fn cores_to_json<'a>(status: &'a StatusAnswer) -> Vec<CoreSummary<'a>> {
             release: &core.release,
             newest_level: core.newest_level,
             round_trips_ms: round_trips.collect(),
-            leaving: given(&core.leaving),
+            leaving: core.phase().leaving(),
             problem: given(&core.problem),
         }
     };

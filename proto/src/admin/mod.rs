@@ -11,6 +11,18 @@ impl StatusAnswer {
     }
 }
 
+impl CorePhase {
+    /// The phase in words, for a core that is leaving.
+    pub fn leaving(self) -> Option<&'static str> {
+        match self {
+            CorePhase::Member => None,
+            CorePhase::SendingJournal => Some("draining, sending its journal"),
+            CorePhase::Draining => Some("draining"),
+            CorePhase::BeingReplaced => Some("being replaced"),
+        }
+    }
+}
+
 impl std::fmt::Debug for NodeCredentials {
     /// Leaves the CA's private key out.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

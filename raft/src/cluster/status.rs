@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::timeout;
 use tributary_proto::admin::{
-    CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus, StatusAnswer, StatusRequest,
+    CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus, StatusAnswer,
+    StatusRequest,
 };
 use tributary_store::{EntryId, ShardFailure};
 
@@ -111,7 +112,8 @@ impl Cluster {
                 leaderships: shards.iter().filter(|shard| shard.leader == node).count() as u32,
                 leads_metadata: state.as_ref().is_some_and(|state| state.leader == node),
                 problem: reports[id].as_ref().err().cloned().unwrap_or_default(),
-                leaving: in_words(membership.departures.get(id)).into(),
+                is_up: reports[id].is_ok(),
+                phase: phase(membership.departures.get(id)).into(),
                 round_trips_us: reported
                     .map(|core| core.round_trips_us.clone())
                     .unwrap_or_default(),
@@ -213,12 +215,12 @@ fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) 
     }
 }
 
-fn in_words(departure: Option<&Departure>) -> &'static str {
+fn phase(departure: Option<&Departure>) -> CorePhase {
     match departure {
-        None => "",
-        Some(Departure::Draining) => "draining, sending its journal",
-        Some(Departure::JournalSent) => "draining",
-        Some(Departure::Lost) => "being replaced",
+        None => CorePhase::Member,
+        Some(Departure::Draining) => CorePhase::SendingJournal,
+        Some(Departure::JournalSent) => CorePhase::Draining,
+        Some(Departure::Lost) => CorePhase::BeingReplaced,
     }
 }
 

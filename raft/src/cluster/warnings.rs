@@ -30,7 +30,7 @@ pub(super) fn warnings(
     }
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
         let name = membership.name(id);
-        if cores.iter().any(|status| status.node == id_text(id) && !status.problem.is_empty()) {
+        if cores.iter().any(|status| status.node == id_text(id) && !status.is_up) {
             warnings.push(about_absence(node, &membership, id, &name));
         }
         if node.is_low_on_space(id) {

@@ -35,7 +35,7 @@ pub(crate) fn is_settled(cores: &[CoreNode], status: &StatusAnswer) -> bool {
     let in_use = cores.iter().filter(|core| core.state().is_in_use);
     let mut groups = status.raft_groups();
     in_use.map(|core| &core.name).eq(status.cores.iter().map(|core| &core.name))
-        && status.cores.iter().all(|core| core.problem.is_empty() && core.leaving.is_empty())
+        && status.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
         && status.shards.iter().all(|shard| shard.replicas.len() == status.cores.len().min(3))
         && groups
             .all(|group| group.shortage.is_empty() && !group.is_moving && !group.leader.is_empty())

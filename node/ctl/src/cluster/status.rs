@@ -79,8 +79,12 @@ fn print_shortages(status: &StatusAnswer) {
     for ((what, reason), shards) in by_reason {
         println!("These shards {what}, since {reason}: {}.", ranges(&shards));
     }
-    if let Some(reason) = status.state.as_ref().and_then(|state| given(&state.shortage)) {
-        println!("The cluster metadata is under-replicated, since {reason}.");
+    for (what, group) in
+        [("cluster metadata", &status.state), ("state of the rules", &status.rule_states)]
+    {
+        if let Some(reason) = group.as_ref().and_then(|group| given(&group.shortage)) {
+            println!("The {what} is under-replicated, since {reason}.");
+        }
     }
     let moving = status.shards.iter().filter(|shard| shard.is_moving).count();
     if moving > 0 {
@@ -107,7 +111,7 @@ pub(crate) fn table_of_cores(status: &StatusAnswer) -> String {
     let row = |core: &CoreStatus| {
         let CoreStatus { node, zone, address, holds, leaderships, release, newest_level, .. } =
             core.clone();
-        let state = match (given(&core.leaving), given(&core.problem)) {
+        let state = match (core.phase().leaving(), given(&core.problem)) {
             (None, None) => "up".into(),
             (None, Some(problem)) => format!("unreachable: {problem}"),
             (Some(leaving), None) => leaving.into(),
