@@ -111,6 +111,7 @@ fn exchanges() -> Vec<Exchange> {
             [exported],
         ),
         exchange(file, AnswerKind::ReadFile, [BYTES, Bytes::new()]),
+        exchange(ReplicaSize { shard: 3 }, AnswerKind::ReplicaSize, [0, 7]),
         exchange(ReleaseExport { export: "e".into() }, AnswerKind::ReleaseExport, [Empty {}]),
         exchange(
             TransferLeadership { raft_group: 3, vote, last: ENTRY },

@@ -85,6 +85,7 @@ requests! {
     Export(Export) -> ExportAnswer = |_, answer| answer.vote.is_some().then_some(answer);
     ReadFile(ReadFile) -> Bytes = |_, answer| Some(answer);
     ReleaseExport(ReleaseExport) -> Empty = |_, answer| Some(answer);
+    ReplicaSize(ReplicaSize) -> u64 = |_, answer| Some(answer);
     TransferLeadership(TransferLeadership) -> Empty = |_, answer| Some(answer);
 }
 

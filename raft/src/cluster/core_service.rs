@@ -112,6 +112,12 @@ impl CoreService {
             RequestKind::CatchUp(request) => {
                 AnswerKind::CatchUp(groups.by_number(request.raft_group)?.answer_catch_up(request)?)
             }
+            RequestKind::ReplicaSize(request) => {
+                let shard = cluster.shard(request.shard)?;
+                let view = store.views().into_iter().find(|view| view.shard() == shard);
+                let bytes = view.ok_or("this core has no replica")?.total_bytes().await;
+                AnswerKind::ReplicaSize(bytes.map_err(|error| error.to_string())?)
+            }
             RequestKind::Export(request) => AnswerKind::Export(
                 self.exports.export(groups.by_number(request.raft_group)?, request).await?,
             ),

@@ -19,8 +19,8 @@ use tributary_access::stored::Stored;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
-use tributary_proto::Shutdown;
 use tributary_proto::link::{Export, ExportAnswer, ReadFile, ReleaseExport};
+use tributary_proto::{Gauge, Shutdown};
 use tributary_store::export::{Manifest, ReadExported};
 use tributary_store::{LogPosition, Replica};
 
@@ -33,7 +33,7 @@ use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
 use crate::state::checkpoint::Checkpoint;
 
-/// How long a file is asked for again while the other core does not answer. The copies of other shards wait meanwhile.
+/// How long a file is asked for again while the other core does not answer. The copies of other shards may wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -45,6 +45,7 @@ pub(crate) struct ReplicaCopy<'a> {
     pub(crate) node: &'a Arc<RaftNode>,
     pub(crate) from: Arc<Peer>,
     pub(crate) metrics: &'a Arc<ReplicationMetrics>,
+    pub(crate) bytes_to_copy: &'a Arc<Gauge>,
     pub(crate) shutdown: &'a Shutdown,
 }
 
@@ -65,7 +66,7 @@ impl ReplicaCopy<'_> {
             }
             LocalReplica::Shard(shard) => {
                 let imported = self.import(shard, &export).await;
-                self.metrics.bytes_to_copy.set(0);
+
                 // If the other core does not answer, it deletes the export later.
                 let _ = self
                     .from
@@ -100,8 +101,9 @@ impl ReplicaCopy<'_> {
         let part = part.ok_or("the export has another shard")?;
         let (entries, bytes) = (part.entries, part.bytes());
         let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
-        self.metrics.bytes_to_copy.set(bytes);
+        self.bytes_to_copy.set(bytes);
         let replaced = replica.replace(part, self.file_reader(export.name.clone()), metadata).await;
+        self.bytes_to_copy.set(0);
         replaced.map_err(|error| error.to_string())?;
         self.metrics.copies.add(1);
         let (from, seconds) =
@@ -114,12 +116,12 @@ impl ReplicaCopy<'_> {
     fn file_reader(&self, export: String) -> ReadExported {
         let shard = self.replica.id().0;
         let (from, node) = (self.from.clone(), self.node.clone());
-        let metrics = self.metrics.clone();
+        let (metrics, bytes_to_copy) = (self.metrics.clone(), self.bytes_to_copy.clone());
         let shutdown = self.shutdown.clone();
         Arc::new(move |file: String| {
             let request = ReadFile { shard, export: export.clone(), file: file.clone() };
             let read = read_file(from.clone(), request, shutdown.clone());
-            let metrics = metrics.clone();
+            let (metrics, bytes_to_copy) = (metrics.clone(), bytes_to_copy.clone());
             let is_low_on_space = node.is_low_on_space(node.id);
             Box::pin(async move {
                 let failed = |reason| DiskError::new(ErrorKind::Io, file, "copy", reason);
@@ -128,7 +130,7 @@ impl ReplicaCopy<'_> {
                 }
                 let content = read.await.map_err(failed)?;
                 metrics.copied_bytes.add(content.len() as u64);
-                metrics.bytes_to_copy.sub(content.len() as u64);
+                bytes_to_copy.sub(content.len() as u64);
                 Ok(Some(content))
             })
         })

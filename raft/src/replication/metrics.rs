@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
-use tributary_proto::{Counter, Gauge, Metric, MetricValue};
+use tributary_proto::{Counter, Metric, MetricValue};
 
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_group::RaftGroup;
@@ -16,8 +16,6 @@ pub(crate) struct ReplicationMetrics {
     /// Shards that were copied from another core.
     pub(crate) copies: Counter,
     pub(crate) copied_bytes: Counter,
-    /// The bytes of the shard that is being copied which are still to come.
-    pub(crate) bytes_to_copy: Gauge,
     /// The requests of other nodes, by kind.
     requests: Mutex<BTreeMap<&'static str, u64>>,
 }
@@ -60,8 +58,7 @@ impl ReplicationMetrics {
                     node.is_up(id).into(),
                 )
             });
-        let ReplicationMetrics { leader_changes, copies, copied_bytes, bytes_to_copy, requests } =
-            self;
+        let ReplicationMetrics { leader_changes, copies, copied_bytes, requests } = self;
         let requests = requests.lock().expect("nothing panics while it is held").clone();
         let requests = requests.into_iter().map(|(kind, count)| Metric {
             name: "tributary_link_requests_total",
@@ -95,9 +92,10 @@ impl ReplicationMetrics {
                 "Shards that were copied from another node.",
             ),
             copied_bytes.metric("tributary_raft_copied_bytes_total", "Bytes of these copies."),
-            bytes_to_copy.metric(
+            gauge(
                 "tributary_raft_bytes_to_copy",
-                "Bytes of the current copy that are still to come.",
+                "Bytes of the current copies that are still to come.",
+                shards.iter().map(|shard| shard.bytes_to_copy.get()).sum(),
             ),
         ];
         own.into_iter().chain(others).chain(requests).collect()

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
+use tributary_proto::Gauge;
 use tributary_proto::link::{
     AppendAnswer, AppendEntries, CatchUp, CatchUpAnswer, CatchUpOutcome, Empty, FollowerState,
 };
@@ -27,6 +28,8 @@ pub(crate) struct RaftGroup {
     /// The leader's latest order for the runner of the local replica. The leader repeats it until it is carried out.
     pub(super) order: watch::Sender<Option<Order>>,
     heard: Mutex<Heard>,
+    /// The bytes that are still to come while the local replica is being copied.
+    pub(super) bytes_to_copy: Arc<Gauge>,
     /// Wakes this core as the leader when the state of a follower has changed.
     pub(super) follower_changed: Notify,
     /// One permit for the proposal that is under way, since openraft's queue has no limit.
@@ -76,6 +79,7 @@ impl RaftGroup {
             activity,
             order: watch::Sender::default(),
             heard: Mutex::default(),
+            bytes_to_copy: Arc::default(),
             follower_changed: Notify::new(),
             proposing: Arc::new(Semaphore::new(1)),
             appending: Arc::new(Semaphore::new(1)),

@@ -36,6 +36,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// With this many watermarks in a window, each waits for a second. With fewer there is less to gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
+/// The size of the shards that a core copies at the same time. Small copies mostly wait for round trips, so many run at once. A
+/// shard above this size is copied alone.
+pub(super) const COPY_BUDGET_MIB: u64 = 64;
+
 /// Why the cluster metadata was not changed.
 #[derive(Clone, Debug, Error)]
 pub enum ChangeError {
@@ -55,7 +59,7 @@ pub struct RaftGroups {
     pub(super) reporting: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
-    /// One permit, so that a core copies one shard at a time.
+    /// A permit for each MiB of the shards that this core is copying. Further copies wait.
     pub(crate) copying: Semaphore,
     pub(crate) log_retention: LogRetention,
     pub(crate) metrics: Arc<ReplicationMetrics>,
@@ -78,7 +82,7 @@ impl RaftGroups {
             rule_states: RaftGroup::new(RaftGroupId::RULE_STATES, node.clone(), metadata_stage),
             reporting: Default::default(),
             elected: watch::Sender::default(),
-            copying: Semaphore::new(1),
+            copying: Semaphore::new(COPY_BUDGET_MIB as usize),
             log_retention: LogRetention { entries, bytes },
             metrics: Arc::default(),
             max_entry_bytes: segment_bytes.min(MAX_RECORD_BYTES) - ENTRY_OVERHEAD_BYTES,

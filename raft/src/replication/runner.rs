@@ -11,20 +11,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_proto::Shutdown;
+use tributary_proto::link::ReplicaSize;
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::adapter::instance::Instance;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
 use crate::adapter::log_index::LogRetention;
+use crate::node::peer::Traffic;
 use crate::replication::copy::ReplicaCopy;
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
-use crate::replication::raft_groups::RaftGroups;
+use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
 
 /// How long a stopping core waits for openraft, which waits for the disk.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -240,7 +243,7 @@ impl Runner {
                 _ if !needs_copy(order) || Instant::now() < copy_at => {}
                 (_, LocalReplica::Meta(_)) => return Job::Copy { _permit: None },
                 (_, LocalReplica::Shard(_)) => {
-                    let _permit = self.groups.copying.acquire().await.ok();
+                    let _permit = self.copy_permit().await;
                     // Much can change while other shards are copied.
                     let has_leader = self.group().leader().is_some_and(|leader| node.is_up(leader));
                     if needs_copy(*orders.borrow()) && has_leader && !node.is_low_on_space(node.id)
@@ -250,6 +253,15 @@ impl Runner {
                 }
             }
         }
+    }
+
+    /// Waits until the budget for copies has room for this shard. A shard whose size is unknown counts as large.
+    async fn copy_permit(&self) -> Option<SemaphorePermit<'_>> {
+        let (leader, request) =
+            (self.group().leader().unwrap_or_default(), ReplicaSize { shard: self.replica.id().0 });
+        let bytes = self.groups.node.ask(leader, Traffic::Entries, request, Bytes::new()).await;
+        let mib = bytes.unwrap_or(u64::MAX).div_ceil(1 << 20).clamp(1, COPY_BUDGET_MIB);
+        self.groups.copying.acquire_many(mib as u32).await.ok()
     }
 
     /// Stops openraft. Returns `job` unless the stop hangs: other shards must not wait for that.
@@ -278,6 +290,7 @@ impl Runner {
             node: &self.groups.node,
             from: self.groups.node.peer(self.group().leader().ok_or("no leader is known")?)?,
             metrics: &self.groups.metrics,
+            bytes_to_copy: &self.group().bytes_to_copy,
             shutdown: &self.shutdown,
         };
         tokio::select! {
