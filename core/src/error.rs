@@ -15,7 +15,9 @@ pub enum CoreError {
     Membership(#[from] MembershipError),
     #[error(transparent)]
     Disk(#[from] DiskError),
-    #[error("the cluster metadata is damaged: see the log, and docs/guides/backup.md")]
+    #[error(
+        "the cluster metadata or the state of the rules is damaged: see the log, and docs/guides/backup.md"
+    )]
     DamagedMetadata,
     #[error("cannot open the edge of this core")]
     Edge(#[from] EdgeError),

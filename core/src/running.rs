@@ -180,6 +180,11 @@ impl Core {
         }
     }
 
+    /// Stops retention and the rules ahead of the other stages, for a caller whose notifier stops before the core.
+    pub async fn stop_services(&mut self) -> Result<(), TaskFailure> {
+        self.stages.services.stop().await
+    }
+
     /// Stops all stages in order, even if one fails.
     pub async fn stop(self) -> Result<(), TaskFailure> {
         let Stages { services, edge, store, link } = self.stages;

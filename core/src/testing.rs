@@ -11,6 +11,8 @@ use tributary_store::View;
 
 /// The number of shards for which the batches are made.
 pub const SHARDS: u16 = 4;
+/// The time from which the watermarks count. It lies in the future, so that retention never expires their producer.
+const BASE_MS: i64 = 4_000_000_000_000;
 pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
 
 /// A batch with one span, whose watermark is its number in seconds.
@@ -40,7 +42,7 @@ pub fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
         shard: ShardId(shard),
         seq: Seq(seq),
         digest: Digest(content.digest()),
-        watermark_ms: seq as i64 * 1000,
+        watermark_ms: BASE_MS + seq as i64 * 1000,
         payload: Bytes::from(content.encode()),
     })
 }
@@ -56,5 +58,9 @@ pub fn join_edge(id: usize, name: &str) -> MetadataCommand {
 
 /// The watermark of the last of these batches that a replica has applied.
 pub fn watermark(view: &View) -> Option<i64> {
-    view.completeness().live.iter().find(|(producer, _)| *producer == PRODUCER).map(|(_, ms)| *ms)
+    view.completeness()
+        .live
+        .iter()
+        .find(|(producer, _)| *producer == PRODUCER)
+        .map(|(_, ms)| *ms - BASE_MS)
 }

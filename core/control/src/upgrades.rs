@@ -132,8 +132,10 @@ impl Upgrades {
         {
             return Ok(None);
         } else {
+            // This core may not know yet that another one has granted the upgrade lock.
+            let latest = self.cluster.latest_metadata().await?;
             if node.is_core()
-                && known.lock.is_some()
+                && latest.rollout.nodes.get(&node).is_some_and(|known| known.lock.is_some())
                 && !has_caught_up(&self.cluster.status().await, node.short())
             {
                 return Ok(Some(UpgradeWait::CatchingUp));

@@ -118,6 +118,8 @@ impl Admin for AdminService {
 
     async fn apply_tenant(&self, request: Request<ApplyTenantRequest>) -> Answer<TenantFile> {
         let ApplyTenantRequest { yaml, force } = request.into_inner();
+        // The file is checked against the settings, which may just have been changed through another core.
+        self.cluster.latest_metadata().await.map_err(status)?;
         let usual = Config::from_settings(&self.control.settings.get()).store.retention;
         let file = tributary_config::TenantFile::parse("of the tenant".as_ref(), &yaml, &usual);
         let file = file.map_err(|error| Status::invalid_argument(error.to_string()))?;

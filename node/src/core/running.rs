@@ -82,7 +82,9 @@ impl CoreProcess {
     }
 
     pub(super) async fn stop(mut self) -> Result<()> {
-        let stop_core = async { self.draining_stage.stop().await.and(self.core.stop().await) };
+        let services = self.core.stop_services().await;
+        let stop_core =
+            async { services.and(self.draining_stage.stop().await).and(self.core.stop().await) };
         self.process.stop(Box::pin(stop_core)).await
     }
 }

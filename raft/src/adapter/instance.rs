@@ -1,6 +1,7 @@
 //! One start of openraft on a local replica.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
@@ -10,6 +11,7 @@ use openraft::raft::{ClientWriteResponse, TransferLeaderRequest};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, ServerState, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tracing::error;
 use tributary_journal::log::streams::StreamError;
 use tributary_proto::Shutdown;
@@ -22,6 +24,9 @@ use crate::adapter::machine::{Machine, Raft};
 use crate::adapter::network::Network;
 use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
 use crate::node::raft_node::RaftNode;
+
+/// How long an entry waits for the leader's lease. Then it is refused, and proposed again.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Instance {
     pub(crate) raft: Raft,
@@ -99,11 +104,10 @@ impl Instance {
             // The leader has no lease, because it is new or has been idle for a day. It gets one when a majority answers.
             Err(error) if error.forward_to_leader().is_some_and(|to| to.leader_id.is_none()) => {
                 self.raft.trigger().heartbeat().await?;
-                let _ = metrics
-                    .wait_until(|now| {
-                        now.last_quorum_acked != acknowledged || !now.state.is_leader()
-                    })
-                    .await;
+                let renewed = metrics.wait_until(|now| {
+                    now.last_quorum_acked != acknowledged || !now.state.is_leader()
+                });
+                let _ = timeout(LEASE_TIMEOUT, renewed).await;
                 self.raft.client_write(Proposal::Inline(content)).await
             }
             written => written,

@@ -83,7 +83,7 @@ impl AsyncRuntime for SimulatedRuntime {
         SimulatedRuntime
     }
 
-    fn block_on<F: Future<Output = T>, T: OptionalSend>(&mut self, _: F) -> T {
+    fn block_on<F: Future<Output = T>, T>(&mut self, _: F) -> T {
         unreachable!("only the tests of openraft start a runtime")
     }
 }

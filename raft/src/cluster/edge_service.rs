@@ -231,7 +231,7 @@ impl EdgeService<'_> {
             "this core is stopping"
         } else if node.departure().is_some() {
             "this core is leaving the cluster"
-        } else if !self.cluster.groups.has_state() {
+        } else if self.cluster.groups.meta.running().is_none() {
             "this core has no copy of the cluster metadata yet"
         } else {
             return Ok(());

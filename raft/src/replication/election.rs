@@ -140,12 +140,12 @@ impl RaftGroup {
         let instance = self.instance()?;
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different times.
-            if self.activity.leader.is_within(self.node.election_timeout() * 3 / 4) {
-                return Ok(VoteAnswer {
-                    vote: Some(Default::default()),
-                    is_granted: false,
-                    last: None,
-                });
+            let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
+            // openraft would let a leader refuse for its whole lease, even one that has stalled or has lost its majority.
+            if hears_leader || instance.leading_vote().is_some() {
+                let is_granted =
+                    !hears_leader && request.last.map(id_from_wire) >= instance.log.last();
+                return Ok(VoteAnswer { vote: Some(Default::default()), is_granted, last: None });
             }
             instance.end_leader_lease().await;
         }

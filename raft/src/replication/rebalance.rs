@@ -76,6 +76,10 @@ impl RaftGroups {
         // A former voter does not stay as a learner. It could be the only one with the last entry of the change, and would
         // then refuse its vote to all candidates without being one itself.
         let changed = leadership.instance.raft.change_membership(change, false).await;
+        if changed.is_err() {
+            // The leader's lease may have run out while the Raft group was idle.
+            let _ = leadership.instance.raft.trigger().heartbeat().await;
+        }
         changed.map(|_| true).map_err(|error| error.to_string())
     }
 

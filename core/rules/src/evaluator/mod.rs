@@ -1,4 +1,4 @@
-//! The evaluator: the core that leads the Raft group of the cluster metadata claims the role, and runs a task for each rule group.
+//! The evaluator: the core that leads the Raft group of the states of rules claims the role, and runs a task for each rule group.
 
 mod backfill_task;
 mod context;
