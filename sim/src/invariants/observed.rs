@@ -8,7 +8,8 @@ use tributary_model::DeltaSet;
 use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_store::StoreHandle;
 
-use super::{Delivered, Violation, closed_stays_closed, never_forked, protocol_is_kept};
+use super::shards::{closed_stays_closed, never_forked};
+use super::{Delivered, RaftHistory, Violation, protocol_is_kept};
 use crate::oracle::{Tally, tally_of};
 use crate::trace::Trace;
 
@@ -21,6 +22,7 @@ pub(crate) struct Observed {
     pub(crate) protocol_errors: ProtocolErrors,
     /// The Alertmanager of all cores.
     pub(crate) delivered: Delivered,
+    pub(crate) raft: RaftHistory,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -44,6 +46,7 @@ impl Observed {
             is_damaged,
             protocol_errors: ProtocolErrors::default(),
             delivered: Delivered::default(),
+            raft: RaftHistory::default(),
             inner: Arc::default(),
         }
     }

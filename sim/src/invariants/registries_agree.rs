@@ -5,13 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_access::TenantRegistry;
+use tributary_access::{Fingerprint, TenantRegistry};
+use tributary_model::Tenant;
 
 use super::{RECOVERY, Violation, violated};
-use crate::clients::Entry;
 
 const NAME: &str = "tenant registries agree";
 
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Entry {
+    Tenant(Tenant),
+    Key(Fingerprint),
+}
+
+impl Entry {
+    pub(crate) fn is_in(&self, registry: &TenantRegistry) -> bool {
+        match self {
+            Entry::Tenant(name) => registry.has_tenant(name),
+            Entry::Key(fingerprint) => registry.keys.contains_key(fingerprint),
+        }
+    }
+}
+
+/// `promised` says whether each entry must exist.
 pub(crate) async fn registries_agree(
     of_all_nodes: impl Fn() -> Vec<Arc<TenantRegistry>>,
     promised: BTreeMap<Entry, bool>,
@@ -19,7 +35,7 @@ pub(crate) async fn registries_agree(
     let began = Instant::now();
     let tenant_registry = loop {
         let mut all = of_all_nodes();
-        if all.iter().all(|tenant_registry| *tenant_registry == all[0]) {
+        if all.iter().all(|tenant_registry| tenant_registry.for_edges() == all[0].for_edges()) {
             break all.swap_remove(0);
         }
         if began.elapsed() > RECOVERY {
@@ -30,11 +46,7 @@ pub(crate) async fn registries_agree(
         sleep(Duration::from_millis(100)).await;
     };
     for (entry, must_exist) in promised {
-        let exists = match &entry {
-            Entry::Tenant(name) => tenant_registry.has_tenant(name),
-            Entry::Key(fingerprint) => tenant_registry.keys.contains_key(fingerprint),
-        };
-        if exists != must_exist {
+        if entry.is_in(&tenant_registry) != must_exist {
             return violated(NAME, format!("the acknowledged change of {entry:?} is lost"));
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tributary_core::CoreHandle;
 use tributary_model::Tenant;
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
@@ -41,7 +42,7 @@ impl Notifier for Delivered {
 
 /// Checks the time from `from_ms` to `to_ms`, in which the rules have run for some time already.
 pub(crate) async fn rules_run_once(
-    source: impl SeriesSource,
+    core: CoreHandle,
     delivered: Delivered,
     (from_ms, to_ms): (i64, i64),
 ) -> Result<(), Violation> {
@@ -55,7 +56,8 @@ pub(crate) async fn rules_run_once(
         [("copy", Vec::from_iter(clock)), ("ALERTS{alertstate='firing'}", firing.collect())]
     {
         let matchers = parse_selector(selector).expect("valid");
-        let found = match source
+        let found = match core
+            .series
             .select(&Selection { tenant: Tenant::system(), matchers, start: from_ms, end: to_ms })
             .await
         {

@@ -3,7 +3,7 @@
 
 use tributary_edge::TraceAnswer;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 /// `possible`: what the request can be answered by its content. `first`: what it was answered, if the
 /// edge must remember it.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 const NAME: &str = "recovers by itself";
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tributary_proto::{DeltaBatch, Digest, ProducerMessage, Seq};
 use tributary_store::StoreHandle;
 
-use super::{Observed, Violation};
+use crate::invariants::{Observed, Violation};
 
 /// A further batch in the name of each closed producer is refused.
 pub(crate) async fn closed_refuses_batches(

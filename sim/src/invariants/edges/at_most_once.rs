@@ -1,6 +1,6 @@
 //! Invariant 3: nothing counts twice, be its ack known or not.
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
 /// `held` is the content of any subset of the shards.

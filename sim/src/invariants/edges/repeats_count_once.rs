@@ -1,7 +1,7 @@
 //! Invariant 3: a request counts once, however often its client has sent it, on however many connections,
 //! through however many restarts.
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};
 
 /// `held` is the content of any subset of the shards.

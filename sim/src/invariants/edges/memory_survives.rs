@@ -7,7 +7,7 @@
 use tributary_edge::{EdgeMetrics, TraceAnswer};
 use tributary_receivers::IngestError;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 const NAME: &str = "memory survives";
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_edge::EdgeMetrics;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 /// Small, so that segments are rolled and trimmed many times in every run.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;

@@ -7,7 +7,7 @@
 
 use tributary_proto::ShardId;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::Tally;
 
 /// `covered`: what the oracle knew to be covered up to there when the view of `held` was taken.

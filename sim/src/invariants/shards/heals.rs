@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tributary_core::CoreHandle;
 use tributary_proto::ProducerId;
-use tributary_store::StoreHandle;
 
-use super::{Violation, violated};
 use crate::clock::now_ms;
+use crate::invariants::{Violation, violated};
 
 /// Time after the last flush: the network's longest delay and a sender's longest pause, doubled.
 const BOUND: Duration = Duration::from_secs(45);
@@ -25,12 +25,12 @@ pub(crate) struct Healed {
     pub(crate) flushed_at_ms: i64,
 }
 
-pub(crate) async fn heals(store: &StoreHandle, healed: &Healed) -> Result<Duration, Violation> {
+pub(crate) async fn heals(core: &CoreHandle, healed: &Healed) -> Result<Duration, Violation> {
     let began = Instant::now();
     let until_flushed_ms = healed.flushed_at_ms.saturating_sub(now_ms()).max(0);
     let bound = BOUND + Duration::from_millis(until_flushed_ms as u64);
     loop {
-        let Some(missing) = missing(store, healed) else { return Ok(began.elapsed()) };
+        let Some(missing) = missing(core, healed) else { return Ok(began.elapsed()) };
         if began.elapsed() > bound {
             return violated("all heals", format!("after {bound:?} {missing}"));
         }
@@ -38,14 +38,21 @@ pub(crate) async fn heals(store: &StoreHandle, healed: &Healed) -> Result<Durati
     }
 }
 
-fn missing(store: &StoreHandle, healed: &Healed) -> Option<String> {
+fn missing(core: &CoreHandle, healed: &Healed) -> Option<String> {
     if now_ms() < healed.flushed_at_ms {
         return Some("an edge may have windows to flush".into());
     }
-    for view in store.views() {
+    let membership = core.cluster.node.membership();
+    let is_awaited = |edge| edge != core.edge.id() && membership.is_awaited(edge);
+    for view in core.cluster.store.views() {
         let shard = view.shard();
         let completeness = view.completeness();
-        let live: BTreeSet<_> = completeness.live.iter().map(|(producer, _)| *producer).collect();
+        let live: BTreeSet<_> = completeness
+            .live
+            .iter()
+            .map(|(producer, _)| *producer)
+            .filter(|producer| is_awaited(producer.edge))
+            .collect();
         if live != healed.live {
             return Some(format!(
                 "shard {shard} has the live producers {live:?}, not {:?}",
@@ -53,10 +60,10 @@ fn missing(store: &StoreHandle, healed: &Healed) -> Option<String> {
             ));
         }
         let wanted = healed.complete_to_ms;
-        if completeness.complete_to_ms.is_none_or(|complete| complete < wanted) {
+        if completeness.of_awaited(is_awaited).is_none_or(|complete| complete < wanted) {
             return Some(format!(
                 "shard {shard} is complete to {:?}, not {wanted}",
-                completeness.complete_to_ms
+                completeness.of_awaited(is_awaited)
             ));
         }
     }

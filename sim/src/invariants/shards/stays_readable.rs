@@ -3,7 +3,7 @@
 use tributary_journal::disk::DiskError;
 use tributary_proto::ShardId;
 
-use super::Violation;
+use crate::invariants::Violation;
 
 pub(crate) fn stays_readable(shard: ShardId, error: &DiskError) -> Violation {
     Violation { invariant: "a shard stays readable", seen: format!("shard {shard}: {error}") }

@@ -4,11 +4,11 @@
 use tributary_proto::{Ack, ProducerId, ProducerMessage, ProposeError, ShardId};
 use tributary_store::View;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 const NAME: &str = "a closed producer stays closed";
 
-pub(super) fn check(
+pub(crate) fn check(
     was_closed: bool,
     shard: ShardId,
     entry: &ProducerMessage,

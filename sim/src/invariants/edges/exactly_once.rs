@@ -1,7 +1,7 @@
 //! Invariants 1 to 3 once everything is quiet: what was acked is there once, in its own window; what was not
 //! is there whole or not at all; counts, sums and buckets agree to the last unit.
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::{Marker, Oracle, Tally};
 
 const NAME: &str = "exactly once";

@@ -2,17 +2,14 @@
 //! service, name, kind, status and region, for each tenant apart.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use tributary_model::Tenant;
 use tributary_oracle::Series;
-use tributary_proto::testing::ManualClock;
 use tributary_query::source::SeriesSource;
-use tributary_query::span_series::{self, SpanSeries};
+use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 
-use super::{Violation, violated};
-use crate::cluster::CoreLife;
+use crate::invariants::{Violation, violated};
 use crate::oracle::{OF_INSTANCE, OF_TOKENS, Tally, of_call};
 
 const NAME: &str = "PromQL agrees with the clients";
@@ -21,16 +18,10 @@ const COUNTS: [&str; 3] = ["calls_total", "latency_count", "latency_bucket{le=\"
 
 /// `time_ms`: when every window of `exact` is over and complete.
 pub(crate) async fn promql_agrees(
-    core: CoreLife,
+    source: SpanSeries,
     exact: &Tally,
     time_ms: i64,
 ) -> Result<(), Violation> {
-    let clock = Arc::new(ManualClock::at_ms(time_ms));
-    let source = SpanSeries::new(core.store, span_series::Options::default(), clock);
-    let source = match core.others {
-        Some(others) => source.with_others(others),
-        None => source,
-    };
     let mut sent = BTreeMap::<Series, f64>::new();
     for (series, _, delta) in exact.deltas() {
         *sent.entry((**series).clone()).or_default() += if series.span_name == OF_TOKENS {

@@ -2,7 +2,7 @@
 
 use tributary_proto::ShardId;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::Tally;
 
 /// `acked`: the batches that were acknowledged before the view of `held` was taken.

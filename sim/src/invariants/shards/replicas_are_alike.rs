@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_store::StoreHandle;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 /// How long the replicas may take to have applied the same entries at one moment. New ones come every few seconds.
 const BOUND: Duration = Duration::from_secs(30);

@@ -3,11 +3,11 @@
 
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 
 const NAME: &str = "never forked";
 
-pub(super) fn check(
+pub(crate) fn check(
     shard: ShardId,
     entry: &ProducerMessage,
     answer: &Result<Ack, ProposeError>,

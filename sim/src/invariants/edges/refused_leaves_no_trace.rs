@@ -5,7 +5,7 @@
 
 use tributary_receivers::IngestError;
 
-use super::{Violation, violated};
+use crate::invariants::{Violation, violated};
 use crate::oracle::{Fate, Oracle, Tally};
 
 const NAME: &str = "refused leaves no trace";

@@ -1,0 +1,245 @@
+//! Raft's own safety, checked on every request between two cores.
+//!
+//! In openraft, a term is a number together with the id of the candidate, so two cores never have the same one. What remains to
+//! check is this:
+//!
+//! - A core leads only after another one has voted for it, and gives each index of its term to one entry.
+//! - A member never goes back behind a vote that it has given, and votes for no candidate whose log is shorter than its own.
+//! - A member keeps the entries that it has acknowledged until a newer leader replaces them.
+//! - An entry is committed only when another member has it, and no later leader has a different entry at its index.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use tributary_proto::link::{
+    AnswerKind, AppendEntries, AppendOutcome, EntryId, RequestKind, RequestVote, Vote, VoteAnswer,
+};
+use tributary_store::{EntryContent, LogEntry};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Violation, violated};
+
+const ONE_LEADER: &str = "a term has one elected leader";
+const VOTES_STAY: &str = "no vote is given twice";
+const ENTRIES_STAY: &str = "acknowledged entries stay";
+const COMMITS_STAY: &str = "committed entries stay";
+
+/// The number of a term, and its candidate.
+type Term = (u64, u64);
+
+/// What the members of each Raft group have told each other.
+#[derive(Clone, Default)]
+pub(crate) struct RaftHistory(Arc<Mutex<BTreeMap<u32, Group>>>);
+
+#[derive(Default)]
+struct Group {
+    promises: BTreeMap<u64, Promise>,
+    /// The terms that have got the vote of another member.
+    granted: BTreeSet<Term>,
+    /// The hash of each entry.
+    entries: BTreeMap<(Term, u64), u64>,
+    /// The highest index of each term that a follower has acknowledged.
+    acknowledged: BTreeMap<Term, u64>,
+    /// For each committed index, the term of its entry, and the earliest term whose leader has called it committed.
+    committed: BTreeMap<u64, (Term, Term)>,
+    /// The entries that name two or more voters.
+    with_several_voters: BTreeSet<(Term, u64)>,
+    /// The index of the first of these that was committed, and the term in which it was. No simulated cluster shrinks again.
+    replicated_since: Option<(u64, Term)>,
+}
+
+/// The highest term that a member has accepted, and the highest index that it has acknowledged in that term.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Promise {
+    term: Term,
+    index: Option<u64>,
+}
+
+impl RaftHistory {
+    /// Checks a request to the core with this id. Returns what that core has promised so far, which its answer has to keep.
+    pub(crate) fn on_request(
+        &self,
+        core: u64,
+        request: &RequestKind,
+        bulk: &Bytes,
+    ) -> Result<Promise, Violation> {
+        let mut groups = self.lock();
+        let number = match request {
+            RequestKind::AppendEntries(append) => {
+                groups.entry(append.raft_group).or_default().check_append(append, bulk.clone())?;
+                append.raft_group
+            }
+            RequestKind::RequestVote(request) => request.raft_group,
+            // The sender has deleted or lost its replica, and says so.
+            RequestKind::Export(export) if export.has_no_log => {
+                groups.entry(export.raft_group).or_default().promises.remove(&export.node);
+                export.raft_group
+            }
+            _ => return Ok(Promise::default()),
+        };
+        Ok(*groups.entry(number).or_default().promises.entry(core).or_default())
+    }
+
+    pub(crate) fn on_answer(
+        &self,
+        core: u64,
+        before: Promise,
+        request: &RequestKind,
+        answer: &AnswerKind,
+    ) -> Result<(), Violation> {
+        let mut groups = self.lock();
+        let (group, promise) = match (request, answer) {
+            (RequestKind::AppendEntries(append), AnswerKind::AppendEntries(answer))
+                if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
+            {
+                let (group, term) =
+                    (groups.entry(append.raft_group).or_default(), term_of(append.vote));
+                if term < before.term {
+                    return violated(
+                        VOTES_STAY,
+                        format!("core {core} had made the {before:?}, and accepts {append:?}"),
+                    );
+                }
+                let index = (first_index(append) + append.lengths.len() as u64).checked_sub(1);
+                let highest = group.acknowledged.entry(term).or_default();
+                *highest = index.unwrap_or(0).max(*highest);
+                (group, Promise { term, index })
+            }
+            (RequestKind::RequestVote(request), AnswerKind::RequestVote(answer))
+                if !request.is_pre_vote =>
+            {
+                check_vote(core, before, request, answer)?;
+                if !answer.is_granted {
+                    return Ok(());
+                }
+                let (group, term) =
+                    (groups.entry(request.raft_group).or_default(), term_of(request.vote));
+                group.granted.insert(term);
+                (group, Promise { term, index: None })
+            }
+            _ => return Ok(()),
+        };
+        let known = group.promises.entry(core).or_default();
+        *known = promise.max(*known);
+        Ok(())
+    }
+
+    /// Releases a core from its promises, since its disk has lost data that was synced.
+    pub(crate) fn forget(&self, core: u64) {
+        self.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
+    }
+
+    /// Requests that change nothing, and whose answers show the vote and the last entry of a member.
+    pub(crate) fn probes(&self) -> Vec<RequestKind> {
+        let probe = |raft_group| RequestVote {
+            raft_group,
+            vote: Some(Vote::default()),
+            ..RequestVote::default()
+        };
+        self.lock().keys().copied().map(probe).map(RequestKind::RequestVote).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Group>> {
+        self.0.lock().expect("nothing panics while it is held")
+    }
+}
+
+impl Group {
+    fn check_append(&mut self, append: &AppendEntries, mut bulk: Bytes) -> Result<(), Violation> {
+        let (term, committed) = (term_of(append.vote), append.committed.map(id_of));
+        if let Some((since_index, since_term)) = self.replicated_since {
+            if term > since_term && !self.granted.contains(&term) {
+                return violated(
+                    ONE_LEADER,
+                    format!("no member has voted for the sender of {append:?}"),
+                );
+            }
+            if committed.is_some_and(|(of, index)| {
+                of == term && index > since_index && self.acknowledged.get(&term) < Some(&index)
+            }) {
+                return violated(
+                    COMMITS_STAY,
+                    format!("only the leader has what it commits with {append:?}"),
+                );
+            }
+        }
+        let mut ids = Vec::from_iter(append.before.map(id_of).into_iter().chain(committed));
+        for (index, length) in (first_index(append)..).zip(&append.lengths) {
+            let record = bulk.split_to(*length as usize);
+            let LogEntry { leader, content } =
+                LogEntry::decode(&record).expect("leaders send valid entries");
+            let (id, hash) = (((leader.term, leader.node), index), xxh3_64(&record));
+            if *self.entries.entry(id).or_insert(hash) != hash {
+                return violated(
+                    ONE_LEADER,
+                    format!("the entry {id:?} has a second content in {append:?}"),
+                );
+            }
+            self.with_several_voters.extend(has_several_voters(&content).then_some(id));
+            ids.push(id);
+        }
+        for id @ (of, index) in ids {
+            let is_committed = committed.is_some_and(|(_, last)| index <= last);
+            // A deposed leader may still send entries that were replaced.
+            if let Some((known, since)) = self.committed.get(&index)
+                && *known != of
+                && (is_committed || term >= *since)
+            {
+                return violated(
+                    COMMITS_STAY,
+                    format!("the entry {index} of {known:?} is one of {of:?} in {append:?}"),
+                );
+            }
+            if is_committed {
+                self.committed.entry(index).or_insert((of, term));
+                if self.with_several_voters.contains(&id) {
+                    self.replicated_since.get_or_insert((index, term));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_vote(
+    core: u64,
+    before: Promise,
+    request: &RequestVote,
+    answer: &VoteAnswer,
+) -> Result<(), Violation> {
+    let now = Promise { term: term_of(answer.vote), index: answer.last.map(|last| last.index) };
+    let invariant =
+        if now.term < before.term || answer.is_granted && term_of(request.vote) < before.term {
+            VOTES_STAY
+        } else if now < before {
+            ENTRIES_STAY
+        } else if answer.is_granted && request.last.map(id_of) < answer.last.map(id_of) {
+            COMMITS_STAY
+        } else {
+            return Ok(());
+        };
+    violated(
+        invariant,
+        format!("core {core} had made the {before:?}, and gives {answer:?} to {request:?}"),
+    )
+}
+
+fn has_several_voters(content: &EntryContent) -> bool {
+    let EntryContent::Membership(encoded) = content else { return false };
+    let members: serde_json::Value = serde_json::from_slice(encoded).expect("members are JSON");
+    // The second element lists the old voters, and during a change also the new ones.
+    members[1][0].as_array().expect("there are voters").len() > 1
+}
+
+fn first_index(append: &AppendEntries) -> u64 {
+    append.before.map_or(0, |before| before.index + 1)
+}
+
+fn term_of(vote: Option<Vote>) -> Term {
+    vote.map(|vote| (vote.term, vote.node)).unwrap_or_default()
+}
+
+fn id_of(id: EntryId) -> (Term, u64) {
+    ((id.term, id.node), id.index)
+}

@@ -1,0 +1,11 @@
+//! What shards promise to edges and to queries.
+
+pub(super) mod acked_batches_stay;
+pub(super) mod closed_refuses_batches;
+pub(super) mod closed_stays_closed;
+pub(super) mod completeness_covers;
+pub(super) mod heals;
+pub(super) mod never_forked;
+pub(super) mod promql_agrees;
+pub(super) mod replicas_are_alike;
+pub(super) mod stays_readable;
