@@ -19,15 +19,13 @@ use tokio::time::{sleep, timeout};
 mod exporter;
 mod front;
 mod habit;
-mod operator;
 
 pub(crate) use habit::Habit;
-pub(crate) use operator::{Entry, Operator};
 
-use crate::bug::Scenario;
 use crate::cluster::{EdgeNode, Life};
 use crate::invariants::Observed;
 use crate::oracle::Oracle;
+use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 use crate::traffic;
 use exporter::Exporter;
@@ -54,23 +52,17 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(
-        trace: Trace,
-        observed: Observed,
-        edges: [EdgeNode; 2],
-        memory: Duration,
-        scenario: Scenario,
-    ) -> Self {
-        let oracle = Oracle::new(scenario.is_damaged);
+    pub(crate) fn new(trace: Trace, observed: Observed, edges: [EdgeNode; 2], plan: &Plan) -> Self {
+        let oracle = Oracle::new(plan.has(Fault::JournalDamage));
         Clients {
             trace,
             observed,
             edges,
             oracle: RefCell::new(oracle),
-            front: Front::new(scenario.bug),
-            is_damaged: scenario.is_damaged,
-            shards: scenario.shards(),
-            memory,
+            front: Front::new(plan.bug),
+            is_damaged: plan.has(Fault::JournalDamage),
+            shards: plan.shards,
+            memory: plan.dedup_window,
             requests: Cell::new(0),
             exporters: RefCell::default(),
             running: RefCell::default(),
@@ -131,7 +123,7 @@ impl Clients {
     }
 
     pub(crate) fn life(&self, edge: usize) -> Option<Life> {
-        self.edges[edge].life()
+        self.edges[edge].machine.life()
     }
 
     /// Sleeps, but wakes up early when the faults have ended.

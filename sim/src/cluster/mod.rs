@@ -1,13 +1,16 @@
 //! The nodes of the world.
 
+mod admin_ports;
 mod core;
+mod cores;
 mod edge;
-mod identities;
+mod machine;
 mod observed_service;
-mod outage;
+mod surroundings;
 
+pub(crate) use cores::Cores;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
-pub(crate) use identities::{CertificateAuthority, core_address};
-pub(crate) use outage::{Machine, Outage};
+pub(crate) use machine::{Exit, Machine, Outage};
+pub(crate) use surroundings::RequestFilter;
 
-pub(crate) use self::core::{CoreLife, CoreNode};
+pub(crate) use self::core::CoreNode;

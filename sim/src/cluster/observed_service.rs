@@ -1,29 +1,35 @@
-//! Records and checks what a core answers to edges.
+//! Records and checks what a core answers to edges and to other cores.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tributary_access::Fingerprint;
+use tributary_core::CoreHandle;
 use tributary_journal::decode_message;
+use tributary_link::pki::PeerName;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{AnswerKind, RequestKind};
 use tributary_proto::{
     BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
-use tributary_raft::LinkedCore;
-use tributary_store::StoreHandle;
 
+use super::machine::Machine;
+use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
-use crate::invariants::Observed;
+use crate::lock;
 
 /// The service of production, behind a front that sees all answers.
 pub(super) struct ObservedService {
-    pub(super) core: Arc<LinkedCore>,
-    /// The core's store, once it is open.
-    pub(super) store: OnceLock<StoreHandle>,
-    pub(super) observed: Observed,
-    pub(super) bug: Option<InjectedBug>,
+    pub(super) core: Arc<dyn LinkService>,
+    pub(super) machine: Arc<Machine<CoreHandle>>,
+    pub(super) surroundings: Arc<Surroundings>,
+    pub(super) voted: Arc<Notify>,
+    pub(super) appended: Arc<Notify>,
 }
 
 #[async_trait]
@@ -32,8 +38,91 @@ impl LinkService for ObservedService {
         self.core.core_id()
     }
 
+    fn is_removed(&self, peer: &PeerIdentity) -> bool {
+        self.core.is_removed(peer)
+    }
+
+    fn inflated_bytes(&self, request: &RequestKind, bulk: &[u8]) -> usize {
+        self.core.inflated_bytes(request, bulk)
+    }
+
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        if self.bug == Some(InjectedBug::WrongAnswer)
+        if lock(&self.surroundings.lost_requests)([peer.name.short(), &self.machine.name], &request)
+        {
+            return AnswerKind::Unavailable("the request was lost".into());
+        }
+        if peer.name.is_core() {
+            self.answer_core(peer, request, bulk).await
+        } else {
+            self.answer_edge(peer, request, bulk).await
+        }
+    }
+}
+
+impl ObservedService {
+    /// Asks the core for its votes and last entries each second. The first time is right after its start, since a leader soon
+    /// repairs what a restart has lost.
+    pub(super) fn start(self) -> Arc<dyn LinkService> {
+        let service = Arc::new(self);
+        let probed = service.clone();
+        tokio::spawn(async move {
+            let peer =
+                PeerIdentity { name: PeerName::Core("probe".into()), key: Fingerprint([0; 32]) };
+            while lock(&probed.machine.life).is_none() {
+                sleep(Duration::from_millis(5)).await;
+            }
+            loop {
+                for probe in probed.surroundings.observed.raft.probes() {
+                    probed.answer_core(&peer, probe, Bytes::new()).await;
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+        });
+        service
+    }
+
+    async fn answer_core(
+        &self,
+        peer: &PeerIdentity,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> AnswerKind {
+        let (observed, id) = (&self.surroundings.observed, self.core_id());
+        let before = observed
+            .raft
+            .on_request(id, &request, &bulk)
+            .map_err(|violation| observed.report(violation));
+        let answer = self.core.answer(peer, request.clone(), bulk).await;
+        if let Err(violation) =
+            observed.raft.on_answer(id, before.unwrap_or_default(), &request, &answer)
+        {
+            observed.report(violation);
+        }
+        match (&request, &answer) {
+            (RequestKind::RequestVote(request), AnswerKind::RequestVote(answer))
+                if answer.is_granted && !request.is_pre_vote =>
+            {
+                self.surroundings
+                    .trace
+                    .event(format_args!("{} grants {request:?}", self.machine.name));
+                self.voted.notify_waiters();
+            }
+            (RequestKind::AppendEntries(append), _) if !append.lengths.is_empty() => {
+                self.appended.notify_waiters()
+            }
+            _ => {}
+        }
+        answer
+    }
+
+    async fn answer_edge(
+        &self,
+        peer: &PeerIdentity,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> AnswerKind {
+        let (observed, bug) = (&self.surroundings.observed, self.surroundings.plan.bug);
+        if bug == Some(InjectedBug::WrongAnswer)
             && matches!(request, RequestKind::Hello(_))
             && thread_rng().gen_bool(0.5)
         {
@@ -51,11 +140,10 @@ impl LinkService for ObservedService {
         };
         let mut were_closed = Vec::new();
         for (shard, message) in &messages {
-            if self.bug == Some(InjectedBug::DuplicateApplied) && self.observed.is_counted(message)
-            {
+            if bug == Some(InjectedBug::DuplicateApplied) && observed.is_counted(message) {
                 self.count_again(*shard, message).await;
             }
-            were_closed.push(self.observed.is_closed(*shard, message));
+            were_closed.push(observed.is_closed(*shard, message));
         }
         let answer = self.core.answer(peer, request, bulk).await;
         for (position, (shard, message)) in messages.into_iter().enumerate() {
@@ -67,21 +155,19 @@ impl LinkService for ObservedService {
                 AnswerKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
                 other => Err(ProposeError::Unavailable { shard, reason: format!("{other:?}") }),
             };
-            self.observed.check_answer(shard, &message, were_closed[position], &ack);
+            observed.check_answer(shard, &message, were_closed[position], &ack);
         }
         answer
     }
-}
 
-impl ObservedService {
     /// An injected bug: the batch counts once more, under a producer that does not exist.
     async fn count_again(&self, shard: ShardId, message: &ProducerMessage) {
         let ProducerMessage::Batch(batch) = message else { return };
         let producer = ProducerId { boot: BootId(thread_rng().r#gen()), ..batch.producer };
         let again = DeltaBatch { producer, seq: Seq(1), ..batch.clone() };
         for message in [ProducerMessage::Batch(again), ProducerMessage::Close { producer }] {
-            if let Some(store) = self.store.get() {
-                let _ = store.propose(shard, message).await;
+            if let Some(core) = self.machine.life() {
+                let _ = core.cluster.store.propose(shard, message).await;
             }
         }
     }

@@ -25,6 +25,7 @@ struct Place {
 impl SimDisk {
     /// Makes the disk as empty as a new one.
     pub(crate) async fn erase(&self) {
+        super::Trouble::end(&self.memory);
         let disk = self.memory.reopen();
         for name in disk.list("").await.expect("the disk is sound") {
             // The name is that of a file or that of a folder.

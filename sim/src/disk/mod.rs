@@ -28,7 +28,9 @@ use crate::bug::InjectedBug;
 pub(crate) const JOURNAL: &str = "edge/journal";
 #[derive(Clone)]
 pub(crate) struct SimDisk {
-    memory: MemoryDisk,
+    pub(crate) memory: MemoryDisk,
+    /// The longest time that is added to a sync, in milliseconds.
+    pub(crate) slowness_ms: Arc<Mutex<u64>>,
     trap: Trap,
     health: Arc<Mutex<Health>>,
     bug: Option<InjectedBug>,
@@ -44,7 +46,13 @@ enum Health {
 
 impl SimDisk {
     pub(crate) fn new(bug: Option<InjectedBug>) -> Self {
-        SimDisk { memory: MemoryDisk::new(), trap: Trap::default(), health: Arc::default(), bug }
+        SimDisk {
+            memory: MemoryDisk::new(),
+            slowness_ms: Arc::default(),
+            trap: Trap::default(),
+            health: Arc::default(),
+            bug,
+        }
     }
 
     /// Returns the disk for the next start of the node.
@@ -83,13 +91,6 @@ impl SimDisk {
         Ok(())
     }
 
-    /// The first index that the log in a folder has kept, by the names of its segments.
-    pub(crate) async fn first_record_of(&self, dir: &str) -> u64 {
-        let names = self.memory.reopen().list(dir).await.unwrap_or_default();
-        let firsts = names.iter().filter_map(|name| name.strip_suffix(".log")?.parse().ok());
-        firsts.min().unwrap_or(0)
-    }
-
     fn set_health(&self, health: Health) {
         *self.health.lock().expect("nothing panics while it is held") = health;
     }
@@ -117,7 +118,8 @@ impl SimDisk {
     async fn spin(&self) {
         let mut rng = thread_rng();
         let ms = if rng.gen_ratio(1, 50) { 100 } else { rng.gen_range(1..=6) };
-        tokio::time::sleep(Duration::from_millis(ms)).await;
+        let added_ms = rng.gen_range(0..=*crate::lock(&self.slowness_ms));
+        tokio::time::sleep(Duration::from_millis(ms + added_ms)).await;
     }
 }
 

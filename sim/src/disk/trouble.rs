@@ -1,4 +1,4 @@
-//! Temporary faults of a disk: failing syncs, partial writes and lack of space. They hit one folder of an edge, or all
+//! Temporary faults of a disk: failing syncs, partial writes and lack of space. They hit one folder of a node, or all
 //! of them.
 
 use madsim::rand::seq::SliceRandom;
@@ -30,7 +30,7 @@ enum Kind {
 }
 
 impl Trouble {
-    pub(crate) fn random() -> Self {
+    pub(crate) fn random(folders: &[&'static str]) -> Self {
         let mut rng = thread_rng();
         let kind = match rng.gen_range(0..8) {
             0..3 => Kind::SyncsFail,
@@ -38,7 +38,6 @@ impl Trouble {
             5 => Kind::NamesFail,
             _ => Kind::Full { room_bytes: rng.gen_range(0..3_000) },
         };
-        let folders = ["", "edge/journal", "edge/journal", FINGERPRINTS];
         let under = *folders.choose(&mut rng).expect("some");
         let times = if rng.gen_ratio(1, 3) { rng.gen_range(1..4) } else { u64::MAX };
         Trouble { kind, under, after: rng.gen_range(0..6), times }

@@ -116,17 +116,6 @@ impl Oracle {
         self.requests[request].answer
     }
 
-    /// The number of attempts of all requests together.
-    pub(crate) fn tries(&self) -> usize {
-        self.requests.iter().map(|request| request.tries.len()).sum()
-    }
-
-    /// How many requests met each fate: acked, refused, unknown.
-    pub(crate) fn fates(&self) -> [usize; 3] {
-        let of = |fate| self.requests.iter().filter(|one| self.fate(one) == fate).count();
-        [Fate::Acked, Fate::Refused, Fate::Unknown].map(of)
-    }
-
     /// The counts that the shards must have at least.
     pub(crate) fn acked_tally(&self) -> Tally {
         let takes = |request: &Request, span: &Expected| {

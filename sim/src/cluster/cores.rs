@@ -1,0 +1,136 @@
+//! All machines for cores, and what an operator does with them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_access::{Fingerprint, new_secret};
+use tributary_core::CoreHandle;
+use tributary_identity::JoinToken;
+use tributary_proto::DAY_MS;
+use tributary_proto::admin::json::is_healthy;
+use tributary_proto::admin::{CreateTokenRequest, StatusAnswer, TokenInfo};
+
+use super::core::CoreNode;
+use super::surroundings::Surroundings;
+use crate::clock::now_ms;
+use crate::lock;
+use crate::plan::Plan;
+use crate::random::any_of;
+use crate::trace::Trace;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+pub(crate) struct Cores {
+    pub(crate) surroundings: Arc<Surroundings>,
+    pub(crate) all: [CoreNode; 6],
+}
+
+impl Cores {
+    /// Bootstraps a cluster, and starts the other cores of the plan. It does not wait until they have joined.
+    pub(crate) async fn start(plan: Plan, trace: Trace) -> Self {
+        let surroundings = Surroundings::new(plan, trace);
+        let cores = Cores {
+            all: [1, 2, 3, 4, 5, 6].map(|number| CoreNode::new(number, surroundings.clone())),
+            surroundings,
+        };
+        cores.install(&cores.all[0], None).await;
+        for core in &cores.all[1..cores.surroundings.plan.cores.into()] {
+            cores.install(core, Some(cores.token_for(&core.machine.name, true).await)).await;
+        }
+        cores
+    }
+
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = &CoreNode> {
+        self.all.iter().filter(|core| core.is_in_use())
+    }
+
+    /// Runs a future on a random core that is up. Returns `None` if there is none, or if it goes down meanwhile.
+    pub(crate) async fn call<F>(&self, work: impl FnOnce(CoreHandle) -> F) -> Option<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        any_of(self.all.iter().filter(|core| lock(&core.machine.life).is_some()))?
+            .machine
+            .call(work)
+            .await
+    }
+
+    /// Creates a token, however long that takes.
+    pub(crate) async fn create_token(&self, token: TokenInfo) -> JoinToken {
+        loop {
+            let secret = new_secret();
+            let request = CreateTokenRequest {
+                sha256: Fingerprint::of(&secret).to_string(),
+                token: Some(token.clone()),
+            };
+            if let Some(Ok(_)) =
+                self.call(|core| async move { core.control.tokens.create(request).await }).await
+            {
+                // The simulated admin port has no TLS, for which a node would need the CA's hash.
+                return JoinToken { ca: Fingerprint([0; 32]), secret };
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Creates a token for one node, which has a zone or a region of its own.
+    pub(crate) async fn token_for(&self, name: &str, is_for_cores: bool) -> JoinToken {
+        self.create_token(TokenInfo {
+            is_for_cores,
+            name: name.into(),
+            location: name.into(),
+            hosts: vec![name.into()],
+            uses_left: 1,
+            expires_ms: now_ms() + DAY_MS,
+            ..TokenInfo::default()
+        })
+        .await
+    }
+
+    /// Starts a core with an empty disk.
+    pub(crate) async fn install(&self, core: &CoreNode, token: Option<JoinToken>) {
+        core.machine.lose_power();
+        core.machine.disk.erase().await;
+        lock(&core.setup.config).token = token;
+        lock(&core.setup.config).is_in_use = true;
+        self.update_peers();
+        core.machine.come_up();
+    }
+
+    /// Lists the present addresses in the configuration of all cores.
+    pub(crate) fn update_peers(&self) {
+        let addresses =
+            Vec::from_iter(self.in_use().map(|core| lock(&core.setup.config).address.to_string()));
+        self.all.iter().for_each(|core| lock(&core.setup.config).peers.clone_from(&addresses));
+    }
+
+    pub(crate) async fn status(&self) -> Option<StatusAnswer> {
+        self.call(|core| async move { core.cluster.status().await }).await
+    }
+
+    pub(crate) async fn await_status(&self, is_met: impl Fn(&StatusAnswer) -> bool) {
+        while !self.status().await.is_some_and(|status| is_met(&status)) {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Waits until the cluster consists of all machines that are in use, and no replica is missing or left over.
+    pub(crate) async fn settle(&self) {
+        self.await_status(|status| {
+            is_healthy(status)
+                && self
+                    .in_use()
+                    .map(|core| &core.machine.name)
+                    .eq(status.cores.iter().map(|core| &core.name))
+                && self.in_use().all(|core| {
+                    core.machine.life().is_some_and(|life| life.cluster.groups.has_state())
+                })
+                && status
+                    .shards
+                    .iter()
+                    .all(|shard| shard.replicas.len() == status.cores.len().min(3))
+        })
+        .await;
+    }
+}

@@ -1,0 +1,197 @@
+//! A machine that runs an edge or a core: how its process starts, ends and is killed.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use madsim::runtime::Handle;
+use madsim::task::{NodeId, spawn_local};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tributary_core::CoreError;
+use tributary_proto::Shutdown;
+use tributary_raft::MembershipError;
+
+use crate::disk::SimDisk;
+use crate::lock;
+use crate::random::{between, one_in, one_of};
+
+/// A disk that makes no steps is not waited for longer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// After this time a process that was asked to stop is killed, as systemd would do.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Outage {
+    /// The power goes when the node's disk has made this many steps more under a path.
+    Power { steps: u64, under: &'static str },
+    /// The process is killed then; the machine's cache lives on.
+    Process { steps: u64, under: &'static str },
+    /// It is asked to stop, and does.
+    Stop,
+}
+
+/// Why no process runs on a machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    Killed,
+    Ended,
+    Failed(String),
+}
+
+/// One node with its disk. `L` is what its process offers once it has started.
+pub(crate) struct Machine<L> {
+    pub(crate) name: String,
+    pub(crate) ip: IpAddr,
+    pub(crate) node: NodeId,
+    pub(crate) disk: SimDisk,
+    /// Held by the fault that takes the machine down or pauses it.
+    pub(crate) reserved: tokio::sync::Mutex<()>,
+    pub(crate) life: Mutex<Option<L>>,
+    /// `None` while a process runs. Otherwise it has the time at which the last one has ended.
+    exit: watch::Sender<Option<(Exit, Instant)>>,
+    stop: watch::Sender<bool>,
+    program: Program<L>,
+}
+
+type Program<L> = Box<
+    dyn Fn(Arc<Machine<L>>, SimDisk, Shutdown) -> LocalBoxFuture<'static, anyhow::Result<()>>
+        + Send
+        + Sync,
+>;
+
+impl Outage {
+    /// `rare` are paths that are seldom written, so that a random step would hardly ever hit them.
+    pub(crate) fn random(rare: &[&'static str]) -> Self {
+        let under = if one_in(3) { *one_of(rare) } else { "" };
+        // Few steps hit a start, many hit normal operation.
+        let steps = between(if !under.is_empty() || one_in(4) { 1..12 } else { 1..250 });
+        match between(0..5) {
+            0 => Outage::Stop,
+            1 => Outage::Process { steps, under },
+            _ => Outage::Power { steps, under },
+        }
+    }
+}
+
+impl<L: Clone + Send + 'static> Machine<L> {
+    /// Makes a machine that is switched off.
+    pub(crate) fn new(name: String, ip: IpAddr, disk: SimDisk, program: Program<L>) -> Arc<Self> {
+        let node = Handle::current().create_node().name(&name).build().id();
+        let (reserved, life, stop) = Default::default();
+        Arc::new(Machine {
+            name,
+            ip,
+            node,
+            disk,
+            reserved,
+            life,
+            exit: watch::Sender::new(Some((Exit::Killed, Instant::now()))),
+            stop,
+            program,
+        })
+    }
+
+    /// `None` unless the process has started and still runs.
+    pub(crate) fn life(&self) -> Option<L> {
+        lock(&self.life).clone()
+    }
+
+    pub(crate) fn exit(&self) -> Option<Exit> {
+        self.exit.borrow().clone().map(|(exit, _)| exit)
+    }
+
+    pub(crate) fn is_down_since(&self, then: Instant) -> bool {
+        self.exit.borrow().as_ref().is_some_and(|(_, at)| *at < then)
+    }
+
+    pub(crate) async fn await_exit(&self) -> Exit {
+        let _ = self.exit.subscribe().wait_for(Option::is_some).await;
+        self.exit().expect("the sender is in `self`")
+    }
+
+    /// Runs a future in the node's process. Returns `None` if that is down, or ends first.
+    pub(crate) async fn call<F>(&self, work: impl FnOnce(L) -> F) -> Option<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let work = Box::pin(work(self.life()?));
+        let running = Handle::current().get_node(self.node)?.spawn(work);
+        running.await.ok()
+    }
+
+    /// Starts the process, unless it runs.
+    pub(crate) fn come_up(self: &Arc<Self>) {
+        if self.exit().is_some() {
+            self.start(Duration::ZERO);
+        }
+    }
+
+    /// Brings the node down and leaves it there.
+    pub(crate) async fn go_down(&self, outage: Outage) {
+        match outage {
+            Outage::Power { steps, under } | Outage::Process { steps, under } => {
+                _ = timeout(PATIENCE, self.disk.trap().set(steps, under)).await
+            }
+            Outage::Stop => {
+                self.stop.send_replace(true);
+                let _ = timeout(STOP_TIMEOUT, self.await_exit()).await;
+            }
+        }
+        self.disk.trap().unset();
+        if let Outage::Power { .. } = outage {
+            self.lose_power();
+        } else {
+            self.kill(Exit::Killed);
+            self.disk.lose_process();
+        }
+    }
+
+    pub(crate) fn lose_power(&self) {
+        self.kill(Exit::Killed);
+        self.disk.lose_power();
+    }
+
+    fn start(self: &Arc<Self>, delay: Duration) {
+        let (world, machine, began) = (Handle::current(), self.clone(), Instant::now());
+        world.restart(self.node);
+        self.exit.send_replace(None);
+        self.stop.send_replace(false);
+        let (host, disk, shutdown) =
+            (self.clone(), self.disk.reopen(), Shutdown::from_sender(&self.stop));
+        let process = world.get_node(self.node).expect("it exists").spawn(async move {
+            sleep(delay).await;
+            let running = spawn_local((host.program)(host.clone(), disk, shutdown));
+            running.await
+        });
+        let exits = self.exit.subscribe();
+        // This task is the supervisor, which starts the process again where that helps.
+        tokio::spawn(async move {
+            let (Ok(Ok(ended)), Ok(false)) = (process.await, exits.has_changed()) else { return };
+            let may_recover = ended.as_ref().is_err_and(|error| {
+                machine.disk.was_troubled_since(began)
+                    || matches!(
+                        error.downcast_ref(),
+                        Some(CoreError::Membership(MembershipError::Replaced))
+                    )
+            });
+            machine.kill(
+                ended.map_or_else(|error| Exit::Failed(format!("{error:#}")), |()| Exit::Ended),
+            );
+            machine.disk.lose_process();
+            if may_recover {
+                machine.start(RESTART_PAUSE);
+            }
+        });
+    }
+
+    fn kill(&self, exit: Exit) {
+        if self.exit().is_none() {
+            Handle::current().kill(self.node);
+            lock(&self.life).take();
+            self.exit.send_replace(Some((exit, Instant::now())));
+        }
+    }
+}
