@@ -1,0 +1,125 @@
+//! What a seed decides before the run: the size of the cluster and of its buffers, and which faults happen how often.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::bug::InjectedBug;
+
+/// A kind of fault, or a feature that is used during the faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Fault {
+    /// The network loses datagrams
+    PacketLoss,
+    /// A node, some pairs of nodes, or one direction is partitioned
+    Partitions,
+    /// The process of a core is paused
+    Pauses,
+    /// An edge stops, is killed or loses power
+    EdgeCrashes,
+    /// A core does, often just after it has voted or acknowledged an entry
+    CoreCrashes,
+    /// All cores lose power at once
+    Blackouts,
+    /// The disk of a core takes up to seconds for a sync
+    SlowDisks,
+    /// The disk of an edge fails or is full
+    EdgeDiskErrors,
+    /// The disk of a core fails or is full
+    CoreDiskErrors,
+    /// Bits flip in the journal of an edge
+    JournalDamage,
+    /// The clock of an edge jumps by minutes
+    ClockSteps,
+    /// Cores join with a token, are drained, and get new addresses
+    Resizing,
+    /// A core, its disk, or some of its synced data is lost for good
+    Losses,
+    /// Tenants and API keys are added, changed and deleted
+    Tenants,
+    /// Nodes race for tokens, and try those that have expired or were revoked
+    Tokens,
+    /// Rolling upgrades, some of which fail
+    Upgrades,
+    /// Certificates live for 20 seconds
+    ShortCertificates,
+    /// Recording and alerting rules are evaluated every two seconds
+    Rules,
+}
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The faults that are on, each with its intensity. With 4, a fault is four times as frequent as with 1.
+    pub faults: BTreeMap<Fault, u64>,
+    pub bug: Option<InjectedBug>,
+    pub(crate) cores: u8,
+    pub(crate) shards: u16,
+    /// The time of a datagram from one node to another.
+    pub(crate) latency: Duration,
+    /// For how long new faults begin.
+    pub(crate) duration: Duration,
+    /// The size at which a shard writes a checkpoint.
+    pub(crate) head_bytes: usize,
+    pub(crate) log_segment_bytes: u64,
+    /// The number of entries that a log keeps for members that are down.
+    pub(crate) entries_kept: u64,
+    /// How long an edge recognises a repeated request.
+    pub(crate) dedup_window: Duration,
+    pub(crate) replace_after_s: u64,
+}
+
+impl Plan {
+    /// The plan has a generator of its own, so switching one fault off changes nothing else in it.
+    pub fn draw(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut pick = |choices: &[u64]| choices[random.gen_range(0..choices.len())];
+        // With all faults on, little would work, and so little could go wrong.
+        let share = pick(&[1, 2, 2, 3]);
+        let faults = Fault::value_variants().iter().filter_map(|fault| {
+            // Damage excuses missing spans, so it has to be rare.
+            let draw = if *fault == Fault::JournalDamage {
+                pick(&[0, 3, 3, 3, 3, 3])
+            } else {
+                pick(&[0, 1, 2, 3])
+            };
+            (draw < share).then(|| (*fault, pick(&[1, 2, 4])))
+        });
+        Plan {
+            faults: faults.collect(),
+            bug: None,
+            cores: pick(&[1, 3, 3, 3, 4, 5]) as u8,
+            shards: pick(&[1, 2, 4, 8]) as u16,
+            latency: Duration::from_millis(pick(&[1, 1, 5, 40, 140])),
+            duration: Duration::from_secs(pick(&[30, 60, 90])),
+            head_bytes: pick(&[0, 256, 4 << 10, 1 << 20]) as usize,
+            log_segment_bytes: pick(&[256 << 10, 64 << 20]),
+            entries_kept: pick(&[0, 3, 20, 10_000]),
+            dedup_window: Duration::from_secs(pick(&[45, 600])),
+            replace_after_s: pick(&[0, 10, 15]),
+        }
+    }
+
+    /// Three cores without faults, for the scripts.
+    pub(crate) fn calm() -> Self {
+        Plan {
+            faults: BTreeMap::new(),
+            bug: None,
+            cores: 3,
+            shards: tributary_core::testing::SHARDS,
+            latency: Duration::from_millis(1),
+            duration: Duration::ZERO,
+            head_bytes: 1 << 20,
+            log_segment_bytes: 64 << 20,
+            entries_kept: 1000,
+            dedup_window: Duration::ZERO,
+            replace_after_s: 0,
+        }
+    }
+
+    pub(crate) fn has(&self, fault: Fault) -> bool {
+        self.faults.contains_key(&fault)
+    }
+}

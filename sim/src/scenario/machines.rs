@@ -1,0 +1,125 @@
+//! Faults of machines: their processes, disks and clocks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use madsim::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::world::World;
+use crate::clients::Habit;
+use crate::clock::LONGEST_STEP_S;
+use crate::cluster::{CoreNode, Machine, Outage};
+use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
+use crate::invariants::{self, RECOVERY, Violation};
+use crate::lock;
+use crate::plan::Fault;
+use crate::random::{between, fault_time, one_in, one_of, pause};
+
+pub(super) async fn crash_edge(world: &World) {
+    let machine = &one_of(&world.clients.edges).machine;
+    let Ok(_reserved) = machine.reserved.try_lock() else { return };
+    let outage = Outage::random(&[FINGERPRINTS]);
+    machine.go_down(outage).await;
+    for _ in 0..if world.plan.has(Fault::JournalDamage) { between(0..3) } else { 0 } {
+        if let Some(record) = machine.disk.harm(JOURNAL).await {
+            world.trace.fault(format_args!("{}: record {record} is damaged", machine.name));
+        }
+    }
+    stay_down(world, machine, format!("{outage:?}")).await;
+}
+
+pub(super) async fn crash_core(world: &World) {
+    let CoreNode { machine, setup } = one_of(world.cores.in_use());
+    let Ok(_reserved) = machine.reserved.try_lock() else { return };
+    let how = if one_in(2) {
+        let outage = Outage::random(&["shards", "META", "NODE"]);
+        machine.go_down(outage).await;
+        format!("{outage:?}")
+    } else {
+        let (promised, what) = one_of([(&setup.voted, "a vote"), (&setup.appended, "an append")]);
+        if timeout(Duration::from_secs(10), promised.notified()).await.is_err() {
+            return;
+        }
+        machine.lose_power();
+        format!("power loss after {what}")
+    };
+    stay_down(world, machine, how).await;
+}
+
+pub(super) async fn blackout(world: &World) {
+    let machines = world.cores.in_use().map(|core| &core.machine);
+    let hit = Vec::from_iter(
+        machines.filter_map(|machine| Some((machine, machine.reserved.try_lock().ok()?))),
+    );
+    hit.iter().for_each(|(machine, _)| machine.lose_power());
+    futures::future::join_all(
+        hit.iter().map(|(machine, _)| stay_down(world, machine, "blackout".into())),
+    )
+    .await;
+}
+
+pub(super) async fn pause_core(world: &World) {
+    let (machine, time) = (&one_of(world.cores.in_use()).machine, fault_time());
+    let Ok(_reserved) = machine.reserved.try_lock() else { return };
+    world.trace.fault(format_args!("{} is paused for {time:?}", machine.name));
+    Handle::current().pause(machine.node);
+    sleep(time).await;
+    Handle::current().resume(machine.node);
+}
+
+pub(super) async fn slow_disk(world: &World) {
+    let (machine, time, ms) =
+        (&one_of(world.cores.in_use()).machine, fault_time(), one_of([50, 500, 8_000]));
+    world.trace.fault(format_args!("{}: syncs take up to {ms} ms for {time:?}", machine.name));
+    *lock(&machine.disk.slowness_ms) = ms;
+    sleep(time).await;
+    *lock(&machine.disk.slowness_ms) = 0;
+}
+
+pub(super) async fn fail_core_disk(world: &World) {
+    fail_disk(world, &one_of(world.cores.in_use()).machine, &["", "log", "log", "shards"]).await;
+}
+
+/// Afterwards the edge has to accept a request without a restart.
+pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
+    let (clients, edge) = (&world.clients, one_of(0..world.clients.edges.len()));
+    fail_disk(world, &clients.edges[edge].machine, &["", JOURNAL, JOURNAL, FINGERPRINTS]).await;
+    let Some(life) = clients.life(edge) else { return Ok(()) };
+    let (began, request) = (Instant::now(), clients.start(edge, Habit::default()));
+    while clients.life(edge).is_some_and(|now| now.producer == life.producer)
+        && !request.is_acked(clients)
+    {
+        if began.elapsed() > RECOVERY {
+            return Err(invariants::does_not_recover(clients.edges[edge].region));
+        }
+        pause(50..150).await;
+    }
+    Ok(())
+}
+
+pub(super) fn step_clock(world: &World) {
+    let (edge, longest_ms) = (one_of(&world.clients.edges), LONGEST_STEP_S * 1_000);
+    let off_ms = one_of([-1, 0, 1]) * between(0..longest_ms) as i64;
+    world.trace.fault(format_args!("{}: the clock is off by {off_ms} ms", edge.region));
+    edge.clock.step_to(off_ms);
+}
+
+async fn fail_disk<L>(world: &World, machine: &Machine<L>, folders: &[&'static str]) {
+    let (trouble, time) = (Trouble::random(folders), fault_time());
+    world.trace.fault(format_args!("{}: {trouble:?} for {time:?}", machine.name));
+    machine.disk.begin(trouble);
+    sleep(time).await;
+    machine.disk.end_trouble();
+}
+
+async fn stay_down<L: Clone + Send + 'static>(
+    world: &World,
+    machine: &Arc<Machine<L>>,
+    how: String,
+) {
+    let time = fault_time();
+    world.trace.fault(format_args!("{} is down for {time:?}: {how}", machine.name));
+    sleep(time).await;
+    machine.come_up();
+}

@@ -1,0 +1,98 @@
+//! The scenario that every seed runs.
+//!
+//! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so the faults overlap. When their
+//! time is over, the cluster has to heal by itself, and queries have to answer what the clients have sent.
+
+mod checks;
+mod machines;
+mod membership;
+mod partitions;
+mod tenants;
+mod tokens;
+mod upgrades;
+mod world;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use madsim::task::spawn_local;
+use tokio::time::{sleep, sleep_until};
+
+use self::world::World;
+use crate::invariants::{Violation, violated};
+use crate::lock;
+use crate::plan::{Fault, Plan};
+use crate::random::pause;
+use crate::trace::Trace;
+
+/// How long the faults that are under way, the healing and the final checks may take together.
+const HEALING_TIME: Duration = Duration::from_secs(600);
+
+pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
+    let deadline = spawn_local(sleep(plan.duration + HEALING_TIME));
+    let world = Rc::new(Box::pin(World::start(plan, trace)).await);
+    let storm_and_heal = Box::pin(async {
+        storm(&world).await?;
+        world.heal().await
+    });
+    let verdict = tokio::select! {
+        violation = Box::pin(world.watch()) => violation,
+        verdict = storm_and_heal => verdict,
+        _ = deadline => violated("the cluster settles", world.describe().await),
+    };
+    // An earlier violation says more than its consequences.
+    world.check().and(verdict)
+}
+
+async fn storm(world: &Rc<World>) -> Result<(), Violation> {
+    let (plan, network) = (&world.plan, &world.cores.surroundings.network);
+    let clients = spawn_local(world.clients.clone().send_on_and_on());
+    *lock(&network.loss_percent) = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
+    let loops = plan
+        .faults
+        .iter()
+        .map(|(fault, intensity)| spawn_local(repeat(world.clone(), *fault, *intensity)));
+    let loops = Vec::from_iter(loops);
+    sleep_until(world.calm_at).await;
+    clients.abort();
+    *lock(&network.loss_percent) = 0;
+    try_join_all(loops).await.expect("a panic ends the run");
+    world.check()
+}
+
+async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
+    let longest_pause_ms = match fault {
+        Fault::Tenants => 6_000,
+        Fault::Blackouts => 80_000,
+        _ => 24_000,
+    } / intensity;
+    while world.during_faults(pause(1..longest_pause_ms)).await.is_some() {
+        if let Err(violation) = Box::pin(inject(&world, fault)).await {
+            return world.observed.report(violation);
+        }
+    }
+}
+
+/// Injects a fault once, and returns when it is over.
+async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
+    match fault {
+        Fault::Partitions => partitions::partition(world).await,
+        Fault::Pauses => machines::pause_core(world).await,
+        Fault::EdgeCrashes | Fault::JournalDamage => machines::crash_edge(world).await,
+        Fault::CoreCrashes => machines::crash_core(world).await,
+        Fault::Blackouts => machines::blackout(world).await,
+        Fault::SlowDisks => machines::slow_disk(world).await,
+        Fault::EdgeDiskErrors => machines::fail_edge_disk(world).await?,
+        Fault::CoreDiskErrors => machines::fail_core_disk(world).await,
+        Fault::ClockSteps => machines::step_clock(world),
+        Fault::Resizing => membership::resize(world).await,
+        Fault::Losses => membership::lose(world).await,
+        Fault::Tenants => tenants::change(world).await?,
+        Fault::Tokens => tokens::race(world).await?,
+        Fault::Upgrades => upgrades::roll_out(world).await?,
+        // These last for the whole run.
+        Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules => {}
+    }
+    Ok(())
+}

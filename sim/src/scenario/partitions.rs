@@ -1,0 +1,35 @@
+//! Network partitions of several shapes.
+
+use tokio::time::sleep;
+
+use super::world::World;
+use crate::lock;
+use crate::random::{between, fault_time, one_in, one_of};
+
+pub(super) async fn partition(world: &World) {
+    let cores = world.cores.in_use().map(|core| (&core.machine.name, core.machine.ip));
+    let nodes = Vec::from_iter(
+        cores.chain(world.clients.edges.iter().map(|edge| (&edge.machine.name, edge.machine.ip))),
+    );
+    let (first, shape) = (one_of(&nodes), between(0..4));
+    let (side, mut others): (Vec<_>, Vec<_>) =
+        nodes.iter().copied().partition(|node| node == first || shape == 0 && one_in(3));
+    // The remaining nodes then reach both sides.
+    others.retain(|_| shape != 1 || one_in(2));
+    let (sends, receives, verb) = match shape {
+        2 => one_of([(false, true, "cannot send to"), (true, false, "cannot receive from")]),
+        _ => (false, false, "is partitioned from"),
+    };
+    let (blocked, time) = (&world.cores.surroundings.network.blocked, fault_time());
+    for ((_, own), (_, other)) in
+        side.iter().flat_map(|own| others.iter().map(move |other| (*own, *other)))
+    {
+        lock(blocked).extend((!sends).then_some((own, other)));
+        lock(blocked).extend((!receives).then_some((other, own)));
+    }
+    let [side, others] =
+        [side, others].map(|nodes| Vec::from_iter(nodes.into_iter().map(|(name, _)| name)));
+    world.trace.fault(format_args!("{side:?} {verb} {others:?} for {time:?}"));
+    sleep(time).await;
+    lock(blocked).clear();
+}

@@ -1,0 +1,112 @@
+//! Edges that race for one token through different cores. They only register, and are removed again.
+
+use futures::future::join_all;
+use tributary_access::Fingerprint;
+use tributary_control::ControlError;
+use tributary_link::pki::NodeKey;
+use tributary_proto::DAY_MS;
+use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
+
+use super::world::World;
+use crate::clock::now_ms;
+use crate::invariants::{Violation, violated};
+use crate::random::{between, one_of};
+
+const NAME: &str = "tokens admit what they allow";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Token {
+    Valid,
+    Expired,
+    Revoked,
+    ForOtherRole,
+}
+
+pub(super) async fn race(world: &World) -> Result<(), Violation> {
+    let kind = one_of([
+        Token::Valid,
+        Token::Valid,
+        Token::Valid,
+        Token::Expired,
+        Token::Revoked,
+        Token::ForOtherRole,
+    ]);
+    let (uses_left, expires_ms) =
+        (between(1..3) as u32, now_ms() + if kind == Token::Expired { 0 } else { DAY_MS });
+    let secret = world
+        .cores
+        .create_token(TokenInfo { uses_left, expires_ms, ..TokenInfo::default() })
+        .await
+        .secret;
+    if kind == Token::Revoked {
+        let id = format!("{:.12}", Fingerprint::of(&secret).to_string());
+        match world.cores.call(|core| async move { core.control.tokens.revoke(&id).await }).await {
+            Some(Ok(())) => {}
+            Some(Err(error @ ControlError::UnknownToken(_))) => {
+                return violated(NAME, error.to_string());
+            }
+            Some(Err(_)) | None => return Ok(()),
+        }
+    }
+    let keys = [(); 4].map(|()| NodeKey::generate());
+    let answers =
+        join_all(keys.iter().map(|key| join(world, key, &secret, kind == Token::ForOtherRole)))
+            .await;
+    let admitted = answers.iter().flatten().flatten().count() as u32;
+    let denied = answers
+        .iter()
+        .flatten()
+        .filter(|answer| answer.as_ref().is_err_and(ControlError::is_denial))
+        .count() as u32;
+    let allowed = if kind == Token::Valid { uses_left } else { 0 };
+    if admitted > allowed || denied > keys.len() as u32 - allowed {
+        return violated(
+            NAME,
+            format!("a token that is {kind:?} and has {uses_left} uses gives {answers:?}"),
+        );
+    }
+    for (key, answer) in keys.iter().zip(answers) {
+        if let Some(Ok(credentials)) = answer {
+            renew_and_remove(world, key, credentials).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn join(
+    world: &World,
+    key: &NodeKey,
+    secret: &str,
+    is_core: bool,
+) -> Option<Result<NodeCredentials, ControlError>> {
+    let request = JoinRequest {
+        proof: key.prove("Join", secret).ok(),
+        secret: secret.into(),
+        is_core,
+        wanted_name: format!("guest-{:.6}", Fingerprint::of(secret).to_string()),
+    };
+    world.cores.call(|core| async move { core.control.registrations.join(request).await }).await
+}
+
+/// Any core renews the certificate of a registered edge. The core that has removed the edge does not.
+async fn renew_and_remove(
+    world: &World,
+    key: &NodeKey,
+    NodeCredentials { name, ca_key, .. }: NodeCredentials,
+) -> Result<(), Violation> {
+    if !ca_key.is_empty() {
+        return violated(NAME, format!("{name} has got the private key of the CA"));
+    }
+    let request = RenewRequest { proof: key.prove("Renew", "").ok() };
+    let checked = world.cores.call(|core| async move {
+        let renew = || core.control.registrations.renew(request.clone());
+        if renew().await.is_err_and(|error| error.is_denial()) {
+            return violated(NAME, format!("{name} has joined, and cannot renew its certificate"));
+        }
+        if core.control.edges.remove(&name, true).await.is_ok() && renew().await.is_ok() {
+            return violated(NAME, format!("{name} was removed, and renews its certificate"));
+        }
+        Ok(())
+    });
+    checked.await.unwrap_or(Ok(()))
+}

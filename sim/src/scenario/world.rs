@@ -1,0 +1,97 @@
+//! The nodes and clients of the scenario, and what its faults share.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::clients::Clients;
+use crate::clock::now_ms;
+use crate::cluster::{Cores, EdgeNode, Exit};
+use crate::invariants::{Entry, Observed, Violation, violated};
+use crate::plan::{Fault, Plan};
+use crate::random::one_in;
+use crate::trace::Trace;
+
+/// How long the rules run before the first fault, so that the first period of their alert is over.
+const RULES_WARM_UP: Duration = Duration::from_secs(24);
+
+pub(super) struct World {
+    pub(super) plan: Plan,
+    pub(super) trace: Trace,
+    pub(super) observed: Observed,
+    pub(super) cores: Cores,
+    pub(super) clients: Rc<Clients>,
+    /// When the faults have begun, and from when on no new one begins.
+    pub(super) began_ms: i64,
+    pub(super) calm_at: Instant,
+    /// Whether each tenant and API key must exist. One whose last change had no answer is not listed.
+    pub(super) promised: RefCell<BTreeMap<Entry, bool>>,
+    /// Held while cores are added, drained or lost.
+    pub(super) changing_members: Mutex<()>,
+}
+
+impl World {
+    pub(super) async fn start(plan: Plan, trace: Trace) -> Self {
+        let cores = Cores::start(plan.clone(), trace.clone()).await;
+        let edges =
+            [EdgeNode::start(1, "north", &cores).await, EdgeNode::start(2, "south", &cores).await];
+        // Otherwise the faults hit a cluster that is still forming.
+        if plan.has(Fault::Rules) {
+            sleep(RULES_WARM_UP).await;
+        } else if one_in(2) {
+            cores.settle().await;
+        }
+        let observed = cores.surroundings.observed.clone();
+        let clients = Rc::new(Clients::new(trace.clone(), observed.clone(), edges, &plan));
+        World {
+            began_ms: now_ms(),
+            calm_at: Instant::now() + plan.duration,
+            promised: RefCell::default(),
+            changing_members: Mutex::default(),
+            plan,
+            trace,
+            observed,
+            cores,
+            clients,
+        }
+    }
+
+    /// Runs a future, unless the time for faults ends first.
+    pub(super) async fn during_faults<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        timeout(self.calm_at.checked_duration_since(Instant::now())?, work).await.ok()
+    }
+
+    /// Returns the first violation so far. A node has to run on a sound disk, in whatever state its last process has left the data.
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        self.observed.check()?;
+        let cores = self.cores.all.iter().map(|core| (&core.machine.name, core.machine.exit()));
+        let edges = self.clients.edges.iter().map(|edge| (&edge.machine.name, edge.machine.exit()));
+        for (name, exit) in cores.chain(edges) {
+            if let Some(Exit::Failed(error)) = exit {
+                return violated("nodes keep running", format!("{name}: {error}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What keeps the cluster from being healthy.
+    pub(super) async fn describe(&self) -> String {
+        let status = self.cores.status().await.unwrap_or_default();
+        let machines =
+            self.cores.in_use().map(|core| (&core.machine.name, core.machine.life().is_some()));
+        let cores = status.cores.iter().map(|core| (&core.name, core.phase(), &core.problem));
+        let groups = status
+            .raft_groups()
+            .map(|group| (group.shard, group.replicas.len(), group.is_moving, &group.shortage));
+        format!(
+            "started: {:?}; members: {:?}; Raft groups with replicas, moves and shortages: {:?}",
+            Vec::from_iter(machines),
+            Vec::from_iter(cores),
+            Vec::from_iter(groups)
+        )
+    }
+}
