@@ -13,8 +13,8 @@ DIR ?= ./cluster
 DIST ?= ./dist
 EDGES ?= 2
 NAME ?=
-SEEDS ?= 20
 SUITE ?= e2e
+TIME ?= 1m
 
 WITH_ENV := . .ci/env
 # All crates but the simulator, which has other compiler flags and a target folder of its own.
@@ -71,9 +71,8 @@ web: ## build the web UI into node/web/dist, which is committed; needs Node.js
 	@command -v npm >/dev/null || .ci/setup packages nodejs npm
 	@cd node/web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
 
-sim: ## run the deterministic simulation: SEEDS=20 ARGS=--help
-	@.ci/setup; $(WITH_ENV); sim_cargo test $(CARGO_FLAGS) -q -p tributary-sim --tests
-	@$(WITH_ENV); sim_cargo run $(CARGO_FLAGS) -q -p tributary-sim -- --seeds $(SEEDS) $(ARGS)
+sim: ## run the deterministic simulator with fresh seeds: TIME=1m ARGS=--help; see sim/README.md
+	@.ci/setup; $(WITH_ENV); sim_cargo run $(CARGO_FLAGS) -q -p tributary-sim -- --time $(TIME) $(ARGS)
 
 check: $(if $(or $(TRIBUTARY_BIN),$(filter terraform fuzz histories,$(SUITE))),,$(if $(QUICK),test-binaries,build)) ## test the binary from outside: SUITE=e2e ARGS="-k retention"; see testing/README.md
 	@.ci/setup python; $(WITH_ENV); TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/$(TESTED)/tributary}" \

@@ -2,52 +2,46 @@
 
 use std::time::Duration;
 
-use crate::bug::Scenario;
-use crate::invariants::Violation;
-use crate::scenarios::{Summary, changing_evaluator, crash_and_heal};
+use tokio::time::Instant;
+
+use crate::plan::Plan;
+use crate::scripts::Script;
 use crate::trace::Trace;
+use crate::{coverage, entropy, scenario};
 
 /// A run that takes more simulated time than this is stuck.
-const LONGEST: Duration = Duration::from_secs(3600);
+const LONGEST: Duration = Duration::from_secs(900);
 
-#[derive(Debug)]
-pub struct Outcome {
-    /// The hash of all events of the run.
-    pub trace: u64,
-    pub events: u64,
-    /// How much happened.
-    pub summary: String,
-    pub violation: Option<Violation>,
+pub enum Run {
+    Scenario(Plan),
+    Script(&'static Script),
 }
 
-impl Outcome {
-    pub fn verdict(&self) -> String {
-        match &self.violation {
-            None => "good".into(),
-            Some(violation) => violation.to_string(),
-        }
-    }
-}
-
-/// Runs the scenario from a seed. `print` shows the events as they happen. Once in a process: see
-/// `on_a_fresh_thread`.
-pub fn run(seed: u64, scenario: Scenario, print: bool) -> Outcome {
-    crate::entropy::install();
+/// Runs once in this process, and returns whether all invariants have held. Each line of the output begins with a word that says
+/// what it is: `timeline`, `reached`, `simulated`, `trace` or `violated`. `print` adds all events.
+pub fn run(seed: u64, run: Run, print: bool) -> bool {
+    entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
         world.set_time_limit(LONGEST);
-        world.block_on(async move {
-            let trace = Trace::new(print);
-            let summary = Summary::default();
-            let result = if scenario.has_rules {
-                Box::pin(changing_evaluator::run(scenario, &trace, &summary)).await
-            } else {
-                crash_and_heal::run(scenario, &trace, &summary).await
+        let is_good = world.block_on(async move {
+            coverage::install();
+            let (trace, began) = (Trace::new(print), Instant::now());
+            let verdict = match run {
+                Run::Scenario(plan) => Box::pin(scenario::run(plan, trace.clone())).await,
+                Run::Script(script) => Box::pin(script.run(trace.clone())).await,
             };
-            let (hash, events) = trace.digest();
-            let summary = summary.to_string();
-            Outcome { trace: hash, events, summary, violation: result.err() }
-        })
+            println!(
+                "simulated {}\ntrace {:016x} {:?}",
+                began.elapsed().as_secs(),
+                trace.digest(),
+                began.elapsed()
+            );
+            verdict.inspect_err(|violation| println!("violated {violation}")).is_ok()
+        });
+        // The nodes still run, and need not be taken down.
+        std::mem::forget(world);
+        is_good
     })
 }
 
@@ -56,7 +50,7 @@ pub fn run(seed: u64, scenario: Scenario, print: bool) -> Outcome {
 /// keys to a thread that has made no hash map yet; so the counter must be new too, and no runtime of
 /// tokio may stand around the run: its `yield_now` would wait for that runtime's next turn.
 fn on_a_fresh_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let ended = std::thread::Builder::new().name("world".into()).spawn(work);
+    let ended = std::thread::Builder::new().name("world".into()).stack_size(32 << 20).spawn(work);
     let ended = ended.expect("a thread can be had").join();
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -8,11 +8,11 @@
 //!  oracle ◀─ what was sent and acked      what a View or a query says ─▶ invariants
 //! ```
 //!
-//! The code of production runs: ingestion, journal, outbox, QUIC with TLS, Raft, shards and PromQL. The simulator
+//! The code of production runs: ingestion, journal, outbox, QUIC with TLS, and whole cores. The simulator
 //! provides time, randomness and UDP, and disks are in memory. Every event goes into a trace, and a seed gives the same
 //! trace in every process.
 //!
-//! Not here: OTLP's receivers and RocksDB, which have tests on real sockets and real files.
+//! Not here: gRPC, HTTP and RocksDB, which have tests on real sockets and real files.
 
 #![cfg(madsim)]
 
@@ -20,16 +20,26 @@ mod bug;
 mod clients;
 mod clock;
 mod cluster;
+mod coverage;
 mod disk;
 mod entropy;
 mod execution;
 mod invariants;
+mod network;
 mod oracle;
-mod scenarios;
+mod plan;
+mod random;
+mod scenario;
+mod scripts;
 mod trace;
 mod traffic;
-mod udp;
-mod weather;
 
-pub use bug::{InjectedBug, Scenario};
-pub use execution::{Outcome, run};
+pub use bug::InjectedBug;
+pub use coverage::RARE_PATHS;
+pub use execution::{Run, run};
+pub use plan::{Fault, Plan};
+pub use scripts::{SCRIPTS, Script};
+
+fn lock<T>(value: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    value.lock().expect("a panic ends the run")
+}

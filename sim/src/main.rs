@@ -3,23 +3,22 @@
 #[cfg(madsim)]
 mod arguments;
 #[cfg(madsim)]
-mod minima;
+mod job;
 #[cfg(madsim)]
 mod runner;
 
 #[cfg(madsim)]
 fn main() -> anyhow::Result<std::process::ExitCode> {
     let arguments = <arguments::Arguments as clap::Parser>::parse();
-    match arguments.one {
-        Some(seed) => Ok(runner::one(seed, &arguments)),
-        None => runner::many(&arguments),
-    }
+    let is_good = match arguments.seed {
+        Some(seed) => arguments.job(seed).run_here(arguments.print),
+        None => runner::run(&arguments)?,
+    };
+    Ok(u8::from(!is_good).into())
 }
 
 #[cfg(not(madsim))]
 fn main() -> std::process::ExitCode {
-    eprintln!(
-        "the simulator is built with flags and a target folder of its own: make sim SEEDS=20"
-    );
+    eprintln!("the simulator is built with flags and a target folder of its own: make sim");
     std::process::ExitCode::FAILURE
 }

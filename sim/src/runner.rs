@@ -1,141 +1,177 @@
-//! Runs each seed in a process of its own, and some seeds in two processes, whose traces must be equal.
-//!
-//! A process is the only place where nothing is shared: addresses, hash keys and thread locals differ
-//! between two of them, so if one of these leaks into the simulation, the two trace hashes differ.
+//! Runs many seeds, reports what they have reached, and shrinks the first one that fails.
 
-use std::io::Write as _;
-use std::process::{Command, ExitCode};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
-use anyhow::{Context, bail};
-use tributary_sim::{Outcome, Scenario};
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use tributary_sim::{InjectedBug, RARE_PATHS, SCRIPTS};
 
 use crate::arguments::Arguments;
-use crate::minima::Happened;
+use crate::job::{Job, Outcome};
 
-/// Runs one seed in this process. The last line of the output has the trace's hash and the verdict.
-pub(crate) fn one(seed: u64, arguments: &Arguments) -> ExitCode {
-    println!("seed {seed}");
-    // With `RUST_LOG=tributary=debug`, the log of the nodes appears between the events.
-    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).init();
+/// One in this number of seeds runs twice, to check that it is deterministic.
+const REPEAT_EVERY: usize = 50;
+/// Without one fault, all others come at different times. So shrinking tries this many variants before it keeps the fault.
+const VARIANTS: u64 = 4;
+const TIMELINE_LINES: usize = 25;
+/// A run of this many seeds fails unless it reaches half of the rare paths, since a run without faults would prove nothing.
+const SEEDS_FOR_COVERAGE: usize = 20;
+
+pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
+    let (start, began) =
+        (arguments.start.unwrap_or(UNIX_EPOCH.elapsed()?.as_millis() as u64), Instant::now());
+    println!("The first seed is {start}.");
+    if arguments.bugs {
+        return catch_bugs(arguments, start);
     }
-    let (_, scenario) = arguments.scenarios()[0];
-    let outcome = tributary_sim::run(seed, scenario, arguments.print);
-    let Outcome { trace, events, summary, .. } = &outcome;
-    println!("{trace:016x} {events} events; {summary}; {}", outcome.verdict());
-    // Nothing of the simulated world has to be taken down in order.
-    let _ = std::io::stdout().flush();
-    if outcome.violation.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-pub(crate) fn many(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let (scenarios, mut is_good) = (arguments.scenarios(), true);
-    for (flag, scenario) in &scenarios {
-        // Several cores take ten times as long.
-        let is_short = scenario.is_replicated && scenarios.len() > 1;
-        let count = if is_short { arguments.seeds.div_ceil(5) } else { arguments.seeds };
-        let seeds = arguments.start..arguments.start + count;
-        is_good &= match scenario.bug {
-            None => holds(arguments, flag, *scenario, seeds)?,
-            Some(_) => catches(arguments, flag, seeds)?,
-        };
-    }
-    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Whether no seed breaks anything, and enough happened in them.
-fn holds(
-    arguments: &Arguments,
-    flag: &str,
-    scenario: Scenario,
-    seeds: std::ops::Range<u64>,
-) -> anyhow::Result<bool> {
-    let began = Instant::now();
-    let repeated = seeds.clone().take(if arguments.twice { usize::MAX } else { 1 });
-    let mut runs = run_all(repeated.chain(seeds.clone()).collect(), flag, arguments.print)?;
-    runs.sort_by_key(|run| run.seed);
-    let (mut failed, mut happened) = (Vec::new(), Happened::default());
-    for of_seed in runs.chunk_by(|a, b| a.seed == b.seed) {
-        let Run { seed, last, is_good, .. } = &of_seed[0];
-        if let Some(other) = of_seed.iter().find(|other| other.last != *last) {
-            bail!("seed {seed} of {flag} is not deterministic:\n  {last}\n  {}", other.last);
-        }
-        println!("seed {seed}: {last}");
-        happened.add(last.split("; ").nth(1).unwrap_or_default());
-        failed.extend((!is_good).then_some(*seed));
+    let scripts = SCRIPTS
+        .iter()
+        .filter(|_| arguments.scripts)
+        .map(|script| Job { script: Some(script.name.into()), ..arguments.job(start) });
+    let scripts = run_all(scripts, true)?;
+    let outcomes = run_all(jobs(arguments, start), arguments.keep_going)?;
+    let simulated_s: f64 = outcomes
+        .iter()
+        .flat_map(|outcome| outcome.lines("simulated"))
+        .flat_map(str::parse::<f64>)
+        .sum();
+    let reached = report_coverage(&outcomes);
+    let failed =
+        Vec::from_iter(scripts.iter().chain(&outcomes).filter(|outcome| outcome.failure.is_some()));
+    for Outcome { job, failure, .. } in &failed {
+        println!("FAILED {job}: {}", failure.as_deref().unwrap_or_default());
     }
     println!(
-        "{flag}: seeds {seeds:?}, {} failed {failed:?}, {:.1?}",
-        failed.len(),
-        began.elapsed()
+        "{} seeds with {:.1} simulated hours and {} scripts ran in {:.0?}, and {} failed.",
+        outcomes.len(),
+        simulated_s / 3600.0,
+        scripts.len(),
+        began.elapsed(),
+        failed.len()
     );
-    for seed in &failed {
-        println!("  to repeat it: make sim ARGS=\"--one {seed} {flag} --print\"");
-    }
-    // The scenario with rules has no clients, and checks by itself that the evaluator has changed.
-    let too_rare =
-        if scenario.has_rules { Vec::new() } else { happened.too_rare(scenario.is_damaged) };
-    too_rare.iter().for_each(|what| println!("  too little happened: {what}"));
-    Ok(failed.is_empty() && too_rare.is_empty())
-}
-
-/// Whether one of the seeds catches the injected bug. The first that does is enough.
-fn catches(arguments: &Arguments, flag: &str, seeds: std::ops::Range<u64>) -> anyhow::Result<bool> {
-    for seed in seeds {
-        let Run { last, is_good, panicked, .. } = run(seed, flag, arguments.print)?;
-        if panicked {
-            println!("{flag}: seed {seed} {last}");
-        } else if !is_good {
-            println!("{flag}: caught by seed {seed}: {last}");
-            return Ok(true);
+    if let Some(first) = failed.first() {
+        if !arguments.keep_going {
+            print_failure(&shrink(first.job.clone().run()?)?);
         }
+        return Ok(false);
     }
-    println!("{flag}: not caught by {} seeds", arguments.seeds);
-    Ok(false)
+    for first in outcomes.iter().step_by(REPEAT_EVERY) {
+        ensure!(
+            first.job.clone().run()?.lines("trace").eq(first.lines("trace")),
+            "two runs with {} differ",
+            first.job
+        );
+    }
+    let is_usual = outcomes
+        .iter()
+        .all(|outcome| outcome.job.script.is_none() && outcome.job.without.is_empty());
+    ensure!(
+        !is_usual || outcomes.len() < SEEDS_FOR_COVERAGE || 2 * reached >= RARE_PATHS.len(),
+        "the seeds have reached too few rare paths"
+    );
+    Ok(true)
 }
 
-/// The result of one seed's process.
-struct Run {
-    seed: u64,
-    is_good: bool,
-    /// A panic does not count as catching an injected bug, since no invariant has seen it.
-    panicked: bool,
-    /// The last line of the output.
-    last: String,
+fn jobs(arguments: &Arguments, start: u64) -> impl Iterator<Item = Job> {
+    let began = Instant::now();
+    let goes_on = move |seed: &u64| {
+        arguments.seeds.map_or(began.elapsed() < arguments.time.get(), |seeds| seed - start < seeds)
+    };
+    (start..).take_while(goes_on).map(|seed| arguments.job(seed))
 }
 
-/// Runs as many seeds at a time as there are processors.
-fn run_all(seeds: Vec<u64>, flag: &str, print: bool) -> anyhow::Result<Vec<Run>> {
-    let seeds = Mutex::new(seeds.into_iter());
-    let next = || seeds.lock().expect("nothing panics while it is held").next();
-    let work = || Vec::from_iter(std::iter::from_fn(next).map(|seed| run(seed, flag, print)));
-    thread::scope(|scope| {
+/// Runs as many jobs at a time as there are processors.
+fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<Vec<Outcome>> {
+    let (jobs, has_failed) = (Mutex::new(jobs), AtomicBool::new(false));
+    let run_next = || {
+        let job = jobs.lock().expect("nothing panics while it is held").next();
+        let outcome = job.filter(|_| keeps_going || !has_failed.load(Ordering::Relaxed))?.run();
+        has_failed.fetch_or(
+            !outcome.as_ref().is_ok_and(|outcome| outcome.failure.is_none()),
+            Ordering::Relaxed,
+        );
+        Some(outcome)
+    };
+    let mut outcomes: Vec<_> = thread::scope(|scope| {
         let threads = thread::available_parallelism().map_or(1, usize::from);
-        let workers = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
+        let workers = Vec::from_iter(
+            (0..threads).map(|_| scope.spawn(|| Vec::from_iter(std::iter::from_fn(run_next)))),
+        );
         workers
             .into_iter()
             .flat_map(|worker| worker.join().expect("it only waits for processes"))
-            .collect()
-    })
+            .collect::<Result<_>>()
+    })?;
+    outcomes.sort_by_key(|outcome| outcome.job.seed);
+    Ok(outcomes)
 }
 
-fn run(seed: u64, flag: &str, print: bool) -> anyhow::Result<Run> {
-    let mut command = Command::new(std::env::current_exe().context("cannot find this binary")?);
-    command.args(["--one", &seed.to_string(), flag]).args(print.then_some("--print"));
-    let output = command.output().context("cannot run the process of a seed")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let mut lines: Vec<&str> = text.lines().collect();
-    let panic = String::from_utf8_lossy(&output.stderr);
-    let finished = lines.last().is_some_and(|line| line.contains(" events; "));
-    let last = if finished {
-        lines.pop().unwrap_or_default().to_owned()
-    } else {
-        let said = panic.lines().find(|line| !line.is_empty() && !line.starts_with("thread '"));
-        format!("panicked: {}", said.unwrap_or("and said nothing"))
-    };
-    lines.iter().skip(1).for_each(|line| println!("{line}"));
-    Ok(Run { seed, is_good: output.status.success(), panicked: !finished, last })
+/// Returns the number of rare paths that any seed has reached.
+fn report_coverage(outcomes: &[Outcome]) -> usize {
+    println!("Seeds that reached each rare path, by the line that it logs:");
+    let mut reached = 0;
+    for path in RARE_PATHS {
+        let seeds = outcomes
+            .iter()
+            .filter(|outcome| outcome.lines("reached").any(|line| line == *path))
+            .count();
+        println!("{seeds:>7}  {path}");
+        reached += usize::from(seeds > 0);
+    }
+    reached
+}
+
+/// Switches off each fault without which the same invariant is still violated.
+fn shrink(mut failed: Outcome) -> Result<Outcome> {
+    if failed.job.script.is_some() {
+        return Ok(failed);
+    }
+    for fault in failed.job.plan().faults.into_keys() {
+        let without = [&failed.job.without[..], &[fault]].concat();
+        let variants = (0..VARIANTS).map(|offset| Job {
+            variant: failed.job.variant + offset,
+            without: without.clone(),
+            ..failed.job.clone()
+        });
+        let same = run_all(variants, false)?
+            .into_iter()
+            .find(|outcome| outcome.invariant() == failed.invariant());
+        println!(
+            "Without {fault:?}, it {}.",
+            if same.is_some() { "still fails" } else { "does not fail in this way" }
+        );
+        failed = same.unwrap_or(failed);
+    }
+    Ok(failed)
+}
+
+fn print_failure(failed: &Outcome) {
+    let skipped = failed.lines("timeline").count().saturating_sub(TIMELINE_LINES);
+    let timeline = failed.lines("timeline").skip(skipped);
+    for line in failed.lines("plan").chain(timeline).chain(failed.failure.as_deref()) {
+        println!("  {line}");
+    }
+    println!("To repeat it: make sim ARGS=\"{}\"", failed.job);
+}
+
+/// A panic does not count as catching a bug, since no invariant has seen it. Nor does a seed that fails without the bug too.
+fn catch_bugs(arguments: &Arguments, start: u64) -> Result<bool> {
+    let mut are_all_caught = true;
+    'bugs: for bug in InjectedBug::value_variants() {
+        for job in jobs(arguments, start) {
+            let outcome = Job { bug: Some(*bug), ..job.clone() }.run()?;
+            if let Some(invariant) = outcome.invariant().filter(|name| *name != "panic")
+                && job.run()?.failure.is_none()
+            {
+                println!("{} violates: {invariant}", outcome.job);
+                continue 'bugs;
+            }
+        }
+        println!("{bug:?} is not caught");
+        are_all_caught = false;
+    }
+    Ok(are_all_caught)
 }

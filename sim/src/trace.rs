@@ -14,13 +14,13 @@ pub(crate) struct Trace {
 
 struct Inner {
     hash: Xxh3,
-    events: u64,
+
     print: bool,
 }
 
 impl Trace {
     pub(crate) fn new(print: bool) -> Self {
-        let inner = Inner { hash: Xxh3::new(), events: 0, print };
+        let inner = Inner { hash: Xxh3::new(), print };
         Trace { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
     }
 
@@ -29,15 +29,20 @@ impl Trace {
         let line = format!("{:>12.6} {event}", self.began.elapsed().as_secs_f64());
         let mut inner = self.inner.lock().expect("nothing panics while it is held");
         inner.hash.update(line.as_bytes());
-        inner.events += 1;
+
         if inner.print {
             println!("{line}");
         }
     }
 
-    /// Hash and number of the events so far.
-    pub(crate) fn digest(&self) -> (u64, u64) {
-        let inner = self.inner.lock().expect("nothing panics while it is held");
-        (inner.hash.digest(), inner.events)
+    /// Records a fault, or another event that belongs in the timeline of a failed seed.
+    pub(crate) fn fault(&self, event: impl Display) {
+        println!("timeline {:>8.3} s  {event}", self.began.elapsed().as_secs_f64());
+        self.event(event);
+    }
+
+    /// The hash of the events so far.
+    pub(crate) fn digest(&self) -> u64 {
+        self.inner.lock().expect("nothing panics while it is held").hash.digest()
     }
 }

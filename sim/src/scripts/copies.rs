@@ -1,0 +1,111 @@
+//! Members that lag, and how they catch up.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tributary_core::testing::{SHARDS, join_edge};
+use tributary_model::Tenant;
+use tributary_proto::link::RequestKind;
+use tributary_proto::{OtherNodes, ShardId};
+use tributary_query::{Engine, Value};
+use tributary_raft::ShardReads;
+
+use super::steps::{raft_group_of, until};
+use crate::cluster::{CoreNode, Cores, Outage};
+
+pub(super) async fn distant_cores_replicate_64_shards_within_30_seconds(cores: &Cores) {
+    let [_, second, third, ..] = &cores.all;
+    let began = Instant::now();
+    tokio::join!(cores.add(second), cores.add(third));
+    cores.settle().await;
+    cores.surroundings.trace.fault(format_args!("healthy after {:?}", began.elapsed()));
+    assert!(began.elapsed() < Duration::from_secs(30));
+}
+
+pub(super) async fn a_stop_keeps_the_entries_that_a_member_lacks(cores: &Cores) {
+    let [first, second, third, ..] = &cores.all;
+    second.machine.lose_power();
+    cores.send(4..=6).await;
+    for core in [first, third] {
+        core.machine.go_down(Outage::Stop).await;
+    }
+    cores.in_use().for_each(|core| core.machine.come_up());
+    cores.agree_on(6).await;
+    assert_eq!(second.metric("tributary_raft_copies_total"), 0.0);
+}
+
+pub(super) async fn a_busy_shard_is_copied_without_beginning_again(cores: &Cores) {
+    let [first, second, ..] = &cores.all;
+    second.machine.lose_power();
+    cores.send(4..=20).await;
+    // The leaders purge their logs once their appends to the second core have failed.
+    sleep(Duration::from_secs(6)).await;
+    // The copies hang for longer than the request for an export alone holds the log.
+    cores.lose(|_, request| matches!(request, RequestKind::ReadFile(_)));
+    second.start().await;
+    until(|| second.metric("tributary_raft_bytes_to_copy") > 0.0).await;
+    for seq in 21..=60 {
+        if seq == 50 {
+            cores.lose(|_, _| false);
+        }
+        cores.send(seq..=seq).await;
+        sleep(Duration::from_millis(250)).await;
+    }
+    cores.agree_on(60).await;
+    assert_eq!(second.metric("tributary_raft_copies_total"), f64::from(SHARDS));
+    second.machine.lose_power();
+    second.start().await;
+    cores.send(61..=61).await;
+    cores.agree_on(61).await;
+    assert!(first.handle().cluster.store.exports().await.expect("the disk is sound").is_empty());
+}
+
+pub(super) async fn a_core_that_missed_purged_metadata_follows_again(cores: &Cores) {
+    let [first, second, ..] = &cores.all;
+    second.machine.lose_power();
+    for id in 0..100 {
+        first.change(join_edge(id, &format!("edge/{id}"))).await;
+    }
+    for id in 100..102 {
+        second.start().await;
+        until(|| second.handle().cluster.node.state().edges.contains_key(&(id - 1).to_string()))
+            .await;
+        second.change(join_edge(id, "edge/new")).await;
+        second.machine.lose_power();
+    }
+}
+
+pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: &Cores) {
+    let [first, second, third, ..] = &cores.all;
+    // Neither the second nor the third core can then answer for all shards.
+    cores.lose(|names, request| match raft_group_of(request) {
+        Some(0) => names.contains(&"core-3"),
+        Some(1) => names.contains(&"core-2"),
+        _ => false,
+    });
+    // A restart makes the other members elect leaders that they can reach.
+    for core in [second, third] {
+        core.machine.lose_power();
+        core.start().await;
+    }
+    cores.send(4..=4).await;
+    let elsewhere = |core: &CoreNode| ShardReads::new(core.handle().cluster).elsewhere();
+    until(|| elsewhere(third) == [ShardId(0)] && elsewhere(second) == [ShardId(1)]).await;
+    first.machine.lose_power();
+    let query = second.machine.call(|core| async move {
+        Engine::default()
+            .instant(
+                &core.series,
+                &Tenant::default(),
+                "sum(llm_traces_span_metrics_calls_total)",
+                100_000,
+                &Default::default(),
+            )
+            .await
+    });
+    let answer = query.await.expect("it runs").expect("each shard has a replica");
+    assert!(
+        matches!(&answer.value, Value::Vector(sums) if sums[0].value == f64::from(4 * SHARDS)),
+        "{answer:?}"
+    );
+}

@@ -1,0 +1,82 @@
+//! Scripts: fixed sequences of events, for situations that the scenario would seldom meet, or whose outcome it cannot judge.
+//!
+//! Each begins with a healthy cluster. With the usual number of shards, they have the batches 1 to 3. Raft's safety is checked
+//! meanwhile, as in the scenario.
+
+mod changes;
+mod copies;
+mod faults;
+mod steps;
+
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::Cores;
+use crate::invariants::{Violation, violated};
+use crate::plan::Plan;
+use crate::trace::Trace;
+
+/// How long a script may wait for what it expects.
+const LONGEST: Duration = Duration::from_secs(200);
+
+pub struct Script {
+    pub name: &'static str,
+    plan: fn() -> Plan,
+    steps: fn(&Cores) -> LocalBoxFuture<'_, ()>,
+}
+
+/// Lists the scripts, each with the fields in which its plan differs from [`Plan::calm`].
+macro_rules! scripts {
+    ($($file:ident::$name:ident { $($field:ident: $value:expr),* })*) => {
+        &[$(Script {
+            name: stringify!($name),
+            plan: || Plan { $($field: $value,)* ..Plan::calm() },
+            steps: |cores| Box::pin($file::$name(cores)),
+        }),*]
+    };
+}
+
+pub static SCRIPTS: &[Script] = scripts! {
+    changes::one_core_grows_to_four_and_is_drained { cores: 1, entries_kept: 0 }
+    changes::a_core_with_a_new_disk_replaces_itself {}
+    changes::a_dead_core_is_replaced_and_returns_under_a_new_id { cores: 4, replace_after_s: 10 }
+    changes::a_core_is_not_removed_while_it_runs_or_is_needed {}
+    changes::all_cores_get_new_addresses_at_once {}
+    changes::planned_changes_pause_writes_for_less_than_a_second { cores: 4 }
+    changes::a_build_that_does_not_read_the_level_joins_nothing {}
+    changes::a_copied_folder_does_not_start {}
+    copies::distant_cores_replicate_64_shards_within_30_seconds { cores: 1, shards: 64, latency: Duration::from_millis(140) }
+    copies::a_stop_keeps_the_entries_that_a_member_lacks {}
+    copies::a_busy_shard_is_copied_without_beginning_again { entries_kept: 0, head_bytes: 0 }
+    copies::a_core_that_missed_purged_metadata_follows_again { entries_kept: 20 }
+    copies::a_core_that_lags_in_one_shard_answers_for_the_others {}
+    faults::one_clock_that_is_ahead_does_not_move_the_agreed_time {}
+    faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
+    faults::flipped_bits_cost_no_replica {}
+    faults::a_core_that_was_partitioned_deposes_no_leader {}
+    faults::a_leadership_transfer_that_is_lost_ends_in_an_election {}
+    faults::nearly_full_disks_refuse_batches_and_take_everything_else {}
+    faults::an_edge_delivers_to_the_other_shards_while_one_has_no_majority {}
+    faults::a_leader_whose_log_or_tables_fail_gives_up_leadership { head_bytes: 0 }
+    faults::an_entry_that_panics_stops_only_its_shard_until_it_is_skipped {}
+};
+
+impl Script {
+    pub(crate) async fn run(&self, trace: Trace) -> Result<(), Violation> {
+        let cores = Cores::start((self.plan)(), trace).await;
+        let steps = async {
+            if cores.surroundings.plan.shards == Plan::calm().shards {
+                cores.send(1..=3).await;
+                cores.agree_on(3).await;
+            }
+            // The leaderships spread over the cores once the copies are over.
+            sleep(Duration::from_secs(10)).await;
+            (self.steps)(&cores).await;
+        };
+        let ended = timeout(LONGEST, steps).await;
+        cores.surroundings.observed.check()?;
+        ended.or_else(|_| violated("the script ends", format!("it still waits after {LONGEST:?}")))
+    }
+}

@@ -1,0 +1,150 @@
+//! The steps that scripts are made of.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::sleep;
+use tributary_core::testing::{SHARDS, batch, watermark};
+use tributary_journal::disk::Files;
+use tributary_proto::link::RequestKind;
+use tributary_proto::{Ack, ShardId};
+use tributary_raft::MetadataCommand;
+use tributary_store::StoreHandle;
+
+use crate::cluster::{CoreNode, Cores, Exit, RequestFilter};
+use crate::{invariants, lock};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const SOUND: &str = "the disk is sound";
+
+pub(super) async fn until(is_reached: impl Fn() -> bool) {
+    while !is_reached() {
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The Raft group in which a request replicates or elects.
+pub(super) fn raft_group_of(request: &RequestKind) -> Option<u32> {
+    match request {
+        RequestKind::AppendEntries(request) => Some(request.raft_group),
+        RequestKind::RequestVote(request) => Some(request.raft_group),
+        _ => None,
+    }
+}
+
+impl Cores {
+    /// Starts a core with an empty disk, and waits until it has joined.
+    pub(super) async fn add(&self, core: &CoreNode) {
+        self.install(core, Some(self.token_for(&core.machine.name, true).await)).await;
+        core.start().await;
+    }
+
+    pub(super) fn lose(&self, requests: RequestFilter) {
+        *lock(&self.surroundings.lost_requests) = requests;
+    }
+
+    /// Sends the batches with these numbers to all shards, through any core, until they are acknowledged.
+    pub(super) async fn send(&self, seqs: RangeInclusive<u64>) {
+        for seq in seqs {
+            join_all((0..SHARDS).map(|shard| async move {
+                let propose = || {
+                    self.call(move |core| async move {
+                        core.cluster.store.propose(ShardId(shard), batch(shard, seq)).await
+                    })
+                };
+                while !matches!(propose().await, Some(Ok(Ack::Applied | Ack::Duplicate))) {
+                    sleep(RETRY_PAUSE).await;
+                }
+            }))
+            .await;
+        }
+    }
+
+    /// Waits until the cluster is healthy, and all replicas are equal and end with the batch `seq`.
+    pub(super) async fn agree_on(&self, seq: u64) {
+        self.settle().await;
+        let stores = Vec::from_iter(self.in_use().map(|core| core.handle().cluster.store));
+        until(|| {
+            stores
+                .iter()
+                .flat_map(StoreHandle::views)
+                .all(|view| watermark(&view) == Some(seq as i64 * 1000))
+        })
+        .await;
+        invariants::replicas_are_alike(&stores).await.expect("the replicas are equal");
+    }
+}
+
+impl CoreNode {
+    pub(super) async fn start(&self) {
+        self.machine.come_up();
+        until(|| self.machine.life().is_some()).await;
+    }
+
+    /// Starts the core, which has to end with an error that contains `reason`.
+    pub(super) async fn is_refused(&self, reason: &str) {
+        lock(&self.setup.config).is_in_use = true;
+        self.machine.come_up();
+        let exit = self.machine.await_exit().await;
+        assert!(matches!(&exit, Exit::Failed(error) if error.contains(reason)), "{exit:?}");
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.handle().cluster.node.id
+    }
+
+    pub(super) fn leaders(&self) -> Vec<Option<u64>> {
+        (0..SHARDS).map(|shard| self.handle().cluster.groups.leader(ShardId(shard))).collect()
+    }
+
+    pub(super) fn metric(&self, name: &str) -> f64 {
+        let metric =
+            self.handle().cluster.groups.collect().into_iter().find(|metric| metric.name == name);
+        metric.expect("the metric exists").samples()[0].value
+    }
+
+    pub(super) async fn change(&self, command: MetadataCommand) {
+        let changed = self.machine.call(|core| async move {
+            core.cluster.groups.change_state_eventually(&command).await
+        });
+        assert_eq!(changed.await, Some(Ok(())));
+    }
+
+    pub(super) async fn copy_identity_to(&self, other: &CoreNode) {
+        self.copy_files_to(other, &["FORMAT", "IDENTITY", "NODE", "META"]).await;
+    }
+
+    pub(super) async fn copy_files_to(&self, other: &CoreNode, files: &[&str]) {
+        for file in files {
+            let content =
+                self.machine.disk.reopen().read(file).await.expect(SOUND).expect("it exists");
+            other.machine.disk.reopen().replace(file, content).await.expect(SOUND);
+        }
+    }
+
+    /// The content of the only segment of the core's log.
+    pub(super) async fn log(&self) -> Vec<u8> {
+        self.machine
+            .disk
+            .reopen()
+            .read(&self.log_path().await)
+            .await
+            .expect(SOUND)
+            .expect("it exists")
+            .into()
+    }
+
+    pub(super) async fn replace_log(&self, content: Vec<u8>) {
+        self.machine
+            .disk
+            .reopen()
+            .replace(&self.log_path().await, content.into())
+            .await
+            .expect(SOUND);
+    }
+
+    async fn log_path(&self) -> String {
+        format!("log/{}", self.machine.disk.reopen().list("log").await.expect(SOUND)[0])
+    }
+}
