@@ -29,6 +29,7 @@ class Span:
     kind: int = 2  # SERVER
     status: int = 0  # 1 OK, 2 ERROR
     trace_id: int = 0  # By default the next of `ids`. Only protobuf has this field.
+    parent_id: int = 0  # By default the span has no parent. Only protobuf has this field.
 
 
 def spans(count, service, name, end_ns=None, **rest):
@@ -70,6 +71,7 @@ def as_protobuf(batch):
             field(1, (span.trace_id or n).to_bytes(16, "big")) + field(2, n.to_bytes(8, "big")) + field(5, span.name)
             + number(6, span.kind) + fixed64(7, span.end_ns - span.duration_ns) + fixed64(8, span.end_ns)
             + field(15, number(3, span.status))
+            + (field(4, span.parent_id.to_bytes(8, "big")) if span.parent_id else b"")
         )  # fmt: skip
 
     return b"".join(

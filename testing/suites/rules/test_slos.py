@@ -22,7 +22,9 @@ def test_budgets_count_each_request_of_the_last_30_days(tmp_path, seed):
             share = 0.02 if is_bad_now else 0.002
             for kind in draw.choices((SERVER, CONSUMER, CLIENT), (8, 1, 1), k=30 if is_noon else 3):
                 duration_ns = 3 * 10**9 if draw.random() < 5 * share else 40 * 10**6
-                sent.append(otlp.Span(service, "op", second * 10**9, duration_ns, kind, 2 * (draw.random() < share)))
+                status = 2 * (draw.random() < share)
+                # Without a parent, a client span would be a request too.
+                sent.append(otlp.Span(service, "op", second * 10**9, duration_ns, kind, status, parent_id=1))
 
     with Server(tmp_path, config={"store": {"shards": 2}}) as server:
         server.start()
