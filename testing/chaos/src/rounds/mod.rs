@@ -35,7 +35,7 @@ const NEAR_FLUSH: Duration = Duration::from_millis(2500);
 /// Such a round ends at the earliest this long before the flush.
 const BEFORE_FLUSH: Duration = Duration::from_millis(100);
 /// A small head, so that shards write rows many times in a life.
-const CONFIGURATION: &str = "store:\n  head: 16KiB\n";
+const CONFIGURATION: &str = "store:\n  head_size: 16KiB\n";
 const DUPLICATES: &str = "tributary_edge_requests_duplicate_total";
 
 /// Runs one mode to its end, or until something is wrong.
