@@ -56,10 +56,12 @@ impl Oracle {
         tokio::time::sleep(flushed.saturating_sub(now()) + Duration::from_millis(300)).await;
         let until = Instant::now() + ANSWER_LIMIT;
         loop {
+            // Only queries that begin after the limit can show that the product has missed it.
+            let is_last = Instant::now() > until;
             let found = self.look(bounds, next).await;
             match found {
                 Ok(verdict) if verdict.differences.is_empty() => return Ok(verdict),
-                found if Instant::now() > until => return found,
+                found if is_last => return found,
                 _ => tokio::time::sleep(Duration::from_millis(700)).await,
             }
         }
