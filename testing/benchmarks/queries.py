@@ -79,7 +79,13 @@ SCENARIOS = {
         Query("rate by service, 12h at 1m", RATE, 12 * HOUR, MINUTE),
     ]),
     "week": (history.Shape(20, 200, 7 * DAY, range(1, 3)), [panel(7, 15), increase(7)]),
-    "month": (history.Shape(20, 200, 28 * DAY, range(1, 3)), [panel(1, 2), panel(7, 15), panel(28, 60), increase(28)]),
+    "month": (history.Shape(20, 200, 28 * DAY, range(1, 3)), [
+        panel(1, 2),
+        panel(7, 15),
+        panel(28, 60),
+        increase(28),
+        Query("p99 by service, 28d at 3610s, without summaries", p99(range="3615s"), 28 * DAY, 3610),
+    ]),
     "year": (history.Shape(20, 200, 365 * DAY, range(1, 3)), [panel(30, 60), panel(365, 720), LAST_HOUR, OLD_HOUR]),
 }  # fmt: skip
 
