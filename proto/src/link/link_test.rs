@@ -111,8 +111,8 @@ fn exchanges() -> Vec<Exchange> {
             [exported],
         ),
         exchange(file, AnswerKind::ReadFile, [BYTES, Bytes::new()]),
-        exchange(ReplicaSize { shard: 3 }, AnswerKind::ReplicaSize, [0, 7]),
         exchange(ReleaseExport { export: "e".into() }, AnswerKind::ReleaseExport, [Empty {}]),
+        exchange(ReplicaSize { shard: 3 }, AnswerKind::ReplicaSize, [0, 7]),
         exchange(
             TransferLeadership { raft_group: 3, vote, last: ENTRY },
             AnswerKind::TransferLeadership,

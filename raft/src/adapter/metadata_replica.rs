@@ -162,7 +162,7 @@ impl MetadataReplica {
                 self.node.access.offer(&metadata.tenant_registry);
             }
             Content::RuleStates(states) => {
-                _ = self.node.rule_states.send_replace(Arc::new(states.clone()))
+                self.node.rule_states.send_replace(Arc::new(states.clone()));
             }
         }
         self.state.send_replace(Some(ReplicaState {

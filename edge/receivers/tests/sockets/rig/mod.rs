@@ -138,6 +138,10 @@ impl Rig {
         let (grpc_at, http_at) = (grpc.local_addr().unwrap(), http.local_addr().unwrap());
         let (stop, stopped) = Shutdown::channel();
         let (stop_others, others_stopped) = Shutdown::channel();
+        let groups = store.groups().clone();
+        let others = vec![tokio::spawn(store.run(others_stopped))];
+        // The first start of openraft computes tables, which would block the test's only thread during its timeouts.
+        groups.ready().await;
         let listeners = Listeners { grpc: vec![grpc], http: vec![http] };
         let consumer = Arc::new(HookedEdge(hook, handle.clone()));
         let receivers = Receivers::new(options, listeners, consumer, handle.receiver_context());
@@ -148,7 +152,7 @@ impl Rig {
             edge: Some(edge),
             processing: receivers.processing_permits(),
             receivers: tokio::spawn(receivers.run(stopped)),
-            others: vec![tokio::spawn(store.run(others_stopped))],
+            others,
             stop,
             stop_others,
         }
