@@ -18,7 +18,7 @@ const REPEAT_EVERY: usize = 50;
 const VARIANTS: u64 = 4;
 const TIMELINE_LINES: usize = 25;
 /// A run of this many seeds fails unless it reaches half of the rare paths, since a run without faults would prove nothing.
-const SEEDS_FOR_COVERAGE: usize = 20;
+const SEEDS_FOR_COVERAGE: usize = 16;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
     let (start, began) =

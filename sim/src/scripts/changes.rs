@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tributary_journal::disk::Files;
-use tributary_proto::link::Levels;
+use tributary_proto::link::{Levels, RequestKind};
 use tributary_raft::{ChangeError, Refusal};
+use tributary_store::View;
 
-use super::steps::until;
+use super::steps::{raft_group_of, until};
 use crate::cluster::{Cores, Exit, Outage};
 use crate::lock;
 
@@ -123,4 +124,44 @@ pub(super) async fn a_copied_folder_does_not_start(cores: &Cores) {
     fourth.is_refused("damaged or missing").await;
     disk().remove("META").await.expect("the disk is sound");
     fourth.is_refused("a core named core-2 is running").await;
+}
+
+pub(super) async fn a_join_survives_power_losses_of_both_sides(cores: &Cores) {
+    let [first, second, third, ..] = &cores.all;
+    cores.install(second, Some(cores.token_for("core-2", true).await)).await;
+    // The token is used up before the new core has saved its credentials.
+    while !first.handle().control.tokens.list().is_empty() {
+        sleep(Duration::from_millis(1)).await;
+    }
+    second.machine.lose_power();
+    second.start().await;
+    // Some of these appends are the first half of a change of the voters.
+    for _ in 0..12 {
+        for _ in 0..4 {
+            second.setup.appended.notified().await;
+        }
+        first.machine.lose_power();
+        first.start().await;
+    }
+    cores.add(third).await;
+    cores.agree_on(3).await;
+}
+
+pub(super) async fn a_drain_waits_until_the_built_in_edge_has_sent_everything(cores: &Cores) {
+    let [first, _, _, fourth, ..] = &cores.all;
+    let edge = fourth.handle().edge.id();
+    cores.lose(|_, request| {
+        raft_group_of(request) == Some(0)
+            || matches!(request, RequestKind::Forward(entry) if entry.raft_group == 0)
+    });
+    let drained =
+        first.machine.call(|core| async move { core.cluster.drain("core-4", false).await });
+    drained.await.expect("it runs").expect("three cores remain");
+    sleep(Duration::from_secs(40)).await;
+    cores.lose(|_, _| false);
+    assert_eq!(fourth.machine.await_exit().await, Exit::Ended);
+    cores.agree_on(3).await;
+    let is_open =
+        |view: &View| view.completeness().live.iter().any(|(producer, _)| producer.edge == edge);
+    assert!(!first.handle().cluster.store.views().iter().any(is_open));
 }

@@ -156,3 +156,22 @@ pub(super) async fn an_entry_that_panics_stops_only_its_shard_until_it_is_skippe
     cores.send(7..=7).await;
     cores.agree_on(7).await;
 }
+
+pub(super) async fn an_isolated_leader_neither_answers_queries_nor_applies_its_entries(
+    cores: &Cores,
+) {
+    let [first, second, ..] = &cores.all;
+    let led = second.leaders().iter().position(|leader| *leader == Some(second.id()));
+    let shard = led.expect("each core leads a shard") as u16;
+    cores.lose(|names, _| names.contains(&"core-2"));
+    let Cluster { store, groups, .. } = second.handle().cluster;
+    let never_committed = batch_of(Tenant::new("other").expect("a valid name"), shard, 4);
+    assert!(store.propose(ShardId(shard), never_committed).await.is_err());
+    assert!(!groups.is_current(ShardId(shard)), "the isolated core would answer with old data");
+    second.machine.lose_power();
+    cores.send(4..=4).await;
+    assert!(!first.leaders().contains(&Some(groups.node.id)));
+    cores.lose(|_, _| false);
+    second.start().await;
+    cores.agree_on(4).await;
+}

@@ -47,6 +47,8 @@ pub static SCRIPTS: &[Script] = scripts! {
     changes::planned_changes_pause_writes_for_less_than_a_second { cores: 4 }
     changes::a_build_that_does_not_read_the_level_joins_nothing {}
     changes::a_copied_folder_does_not_start {}
+    changes::a_join_survives_power_losses_of_both_sides { cores: 1 }
+    changes::a_drain_waits_until_the_built_in_edge_has_sent_everything { cores: 4 }
     copies::distant_cores_replicate_64_shards_within_30_seconds { cores: 1, shards: 64, latency: Duration::from_millis(140) }
     copies::a_stop_keeps_the_entries_that_a_member_lacks {}
     copies::a_busy_shard_is_copied_without_beginning_again { entries_kept: 0, head_bytes: 0 }
@@ -54,6 +56,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     copies::a_core_that_lags_in_one_shard_answers_for_the_others {}
     faults::one_clock_that_is_ahead_does_not_move_the_agreed_time {}
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
+    faults::an_isolated_leader_neither_answers_queries_nor_applies_its_entries {}
     faults::flipped_bits_cost_no_replica {}
     faults::a_core_that_was_partitioned_deposes_no_leader {}
     faults::a_leadership_transfer_that_is_lost_ends_in_an_election {}
