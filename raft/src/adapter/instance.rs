@@ -86,7 +86,11 @@ impl Instance {
     /// Waits until neither openraft nor its state machine touch the replica any more.
     pub(crate) async fn stop(&self) {
         self.stop_machine.send_replace(true);
-        if let Err(error) = self.raft.shutdown().await {
+        // The task goes on if the caller stops waiting. If a shutdown is cancelled, openraft panics in each later call.
+        let raft = self.raft.clone();
+        if let Ok(Err(error)) | Err(error) =
+            tokio::spawn(async move { raft.shutdown().await }).await
+        {
             error!(%error, "the Raft group of {} has panicked", self.replica.id());
         }
         self.stop_machine.closed().await;
