@@ -5,12 +5,13 @@
 //!  │  Watermark{producer, after, watermark_ms} ──▶ records up to when the producer's data is complete
 //!  │  Batch{producer, seq, digest, …}          ──▶ applies the batch if `seq` is the next number
 //!  │  Exemplars{producer, …}                   ──▶ stores the slowest spans of each group
-//!  │  Close{producer}                          ──▶ stops waiting for the producer's watermark
+//!  │  Gap{producer, from, until}               ──▶ goes on without these batches, which are lost
+//!  │  Close{producer, after}                   ──▶ stops waiting for the producer's watermark
 //!  │ ◀── Applied │ Duplicate │ OutOfSequence │ DigestMismatch │ ProducerClosed
 //! ```
 //!
 //! Batch numbers (`seq`) are contiguous for each producer and shard. A batch that is answered with `Applied`
-//! or `Duplicate` is durable together with its watermark, so the edge may drop it. The payload is opaque
+//! or `Duplicate` is durable together with its watermark, so the edge may drop it once it is in the backup, if the cluster has one. The payload is opaque
 //! here: `tributary_model` defines its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
@@ -31,6 +32,7 @@ mod shards;
 mod shutdown;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod timeline;
 
 pub use clock::{Clock, DAY_MS, SystemClock};
 pub use generated::metadata::v1 as metadata;
@@ -42,3 +44,4 @@ pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use other_nodes::{FoundNodes, NodeAnswer, OtherNodes};
 pub use shards::Shards;
 pub use shutdown::Shutdown;
+pub use timeline::Timeline;

@@ -21,9 +21,18 @@ pub enum ProducerMessage {
         producer: ProducerId,
         payload: Bytes,
     },
-    /// The producer's process has ended and will send no more batches to this shard.
+    /// The edge no longer has the batches `from` to `until`, which the shard lacks. The shard goes on without them, if `from`
+    /// is still its next number.
+    Gap {
+        producer: ProducerId,
+        from: Seq,
+        until: Seq,
+    },
+    /// The producer's process has ended, and its last batch for this shard has the number `after`. With zero, the shard closes
+    /// the producer whichever batches it has.
     Close {
         producer: ProducerId,
+        after: Seq,
     },
 }
 
@@ -60,14 +69,29 @@ impl ProducerMessage {
         match self {
             ProducerMessage::Batch(DeltaBatch { payload, .. })
             | ProducerMessage::Exemplars { payload, .. } => payload.len(),
-            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => 0,
+            ProducerMessage::Watermark { .. }
+            | ProducerMessage::Gap { .. }
+            | ProducerMessage::Close { .. } => 0,
+        }
+    }
+
+    /// The number of the batch that the shard must have before it applies this message.
+    pub fn after(&self) -> Seq {
+        match self {
+            ProducerMessage::Batch(DeltaBatch { seq, .. })
+            | ProducerMessage::Gap { from: seq, .. } => Seq(seq.0.saturating_sub(1)),
+            ProducerMessage::Watermark { after, .. } | ProducerMessage::Close { after, .. } => {
+                *after
+            }
+            ProducerMessage::Exemplars { .. } => Seq(0),
         }
     }
 
     pub fn producer(&self) -> ProducerId {
         match self {
             ProducerMessage::Watermark { producer, .. }
-            | ProducerMessage::Close { producer }
+            | ProducerMessage::Gap { producer, .. }
+            | ProducerMessage::Close { producer, .. }
             | ProducerMessage::Exemplars { producer, .. } => *producer,
             ProducerMessage::Batch(batch) => batch.producer,
         }

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use crate::link::ShardProgress;
 use crate::{Ack, ProducerMessage, ProposeError, ShardId};
 
 #[async_trait]
@@ -12,4 +13,9 @@ pub trait Shards: Send + Sync + 'static {
     /// Proposes a message to a shard, and waits until it is durable. After an error the message may or may not be
     /// applied.
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError>;
+
+    /// How far a shard was at its latest acknowledgement. The default is that of a shard without a backup, which is never rebuilt.
+    fn progress(&self, _shard: ShardId) -> ShardProgress {
+        ShardProgress::default()
+    }
 }

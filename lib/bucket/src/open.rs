@@ -29,8 +29,11 @@ macro_rules! configured {
         let known = $variables
             .iter()
             .filter_map(|(name, value)| Some((FromStr::from_str(name).ok()?, value)));
-        let retry =
-            RetryConfig { max_retries: MAX_RETRIES, retry_timeout: RETRY_TIMEOUT, ..Default::default() };
+        let retry = RetryConfig {
+            max_retries: MAX_RETRIES,
+            retry_timeout: RETRY_TIMEOUT,
+            ..Default::default()
+        };
         known
             .fold(<$builder>::from_env(), |builder, (key, value)| builder.with_config(key, value))
             .with_url($bucket)
@@ -47,6 +50,7 @@ impl BucketUrl {
             return open_folder(&url.to_file_path().expect("the URL has an absolute path"));
         };
         // The HTTP client uses the provider of the process. The call fails only if there is one already.
+        #[expect(deprecated, reason = "the nodes use the same provider")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bucket = format!("{}://{host}", url.scheme());
         let variables = self.variables(credentials_file)?;

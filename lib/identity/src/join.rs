@@ -30,16 +30,18 @@ pub async fn is_registered(files: &dyn Files) -> Result<bool> {
     Ok(IdentityRecord::load(files).await?.is_some_and(|record| record.credentials.is_some()))
 }
 
-/// Creates the CA of a new cluster. Its first core keeps `hosts` for later starts, as other nodes keep those of their tokens.
+/// Creates the CA of a new cluster, unless it is restored with its old `ca`. Its first core keeps `hosts` for later starts, as other nodes keep those of their tokens.
 pub async fn bootstrap(
     files: &dyn Files,
     name: String,
     zone: String,
     hosts: Vec<String>,
+    ca: Option<CertificateAuthority>,
     now_ms: i64,
 ) -> Result<()> {
     hosts.iter().try_for_each(|host| check_host(host))?;
-    let CertificateAuthority { certificate, key } = CertificateAuthority::create(now_ms)?;
+    let CertificateAuthority { certificate, key } =
+        ca.map_or_else(|| CertificateAuthority::create(now_ms), Ok)?;
     let credentials = Some(NodeCredentials {
         name: PeerName::Core(name).to_string(),
         location: zone,

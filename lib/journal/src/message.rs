@@ -19,6 +19,7 @@ const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
 const EXEMPLARS: u8 = 6;
 const CLOSE: u8 = 10;
+const GAP: u8 = 13;
 
 /// The time of receipt of a message that has none: the latest possible time.
 const NO_TIME: i64 = i64::MAX;
@@ -54,9 +55,16 @@ pub fn encode_received(message: &ProducerMessage, received_ms: i64) -> Bytes {
             w.fixed(batch.digest.0.to_le_bytes());
             compress(&batch.payload, &mut w);
         }
-        ProducerMessage::Close { producer } => {
+        ProducerMessage::Gap { producer, from, until } => {
+            w.u8(GAP);
+            w.fixed(producer.to_bytes());
+            w.varint(from.0);
+            w.varint(until.0);
+        }
+        ProducerMessage::Close { producer, after } => {
             w.u8(CLOSE);
             w.fixed(producer.to_bytes());
+            w.varint(after.0);
         }
         ProducerMessage::Exemplars { producer, payload } => {
             w.u8(EXEMPLARS);
@@ -96,7 +104,8 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
             let payload = record.slice(record.len() - r.left()..);
             return Ok((ProducerMessage::Exemplars { producer, payload }, NO_TIME));
         }
-        CLOSE => ProducerMessage::Close { producer },
+        GAP => ProducerMessage::Gap { producer, from: Seq(r.varint()?), until: Seq(r.varint()?) },
+        CLOSE => ProducerMessage::Close { producer, after: Seq(r.varint()?) },
         _ => return Err(DecodeError::Bad("kind of message")),
     };
     r.finish()?;

@@ -1,7 +1,7 @@
 //! The commands of a shard's state machine. Its log replicates them, and its state follows from them alone.
 
 use bytes::Bytes;
-use tributary_proto::{ProducerId, ProducerMessage};
+use tributary_proto::{EdgeId, ProducerId, ProducerMessage};
 
 use crate::delete::DeleteCommand;
 use crate::expire_series::ExpireSeries;
@@ -15,10 +15,9 @@ pub enum ShardCommand {
     SetRetention(SetRetention),
     /// Hides data that a client has deleted.
     DeleteCommand(DeleteCommand),
-    /// The shard's data was replaced by an export, or by nothing. Edges have dropped the batches that the shard
-    /// acknowledged since that export. So each producer may skip sequence numbers once, and counts as closed until
-    /// its next message.
-    DataReplaced,
+    /// Counts the live producers as closed until their next messages, except those of some edges. A new timeline begins with it,
+    /// so that queries do not wait for producers that have ended since the backup.
+    SuspendProducers { except: Vec<EdgeId> },
     /// Removes series for which a scan found no retained data.
     ExpireSeries(ExpireSeries),
     /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message with such a
@@ -67,7 +66,7 @@ impl ShardCommand {
             ShardCommand::FromEdge(message) => Some(message.producer()),
             ShardCommand::SetRetention(_)
             | ShardCommand::DeleteCommand(_)
-            | ShardCommand::DataReplaced
+            | ShardCommand::SuspendProducers { .. }
             | ShardCommand::FromEvaluator { .. }
             | ShardCommand::ExpireSeries(_)
             | ShardCommand::ExpireProducers { .. } => None,

@@ -7,17 +7,16 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Files};
+use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
 use tributary_journal::log::LogError;
 use tributary_journal::log::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
 use tributary_proto::{ShardId, Shutdown};
 
-use crate::export::{self, ExportError, Exports, Manifest};
+use crate::export::Exports;
 use crate::metrics::StoreMetrics;
 use crate::number::{self, Found};
 use crate::shard::{
-    Consensus, ImportSource, Place, Proposer, ReplaceMode, Replica, Shard, ShardChannels,
-    ShardOptions, ShardStorage, WriterPermits,
+    Consensus, Place, Proposer, Replica, Shard, ShardChannels, ShardOptions, WriterPermits,
 };
 use crate::store_handle::StoreHandle;
 
@@ -148,17 +147,8 @@ impl Store {
             exports,
             metrics,
             clock: None,
-            consensus,
         };
         Ok((Store { log, shards, proposers }, handle, streams, replicas))
-    }
-
-    /// The number of shards of the store in a data folder, if there is a store and the number can be read.
-    pub async fn shard_count(disk: &dyn Disk) -> disk::Result<Option<u16>> {
-        Ok(match number::read(disk, COUNT_FILE).await? {
-            Found::Number(shards) => Some(shards),
-            Found::Nothing | Found::Damaged => None,
-        })
     }
 
     /// Deletes all shards and the log of a store that is not open. After a crash, the call has to be repeated.
@@ -166,34 +156,6 @@ impl Store {
         disk.remove_dir("shards").await?;
         disk.remove_dir(LOG_DIR).await?;
         disk.sync_dir("").await
-    }
-
-    /// Fills an empty data folder with the shards of an export, whose files are in the root of `exported`.
-    ///
-    /// The shards belong to no Raft group yet. The log of each has one entry, which closes the producers of the export.
-    pub async fn restore(
-        disk: Arc<dyn Disk>,
-        manifest: &Manifest,
-        exported: Arc<dyn Files>,
-    ) -> Result<(), ExportError> {
-        check_shard_count(&*disk, manifest.shards, false).await?;
-        let (log, streams) = open_log(disk.clone(), Options::default().log).await?;
-        let (stop_log, log_stops) = Shutdown::channel();
-        let log = tokio::spawn(log.run(log_stops));
-        let imported = async {
-            for part in &manifest.parts {
-                let read = export::read_from(exported.clone(), "", part.shard);
-                let source = ImportSource { read, part: part.clone(), metadata: Vec::new() };
-                let mut storage = ShardStorage::new(disk.clone(), streams.clone(), part.shard);
-                storage.replace(Some(source), ReplaceMode::CloseProducers, Arc::default()).await?;
-            }
-            Ok(())
-        };
-        let imported = imported.await;
-        // The log ends after an error too, so that the caller can remove the folder.
-        stop_log.send_replace(true);
-        log.await.expect("the log's task does not panic");
-        imported
     }
 
     /// Runs every shard until `shutdown` is requested. Returns when all have written their data.

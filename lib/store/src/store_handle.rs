@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use futures::future::join_all;
-use tributary_journal::disk::Files;
 use tributary_journal::log::streams::{StreamReader, Usage};
 use tributary_model::Tenant;
 use tributary_proto::{
@@ -15,11 +13,9 @@ use tributary_proto::{
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteRequest, PartlyDeleted};
 use crate::expire_series::ExpireSeries;
-use crate::export::{self, ExportError, Exports, Manifest, Part, read_manifest};
+use crate::export::{ExportError, Exports, Manifest, Part, ReadExported};
 use crate::metrics::{self, StoreMetrics};
-use crate::shard::{
-    Consensus, ImportSource, ReplaceMode, ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View,
-};
+use crate::shard::{ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View};
 
 #[derive(Clone)]
 pub struct StoreHandle {
@@ -30,7 +26,6 @@ pub struct StoreHandle {
     pub(crate) metrics: Arc<StoreMetrics>,
     /// Gives each command its time of receipt. Without a clock that is the latest possible time.
     pub(crate) clock: Option<Arc<dyn Clock>>,
-    pub(crate) consensus: Arc<dyn Consensus>,
 }
 
 impl StoreHandle {
@@ -132,6 +127,15 @@ impl StoreHandle {
         }
     }
 
+    /// Reads all rows of a shard at full speed. If any is damaged, the shard fails.
+    pub async fn check(&self, shard: ShardId) -> Result<(), ProposeError> {
+        let mut cursor = Some(ScrubCursor::default());
+        while let Some(next) = cursor {
+            cursor = self.scrub(shard.0, next).await?.next;
+        }
+        Ok(())
+    }
+
     /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is called. Shards
     /// accept data meanwhile. The export contains everything that was acknowledged before the call. If a shard fails
     /// or the future is dropped, there is no export.
@@ -172,89 +176,17 @@ impl StoreHandle {
         self.exports.list().await
     }
 
-    /// Reads a file of a shard in an export. `None` if the export does not have it.
-    pub async fn read_exported(
+    /// Returns the function that reads the files of a shard in an export.
+    pub async fn read_export(
         &self,
         name: &str,
         shard: ShardId,
-        file: String,
-    ) -> Result<Option<Bytes>, ExportError> {
-        let (disk, dir) = self.exports.find(name).await?;
-        if file.contains('/') {
-            return Ok(None);
-        }
-        Ok(export::read_from(disk, &dir, shard)(file).await?)
+    ) -> Result<ReadExported, ExportError> {
+        self.exports.reader(name, shard).await
     }
 
     pub async fn release(&self, name: &str) -> Result<(), ExportError> {
         self.exports.release(name).await
-    }
-
-    /// Imports a shard from an export in the folder `dir` of any disk. The shard must be empty. Commands that are
-    /// proposed during the import wait for its end. A producer that has sent batches since the export cannot continue,
-    /// as the shard expects those batches again: use [`replace`](Self::replace) then.
-    pub async fn import(
-        &self,
-        shard: ShardId,
-        disk: Arc<dyn Files>,
-        dir: &str,
-    ) -> Result<(), ExportError> {
-        let exported = self.part(shard, disk, dir).await?;
-        self.replace_data(shard, Some(exported), ReplaceMode::Fresh).await
-    }
-
-    async fn part(
-        &self,
-        shard: ShardId,
-        disk: Arc<dyn Files>,
-        dir: &str,
-    ) -> Result<ImportSource, ExportError> {
-        let Manifest { shards: found, parts } = read_manifest(&*disk, dir).await?;
-        let shards = self.shards();
-        if found != shards {
-            return Err(ExportError::OtherCount { found, shards });
-        }
-        let part = parts.into_iter().find(|part| part.shard == shard);
-        let part = part.ok_or(ExportError::Absent { shard })?;
-        let read = export::read_from(disk, dir, shard);
-        Ok(ImportSource { read, part, metadata: Vec::new() })
-    }
-
-    /// Replaces the data of a failed shard by one of this store's exports, or by nothing. Producers continue with
-    /// their next batch; batches that the shard acknowledged after the export are lost. With `force` a
-    /// working shard is replaced as well.
-    pub async fn replace(
-        &self,
-        shard: ShardId,
-        with: Option<&str>,
-        force: bool,
-    ) -> Result<(), ExportError> {
-        let exported = match with {
-            Some(name) => {
-                let (disk, dir) = self.exports.find(name).await?;
-                Some(self.part(shard, disk, &dir).await?)
-            }
-            None => None,
-        };
-        let mode = if force { ReplaceMode::KeepProducers } else { ReplaceMode::OnlyIfFailed };
-        self.replace_data(shard, exported, mode).await
-    }
-
-    /// Removes all data of a shard, including its producers.
-    pub async fn drop_shard(&self, shard: ShardId) -> Result<(), ExportError> {
-        self.replace_data(shard, None, ReplaceMode::Fresh).await
-    }
-
-    async fn replace_data(
-        &self,
-        shard: ShardId,
-        import: Option<ImportSource>,
-        mode: ReplaceMode,
-    ) -> Result<(), ExportError> {
-        if self.consensus.has_peers() {
-            return Err(ExportError::HasReplicas { shard });
-        }
-        self.shard(shard)?.replace_data(import, mode).await
     }
 
     fn shard(&self, shard: ShardId) -> Result<&ShardHandle, ProposeError> {
@@ -288,7 +220,7 @@ impl StoreHandle {
     }
 }
 
-/// An edge that runs in the process of a core proposes to the store directly.
+/// Tests of the edge propose to a store that belongs to no cluster.
 #[async_trait]
 impl Shards for StoreHandle {
     async fn count(&self) -> u16 {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use ts_rs::TS;
 
 use crate::generated::admin::v1::{
-    CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer,
+    BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer,
 };
 
 #[derive(Serialize, TS)]
@@ -20,6 +20,16 @@ pub struct ClusterSummary<'a> {
     warnings: &'a [String],
     cores: Vec<CoreSummary<'a>>,
     shards: Vec<ShardSummary<'a>>,
+    backup: Option<BackupSummary<'a>>,
+}
+
+#[derive(Serialize, TS)]
+pub struct BackupSummary<'a> {
+    url: &'a str,
+    /// The backup has all that the shards had stored at this time.
+    complete_ms: Option<i64>,
+    pending_shards: u32,
+    verified_ms: Option<i64>,
 }
 
 #[derive(Serialize, TS)]
@@ -89,7 +99,13 @@ pub fn status_to_json(status: &StatusAnswer) -> ClusterSummary<'_> {
         warnings: &status.warnings,
         cores: cores_to_json(status),
         shards: shards_to_json(status),
+        backup: status.backup.as_ref().map(backup_to_json),
     }
+}
+
+pub fn backup_to_json(backup: &BackupStatus) -> BackupSummary<'_> {
+    let BackupStatus { ref url, complete_ms, pending_shards, verified_ms, .. } = *backup;
+    BackupSummary { url, complete_ms, pending_shards, verified_ms }
 }
 
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.

@@ -15,7 +15,7 @@ impl From<Result<Ack, ProposeError>> for CommandAnswer {
             Err(ProposeError::Unavailable { reason, .. }) => Outcome::Unavailable(reason),
             Err(ProposeError::Malformed { reason, .. }) => Outcome::Malformed(reason),
         };
-        CommandAnswer { outcome: Some(outcome) }
+        CommandAnswer { outcome: Some(outcome), progress: None }
     }
 }
 

@@ -63,7 +63,7 @@ fn exchanges() -> Vec<Exchange> {
     .map(|outcome| AppendAnswer { outcome: Some(outcome) });
     let voted = VoteAnswer { vote, is_granted: true, last: ENTRY };
     let forwarded = [
-        ForwardOutcome::Applied(AppliedEntry { index: 4, commands: commands.to_vec() }),
+        ForwardOutcome::Applied(AppliedEntry { index: 4, term: 2, commands: commands.to_vec() }),
         ForwardOutcome::NotLeader(Empty {}),
     ]
     .map(|outcome| ForwardAnswer { outcome: Some(outcome) });

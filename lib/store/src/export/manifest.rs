@@ -47,7 +47,7 @@ pub struct FileSum {
 }
 
 impl FileSum {
-    pub(super) fn of(name: String, bytes: &[u8]) -> Self {
+    pub fn of(name: String, bytes: &[u8]) -> Self {
         FileSum { name, bytes: bytes.len() as u64, hash: xxh3_128(bytes) }
     }
 }

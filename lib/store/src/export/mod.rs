@@ -12,8 +12,8 @@
 //! The files are hard links, which take no extra space until the shard deletes its own. An old export therefore takes
 //! up more and more space until it is released.
 //!
-//! A copy of an export on another disk is a backup. **Import** reads an export from any disk and rejects a file that
-//! does not match the manifest. See `shard::storage::place` for how the shard switches to the imported data.
+//! Other cores and the backup copy exports. An [`Import`] reads the files from anywhere, and rejects one that does not match the
+//! manifest. See `shard::storage::place` for how the shard switches to the imported data.
 
 mod error;
 mod manifest;
@@ -101,7 +101,7 @@ impl Exports {
 
     pub(crate) async fn release(&self, name: &str) -> Result<()> {
         let _lock = self.lock.lock().await;
-        let (_, dir) = self.find(name).await?;
+        let dir = self.find(name).await?;
         Ok(self.remove(&dir).await?)
     }
 
@@ -118,13 +118,24 @@ impl Exports {
         Ok(self.disk.read(&format!("{dir}/{UNFINISHED}")).await?.is_some())
     }
 
-    /// Returns the disk and the folder of an export.
-    pub(crate) async fn find(&self, name: &str) -> Result<(Arc<dyn Disk>, String)> {
+    pub(crate) async fn reader(&self, name: &str, shard: ShardId) -> Result<ReadExported> {
+        let (disk, dir) = (self.disk.clone(), part_dir(&self.find(name).await?, shard));
+        Ok(Arc::new(move |name| {
+            let (disk, path) = (disk.clone(), format!("{dir}/{name}"));
+            // Another core chooses the name, which must not lead out of the folder.
+            Box::pin(
+                async move { if name.contains('/') { Ok(None) } else { disk.read(&path).await } },
+            )
+        }))
+    }
+
+    /// Returns the folder of an export.
+    async fn find(&self, name: &str) -> Result<String> {
         let dir = dir_of(name)?;
         if self.disk.list(&dir).await?.is_empty() {
             return Err(ExportError::Unknown { name: name.to_owned() });
         }
-        Ok((self.disk.clone(), dir))
+        Ok(dir)
     }
 
     /// Names of the exports. Ignores files with other names.
@@ -183,12 +194,6 @@ impl UnfinishedExport<'_> {
     }
 }
 
-/// Reads the manifest of an export in any folder of any disk.
-pub async fn read_manifest(disk: &dyn Files, dir: &str) -> Result<Manifest> {
-    let manifest = read(disk, dir).await?;
-    manifest.ok_or_else(|| damaged(&format!("{dir}/{MANIFEST}"), "the file is missing"))
-}
-
 async fn read(disk: &dyn Files, dir: &str) -> Result<Option<Manifest>> {
     let path = format!("{dir}/{MANIFEST}");
     let Some(text) = disk.read(&path).await? else { return Ok(None) };
@@ -199,23 +204,15 @@ async fn read(disk: &dyn Files, dir: &str) -> Result<Option<Manifest>> {
 pub type ReadExported =
     Arc<dyn Fn(String) -> BoxFuture<'static, disk::Result<Option<Bytes>>> + Send + Sync>;
 
-/// Reads the files of a shard in an export on this machine.
-pub(crate) fn read_from(disk: Arc<dyn Files>, dir: &str, shard: ShardId) -> ReadExported {
-    let dir = part_dir(dir, shard);
-    Arc::new(move |name| {
-        let (disk, path) = (disk.clone(), format!("{dir}/{name}"));
-        Box::pin(async move { disk.read(&path).await })
-    })
+/// An exported shard, with the way to its files.
+pub struct Import {
+    pub part: Part,
+    pub read: ReadExported,
 }
 
 /// Copies a shard's files from an export to the folder `to`, which is created. Checks each file against the manifest.
 /// All are durable on return.
-pub(crate) async fn copy(
-    read: &ReadExported,
-    part: &Part,
-    disk: &dyn Disk,
-    to: &str,
-) -> Result<()> {
+pub(crate) async fn copy(Import { part, read }: &Import, disk: &dyn Disk, to: &str) -> Result<()> {
     disk.create_dir(to).await?;
     for file in &part.files {
         let name = &file.name;

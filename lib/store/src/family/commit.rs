@@ -28,6 +28,8 @@ pub(crate) struct ProducerState {
     pub(crate) last: Seq,
     pub(crate) watermark_ms: i64,
     pub(crate) closed: bool,
+    /// Whether the producer is closed only until its next message.
+    pub(crate) is_suspended: bool,
     /// Digests of the last batches up to `last`, in order.
     pub(crate) digests: VecDeque<Digest>,
 }
@@ -63,8 +65,6 @@ const CLEARED_KEY: &[u8] = b"cleared";
 const CLEARED_V1: u8 = 1;
 const COMMIT_V2: u8 = 2;
 const PRODUCER_V3: u8 = 3;
-const REPLACED_KEY: &[u8] = b"replaced";
-const REPLACED_V1: u8 = 1;
 const EXPIRED_PRODUCERS_KEY: &[u8] = b"forgotten";
 const EXPIRED_PRODUCERS_V1: u8 = 1;
 const EVALUATOR_EPOCH_KEY: &[u8] = b"evaluator";
@@ -114,7 +114,7 @@ impl ProducerState {
         super::seal(PRODUCER_V3, |w| {
             w.varint(self.last.0);
             w.signed(self.watermark_ms);
-            w.u8(self.closed.into());
+            w.u8(u8::from(self.closed) | u8::from(self.is_suspended) << 1);
             w.varint(self.digests.len() as u64);
             self.digests.iter().for_each(|digest| w.fixed(digest.0.to_le_bytes()));
         })
@@ -124,12 +124,13 @@ impl ProducerState {
         super::open(PRODUCER_V3, value, |r| {
             let last = Seq(r.varint()?);
             let watermark_ms = r.signed()?;
-            let closed = r.u8()? != 0;
+            let flags = r.u8()?;
+            let (closed, is_suspended) = (flags & 1 != 0, flags & 2 != 0);
             let mut digests = VecDeque::new();
             for _ in 0..r.varint()? {
                 digests.push_back(Digest(u128::from_le_bytes(r.fixed()?)));
             }
-            Ok(ProducerState { last, watermark_ms, closed, digests })
+            Ok(ProducerState { last, watermark_ms, closed, is_suspended, digests })
         })
     }
 }
@@ -145,8 +146,6 @@ pub(crate) enum StateRow {
     Tombstone(Tombstone),
     /// Compaction has removed all data that the deletes up to this log entry hide.
     Cleared(u64),
-    /// The shard's data was replaced: see [`ShardCommand::DataReplaced`](crate::ShardCommand::DataReplaced).
-    Replaced,
     ExpiredProducers(ExpiredProducers),
     /// The epoch of the newest evaluator of rules that has written to the shard.
     EvaluatorEpoch(u64),
@@ -173,7 +172,6 @@ impl StateRow {
             StateRow::Tombstone(deleted) => [TOMBSTONE_PREFIX, &deleted.at.to_be_bytes()].concat(),
             StateRow::EvaluatorEpoch(_) => EVALUATOR_EPOCH_KEY.to_vec(),
             StateRow::Cleared(_) => CLEARED_KEY.to_vec(),
-            StateRow::Replaced => REPLACED_KEY.to_vec(),
             StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
             StateRow::IngestedSamples(tenant, month_ms, _) => {
                 [INGESTED_PREFIX, &month_ms.to_be_bytes(), tenant.as_str().as_bytes()].concat()
@@ -195,7 +193,6 @@ impl StateRow {
                 super::seal(EVALUATOR_EPOCH_V1, |w| w.varint(*epoch))
             }
             StateRow::Cleared(at) => super::seal(CLEARED_V1, |w| w.varint(*at)),
-            StateRow::Replaced => super::seal(REPLACED_V1, |_| {}),
             StateRow::ExpiredProducers(ExpiredProducers { until_ms, max_watermark_ms }) => {
                 super::seal(EXPIRED_PRODUCERS_V1, |w| {
                     w.signed(*until_ms);
@@ -233,8 +230,6 @@ impl StateRow {
             Ok(StateRow::EvaluatorEpoch(super::open(EVALUATOR_EPOCH_V1, value, Reader::varint)?))
         } else if key == CLEARED_KEY {
             Ok(StateRow::Cleared(super::open(CLEARED_V1, value, Reader::varint)?))
-        } else if key == REPLACED_KEY {
-            super::open(REPLACED_V1, value, |_| Ok(StateRow::Replaced))
         } else if key == EXPIRED_PRODUCERS_KEY {
             let expired = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
                 Ok(ExpiredProducers { until_ms: r.signed()?, max_watermark_ms: r.signed()? })
@@ -268,6 +263,7 @@ mod tests {
             last: Seq(900),
             watermark_ms: -5,
             closed: false,
+            is_suspended: false,
             digests: [Digest(1), Digest(u128::MAX)].into(),
         };
         let closed = ProducerState { closed: true, digests: VecDeque::new(), ..state.clone() };
@@ -304,7 +300,6 @@ mod tests {
             deleted(true, 10),
             StateRow::Cleared(300),
             StateRow::EvaluatorEpoch(7),
-            StateRow::Replaced,
             StateRow::ExpiredProducers(ExpiredProducers { until_ms: -1, max_watermark_ms: 300 }),
             StateRow::IngestedSamples(shop.clone(), -1, 300),
         ];
@@ -317,7 +312,7 @@ mod tests {
         assert_eq!(rows, PINNED);
     }
 
-    const PINNED: [[&str; 2]; 12] = [
+    const PINNED: [[&str; 2]; 11] = [
         ["636f6d6d6974", "0203ac020506db59872b"],
         [
             "736f757263652f010101010101010101010101010101010202020202020202",
@@ -336,7 +331,6 @@ mod tests {
         ],
         ["636c6561726564", "01ac02ec213f12"],
         ["6576616c7561746f72", "01071db6a6c6"],
-        ["7265706c61636564", "011bdf05a5"],
         ["666f72676f7474656e", "0101d8044059b6d6"],
         ["74616b656e2fffffffffffffffff73686f70", "01ac02ec213f12"],
     ];

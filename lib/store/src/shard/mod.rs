@@ -60,6 +60,4 @@ pub use task::proposer::Consensus;
 pub(crate) use task::proposer::Proposer;
 pub use task::published_view::ShardFailure;
 pub use task::replica::{Replica, ReplicaState};
-pub(crate) use task::request::{ImportSource, ReplaceMode};
-pub(crate) use task::shard_storage::ShardStorage;
 pub use task::writer_permits::WriterPermits;

@@ -85,6 +85,7 @@ pub(crate) fn is_alone(command: &ShardCommand) -> bool {
         command,
         ShardCommand::DeleteCommand(_)
             | ShardCommand::ExpireSeries(_)
+            | ShardCommand::SuspendProducers { .. }
             | ShardCommand::FromEvaluator { write: RuleWrite::Delete(_), .. }
     )
 }
@@ -136,7 +137,8 @@ mod tests {
     fn entries_round_trip() {
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let watermark = ProducerMessage::Watermark { producer, after: Seq(3), watermark_ms: 4 };
-        let commands = [watermark, ProducerMessage::Close { producer }].map(ShardCommand::from);
+        let commands =
+            [watermark, ProducerMessage::Close { producer, after: Seq(3) }].map(ShardCommand::from);
         let commands: Vec<TimestampedCommand> =
             commands.into_iter().map(TimestampedCommand::from).collect();
         let mut w = Writer::new();

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use tributary_journal::message::{self, RECORD_V1};
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_proto::EdgeId;
 
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteCommand;
@@ -12,7 +13,7 @@ use crate::family::RetentionCutoffs;
 
 const SET_RETENTION: u8 = 4;
 const DELETE: u8 = 5;
-const DATA_REPLACED: u8 = 7;
+const SUSPEND_PRODUCERS: u8 = 7;
 const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
 const RULE_SAMPLES: u8 = 11;
@@ -34,7 +35,10 @@ pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
             w.u8(DELETE);
             delete.encode(&mut w);
         }
-        ShardCommand::DataReplaced => w.u8(DATA_REPLACED),
+        ShardCommand::SuspendProducers { except } => {
+            w.u8(SUSPEND_PRODUCERS);
+            except.iter().for_each(|edge| w.fixed(edge.0));
+        }
         ShardCommand::ExpireSeries(expired) => {
             w.u8(EXPIRE_SERIES);
             expired.encode(&mut w);
@@ -70,7 +74,10 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
             SetRetention { tenant, cutoffs: RetentionCutoffs::read(&mut r)? }.into()
         }
         DELETE => DeleteCommand::decode(&mut r)?.into(),
-        DATA_REPLACED => ShardCommand::DataReplaced,
+        SUSPEND_PRODUCERS => {
+            let except = std::iter::from_fn(|| (!r.is_empty()).then(|| r.fixed().map(EdgeId)));
+            ShardCommand::SuspendProducers { except: except.collect::<Result<_, _>>()? }
+        }
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
         EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
         RULE_SAMPLES => {
@@ -103,7 +110,7 @@ mod tests {
     use super::*;
     use crate::delete::{DeleteId, TimeRange};
 
-    fn timestamped_commands() -> [TimestampedCommand; 9] {
+    fn timestamped_commands() -> [TimestampedCommand; 10] {
         let received_ms = 1_700_000_000_000;
         commands().map(|command| match command {
             // Only batches store the time at which they were received.
@@ -114,7 +121,7 @@ mod tests {
         })
     }
 
-    fn commands() -> [ShardCommand; 9] {
+    fn commands() -> [ShardCommand; 10] {
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
         let cutoffs = RetentionCutoffs { raw_ms: 3, minutes_ms: -1, hours_ms: 0, exemplars_ms: 1 };
         let batch = DeltaBatch {
@@ -128,7 +135,7 @@ mod tests {
         [
             ProducerMessage::Watermark { producer, after: Seq(7), watermark_ms: -1 }.into(),
             ProducerMessage::Batch(batch).into(),
-            ProducerMessage::Close { producer }.into(),
+            ProducerMessage::Close { producer, after: Seq(7) }.into(),
             ProducerMessage::Exemplars { producer, payload: Bytes::from_static(b"spans") }.into(),
             SetRetention { tenant: "shop".into(), cutoffs }.into(),
             DeleteCommand {
@@ -139,7 +146,7 @@ mod tests {
                 range: TimeRange { from_ms: i64::MIN, to_ms: 3 },
             }
             .into(),
-            ShardCommand::DataReplaced,
+            ShardCommand::SuspendProducers { except: vec![EdgeId([3; 16])] },
             ExpireSeries {
                 tenant: Tenant::new("shop").expect("valid"),
                 groups: vec![GroupId(1)],
@@ -149,6 +156,7 @@ mod tests {
             }
             .into(),
             ShardCommand::ExpireProducers { until_ms: -1 },
+            ProducerMessage::Gap { producer, from: Seq(5), until: Seq(7) }.into(),
         ]
     }
 
@@ -187,15 +195,16 @@ mod tests {
         assert_eq!(timestamped_commands().each_ref().map(hex), PINNED);
     }
 
-    const PINNED: [&str; 9] = [
+    const PINNED: [&str; 10] = [
         "0101 producer 0701",
         "0102 producer ac0203a09c0180a0abfef9620500000000000000000000000000000000636f6e74656e74",
-        "010a producer ",
+        "010a producer 07",
         "0106 producer 7370616e73",
         "01040473686f7006010002",
         "0105070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000",
-        "0107",
+        "010703030303030303030303030303030303",
         "01080473686f70060101010000000000000000000000000000000102000000000000000000000000000000",
         "010901",
+        "010d producer 0507",
     ];
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tributary_model::{GroupId, Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
 use tributary_proto::{
-    Ack, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+    Ack, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -55,8 +55,6 @@ pub(crate) struct StateChange {
     pub(crate) tombstones: Vec<Tombstone>,
     /// Tenants of which every series without data after this time has expired, so that older sample counts can go.
     pub(crate) expired_counts: Vec<(Tenant, i64)>,
-    /// Whether the shard's data was replaced, while its producers continue.
-    pub(crate) was_replaced: bool,
     /// Number of samples that were dropped because their time is before the tenant's cutoff.
     pub(crate) samples_expired: u64,
     /// Number of samples that were dropped because their time is too far ahead.
@@ -87,7 +85,7 @@ pub(crate) fn plan_apply(
             ShardCommand::SetRetention(retention) => change.set_retention(context, retention),
             ShardCommand::DeleteCommand(delete) => change.delete(context, delete),
             ShardCommand::FromEdge(message) => change.apply_message(context, message, *received_ms),
-            ShardCommand::DataReplaced => change.data_replaced(context),
+            ShardCommand::SuspendProducers { except } => change.suspend_producers(context, except),
             ShardCommand::ExpireSeries(expired) => change.expire_series(context, expired),
             ShardCommand::ExpireProducers { until_ms } => {
                 change.expire_producers(context, *until_ms)
@@ -113,8 +111,7 @@ impl StateChange {
         if state.is_none() && self.is_expired(context, message) {
             return Ok(Ack::ProducerClosed);
         }
-        let decision = decide(state, self.was_replaced || context.producers.were_replaced, message);
-        let next = match decision {
+        let next = match decide(state, message) {
             Decision::Ack(ack) => return Ok(ack),
             Decision::Apply(next) => next,
         };
@@ -122,9 +119,9 @@ impl StateChange {
             _ if context.is_skipped => Ok(HeadBatch::default()),
             ProducerMessage::Batch(batch) => self.read_batch(context, batch, received_ms),
             ProducerMessage::Exemplars { payload, .. } => read_exemplars(context, payload),
-            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => {
-                Ok(HeadBatch::default())
-            }
+            ProducerMessage::Watermark { .. }
+            | ProducerMessage::Gap { .. }
+            | ProducerMessage::Close { .. } => Ok(HeadBatch::default()),
         };
         let shard = context.shard;
         let mut batch = read.map_err(|reason| ProposeError::Malformed { shard, reason })?;
@@ -286,7 +283,9 @@ impl StateChange {
         let watermark_ms = match message {
             ProducerMessage::Batch(batch) => batch.watermark_ms,
             ProducerMessage::Watermark { watermark_ms, .. } => *watermark_ms,
-            ProducerMessage::Close { .. } | ProducerMessage::Exemplars { .. } => return false,
+            ProducerMessage::Gap { .. }
+            | ProducerMessage::Close { .. }
+            | ProducerMessage::Exemplars { .. } => return false,
         };
         // A message without a watermark may come from a new producer: batches that an edge recovers after a crash have
         // none.
@@ -304,15 +303,18 @@ impl StateChange {
         self.producers.get(&producer).or_else(before)
     }
 
-    /// Marks every producer closed until its next message.
-    fn data_replaced(&mut self, context: ApplyContext<'_>) -> Result<Ack, ProposeError> {
-        self.was_replaced = true;
+    /// The command is alone in its entry, so no producer has changed yet.
+    fn suspend_producers(
+        &mut self,
+        context: ApplyContext<'_>,
+        except: &[EdgeId],
+    ) -> Result<Ack, ProposeError> {
         for (producer, state) in context.producers.iter() {
-            if !self.removed_producers.contains(producer) {
-                self.producers.entry(*producer).or_insert_with(|| state.clone());
+            if !state.closed && !except.contains(&producer.edge) {
+                let suspended = ProducerState { closed: true, is_suspended: true, ..state.clone() };
+                self.producers.insert(*producer, suspended);
             }
         }
-        self.producers.values_mut().for_each(|state| state.closed = true);
         Ok(Ack::Applied)
     }
 

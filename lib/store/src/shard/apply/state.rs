@@ -52,7 +52,6 @@ pub(crate) struct Applied {
 struct Changed {
     producers: BTreeSet<ProducerId>,
     cutoffs: BTreeSet<Tenant>,
-    was_replaced: bool,
     has_expired_producers: bool,
 }
 
@@ -118,10 +117,6 @@ impl ShardState {
     }
 
     fn change(&mut self, change: StateChange) {
-        if change.was_replaced {
-            Arc::make_mut(&mut self.view.producers).were_replaced = true;
-            self.changed.was_replaced = true;
-        }
         if change.evaluator_epoch.is_some() {
             Arc::make_mut(&mut self.view.producers).evaluator_epoch = change.evaluator_epoch;
         }
@@ -216,12 +211,11 @@ impl ShardState {
 
     /// Starts a checkpoint: returns all that it has to write.
     pub(crate) fn freeze(&mut self) -> CheckpointInput {
-        let Changed { mut producers, mut cutoffs, was_replaced, has_expired_producers } =
+        let Changed { mut producers, mut cutoffs, has_expired_producers } =
             std::mem::take(&mut self.changed);
         // `frozen` still holds the changes of a checkpoint that failed.
         self.frozen.producers.append(&mut producers);
         self.frozen.cutoffs.append(&mut cutoffs);
-        self.frozen.was_replaced |= was_replaced;
         self.frozen.has_expired_producers |= has_expired_producers;
         self.frozen_until = self.view.applied;
         let View { producers: known, cutoffs, .. } = &self.view;
@@ -236,7 +230,6 @@ impl ShardState {
             all_cutoffs: self.view.cutoffs.clone(),
             deletes: self.view.deletes.clone(),
             ingested: self.view.ingested.clone(),
-            was_replaced: self.frozen.was_replaced,
             evaluator_epoch: known.evaluator_epoch,
             expired_producers: self
                 .frozen

@@ -26,8 +26,6 @@ pub(crate) struct CheckpointInput {
     pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) ingested: Arc<IngestedSamples>,
-    /// Whether an export has replaced the shard's data.
-    pub(crate) was_replaced: bool,
     /// Number of log entries that the checkpoint contains, and the leader that proposed the last one.
     pub(crate) applied: u64,
     pub(crate) leader: Leader,

@@ -4,9 +4,8 @@
 //! its digest. The shard is complete up to the lowest watermark of all live producers: every window before it has
 //! arrived. No clock moves a watermark, and only the producer's own `Close` ends a producer.
 //!
-//! If the shard's data was replaced, by an export or by nothing, each producer continues with its next number. The
-//! batches between were acknowledged before, and are lost with the data. A producer counts as closed until its next
-//! message, since it may have ended.
+//! A shard that was restored may lack batches that it had acknowledged. The edge sends them again, or says with a `Gap` that it no
+//! longer has them. A **suspended** producer counts as closed until its next message, since it may have ended.
 //!
 //! Producers that were closed long ago expire. Only the highest of their watermarks is kept.
 
@@ -22,8 +21,6 @@ pub(crate) struct Producers {
     /// Copied for each published view.
     known: BTreeMap<ProducerId, Arc<ProducerState>>,
     pub(crate) expired: ExpiredProducers,
-    /// Whether the shard's data was replaced while its producers continue.
-    pub(crate) were_replaced: bool,
     /// The epoch of the newest evaluator of rules. The writes of earlier ones are refused.
     pub(crate) evaluator_epoch: Option<u64>,
 }
@@ -72,14 +69,6 @@ impl Producers {
         self.known.get(&producer).map(|state| &**state)
     }
 
-    /// Whether no producer has ever sent anything.
-    pub(crate) fn is_unused(&self) -> bool {
-        self.known.is_empty()
-            && self.evaluator_epoch.is_none()
-            && !self.were_replaced
-            && self.expired == ExpiredProducers::default()
-    }
-
     pub(crate) fn completeness(&self) -> Completeness {
         let live: Arc<[_]> = self
             .known
@@ -97,61 +86,44 @@ impl Producers {
     }
 }
 
-/// `known`: the producer's state, if the shard has one. `was_replaced`: whether the shard's data was replaced.
-pub(crate) fn decide(
-    known: Option<&ProducerState>,
-    was_replaced: bool,
-    message: &ProducerMessage,
-) -> Decision {
+/// `known`: the producer's state, if the shard has one.
+pub(crate) fn decide(known: Option<&ProducerState>, message: &ProducerMessage) -> Decision {
     let fresh = ProducerState { watermark_ms: i64::MIN, ..ProducerState::default() };
     let state = known.unwrap_or(&fresh);
-    // The producer's state once it has sent every batch up to `before`. `None` if batches are missing.
-    let state_after = |before: Seq| {
-        if before <= state.last {
-            Some(ProducerState { closed: false, ..state.clone() })
-        } else if was_replaced {
-            let digests = Default::default();
-            Some(ProducerState { last: before, closed: false, digests, ..state.clone() })
-        } else {
-            None
+    let live = || ProducerState { closed: false, is_suspended: false, ..state.clone() };
+    let is_closed = state.closed && !state.is_suspended;
+    let next = match message {
+        ProducerMessage::Close { .. } if is_closed => return Decision::Ack(Ack::Duplicate),
+        _ if is_closed => return Decision::Ack(Ack::ProducerClosed),
+        _ if message.after() > state.last => {
+            return Decision::Ack(Ack::OutOfSequence(state.last.next()));
+        }
+        ProducerMessage::Close { .. } => {
+            ProducerState { closed: true, digests: Default::default(), ..live() }
+        }
+        ProducerMessage::Exemplars { .. } => state.clone(),
+        ProducerMessage::Batch(batch) if batch.seq <= state.last => {
+            return Decision::Ack(ack_repeated(state, batch.seq, batch.digest));
+        }
+        // A later batch overtook the message, and carried a watermark of its own.
+        _ if message.after() < state.last => return Decision::Ack(Ack::Duplicate),
+        ProducerMessage::Watermark { watermark_ms, .. } => {
+            ProducerState { watermark_ms: state.watermark_ms.max(*watermark_ms), ..live() }
+        }
+        ProducerMessage::Gap { until, .. } => {
+            ProducerState { last: state.last.max(*until), digests: Default::default(), ..live() }
+        }
+        ProducerMessage::Batch(batch) => {
+            let watermark_ms = state.watermark_ms.max(batch.watermark_ms);
+            let mut next = ProducerState { last: batch.seq, watermark_ms, ..live() };
+            next.digests.push_back(batch.digest);
+            if next.digests.len() > DIGESTS_KEPT {
+                next.digests.pop_front();
+            }
+            next
         }
     };
-    let out_of_sequence = Decision::Ack(Ack::OutOfSequence(state.last.next()));
-    match message {
-        ProducerMessage::Close { .. } if state.closed => Decision::Ack(Ack::Duplicate),
-        _ if state.closed && !was_replaced => Decision::Ack(Ack::ProducerClosed),
-        ProducerMessage::Close { .. } => {
-            let digests = Default::default();
-            Decision::Apply(ProducerState { closed: true, digests, ..state.clone() })
-        }
-        ProducerMessage::Exemplars { .. } => Decision::Apply(state.clone()),
-        // A later batch overtook the watermark, and carried one of its own.
-        ProducerMessage::Watermark { after, .. } if *after < state.last => {
-            Decision::Ack(Ack::Duplicate)
-        }
-        ProducerMessage::Watermark { after, watermark_ms, .. } => match state_after(*after) {
-            Some(next) => {
-                let watermark_ms = next.watermark_ms.max(*watermark_ms);
-                Decision::Apply(ProducerState { watermark_ms, ..next })
-            }
-            None => out_of_sequence,
-        },
-        ProducerMessage::Batch(batch) if batch.seq <= state.last => {
-            Decision::Ack(ack_repeated(state, batch.seq, batch.digest))
-        }
-        ProducerMessage::Batch(batch) => match state_after(Seq(batch.seq.0 - 1)) {
-            Some(mut next) => {
-                next.last = batch.seq;
-                next.watermark_ms = next.watermark_ms.max(batch.watermark_ms);
-                next.digests.push_back(batch.digest);
-                if next.digests.len() > DIGESTS_KEPT {
-                    next.digests.pop_front();
-                }
-                Decision::Apply(next)
-            }
-            None => out_of_sequence,
-        },
-    }
+    Decision::Apply(next)
 }
 
 fn ack_repeated(state: &ProducerState, seq: Seq, digest: Digest) -> Ack {
@@ -187,13 +159,17 @@ mod tests {
         ProducerMessage::Watermark { producer: producer(1), after: Seq(after), watermark_ms }
     }
 
-    fn close() -> ProducerMessage {
-        ProducerMessage::Close { producer: producer(1) }
+    fn gap(from: u64, until: u64) -> ProducerMessage {
+        ProducerMessage::Gap { producer: producer(1), from: Seq(from), until: Seq(until) }
+    }
+
+    fn close(after: u64) -> ProducerMessage {
+        ProducerMessage::Close { producer: producer(1), after: Seq(after) }
     }
 
     /// Decides and applies as a shard does.
     fn propose(state: &mut Option<ProducerState>, message: &ProducerMessage) -> Ack {
-        match decide(state.as_ref(), false, message) {
+        match decide(state.as_ref(), message) {
             Decision::Apply(next) => {
                 *state = Some(next);
                 Ack::Applied
@@ -215,8 +191,9 @@ mod tests {
             (watermark(2, 99), Ack::OutOfSequence(Seq(2))),
             (batch(2, 22, 15), Ack::Applied),
             (batch(1, 11, 20), Ack::Duplicate),
-            (close(), Ack::Applied),
-            (close(), Ack::Duplicate),
+            (close(3), Ack::OutOfSequence(Seq(3))),
+            (close(2), Ack::Applied),
+            (close(2), Ack::Duplicate),
             (batch(2, 22, 20), Ack::ProducerClosed),
             (batch(3, 33, 20), Ack::ProducerClosed),
             (watermark(2, 99), Ack::ProducerClosed),
@@ -228,30 +205,26 @@ mod tests {
     }
 
     #[test]
-    fn producers_continue_with_their_next_batch_after_the_data_was_replaced() {
+    fn a_suspended_producer_continues_after_a_gap_that_its_edge_has_declared() {
         let script = [
-            (batch(40, 40, 10), Ack::Applied),
-            (batch(40, 40, 10), Ack::Duplicate),
-            // Batch 41 was acknowledged before the data was replaced, and is lost.
+            (batch(42, 42, 20), Ack::OutOfSequence(Seq(40))),
+            (gap(41, 41), Ack::OutOfSequence(Seq(40))),
+            (gap(39, 41), Ack::Duplicate),
+            (gap(40, 41), Ack::Applied),
             (batch(42, 42, 20), Ack::Applied),
+            (gap(40, 41), Ack::Duplicate),
             (batch(42, 42, 20), Ack::Duplicate),
-            (batch(42, 43, 20), Ack::DigestMismatch),
-            (watermark(45, 30), Ack::Applied),
-            (batch(46, 46, 40), Ack::Applied),
-            (close(), Ack::Applied),
-            (close(), Ack::Duplicate),
         ];
-        let mut state = None;
+        let mut state = Some(ProducerState {
+            last: Seq(39),
+            closed: true,
+            is_suspended: true,
+            ..Default::default()
+        });
         for (step, (message, expected)) in script.iter().enumerate() {
-            let ack = match decide(state.as_ref(), true, message) {
-                Decision::Apply(next) => {
-                    state = Some(next);
-                    Ack::Applied
-                }
-                Decision::Ack(ack) => ack,
-            };
-            assert_eq!(ack, *expected, "step {step}: {message:?}");
+            assert_eq!(propose(&mut state, message), *expected, "step {step}: {message:?}");
         }
+        assert!(!state.expect("the producer is known").closed);
     }
 
     #[test]

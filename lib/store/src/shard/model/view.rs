@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tributary_journal::disk::{self, DiskError, ErrorKind, FamilyId, Snapshot};
 use tributary_model::codec::hex;
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
-use tributary_proto::{ProducerMessage, ShardId};
+use tributary_proto::{ProducerMessage, Seq, ShardId};
 
 use crate::family::dictionary::SeriesRef;
 use crate::family::{
@@ -83,7 +83,8 @@ impl View {
     /// data.
     pub fn close_messages(&self) -> Vec<ProducerMessage> {
         let live = self.producers.iter().filter(|(_, state)| !state.closed);
-        live.map(|(producer, _)| ProducerMessage::Close { producer: *producer }).collect()
+        live.map(|(producer, _)| ProducerMessage::Close { producer: *producer, after: Seq(0) })
+            .collect()
     }
 
     /// The times before which the tenant's data has expired.

@@ -59,7 +59,6 @@ pub(crate) async fn load(
             StateRow::Tombstone(tombstone) => deletes.push(tombstone),
             StateRow::Cleared(at) => cleared = at,
             StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),
-            StateRow::Replaced => producers.were_replaced = true,
             StateRow::ExpiredProducers(expired) => producers.expired = expired,
             StateRow::IngestedSamples(tenant, month_ms, samples) => {
                 ingested.insert((tenant, month_ms), samples);

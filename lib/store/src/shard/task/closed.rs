@@ -18,7 +18,7 @@ use crate::export::ExportError;
 use crate::log_position::EntryId;
 use crate::shard::task::context::Context;
 use crate::shard::task::published_view::ShardFailure;
-use crate::shard::task::request::{NOT_HERE, ReplaceMode, ReplaceShard, ShardRequest};
+use crate::shard::task::request::{NOT_HERE, ReplaceShard, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 
 /// Time between two attempts to open the shard, or to delete the folders of an absent one.
@@ -142,21 +142,8 @@ impl ClosedShard {
             // A closed shard holds nothing in memory, so there is nothing to write.
             ShardRequest::LogIsFull | ShardRequest::LogIsDamaged(_) => {}
             ShardRequest::Checkpoint(waiter) => drop(waiter.send(Ok(()))),
-            ShardRequest::Replace(ReplaceShard { import, mode, answer }) => {
-                if let Some(ShardFailure { error, .. }) = &self.failure
-                    && mode == ReplaceMode::OnlyIfFailed
-                    && error.kind != ErrorKind::Corrupt
-                {
-                    drop(
-                        answer.send(Err(ExportError::MayBeIntact {
-                            shard,
-                            reason: error.to_string(),
-                        })),
-                    );
-                    return None;
-                }
-                let dir = self.dir.clone();
-                match self.storage.replace(import, mode, dir).await {
+            ShardRequest::Replace(ReplaceShard { import, metadata, answer }) => {
+                match self.storage.replace(import, metadata, self.dir.clone()).await {
                     Ok(opened) => return Some((opened, answer)),
                     Err(error) => drop(answer.send(Err(error))),
                 }

@@ -9,15 +9,14 @@ use tributary_proto::{Ack, ProposeError, ShardId};
 
 use crate::command::TimestampedCommand;
 use crate::delete::DeleteRequest;
-use crate::export::ExportError;
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::model::view::View;
 use crate::shard::task::published_view::{PublishedView, ShardFailure};
 use crate::shard::task::request::{
-    ExportRequest, ImportSource, MAX_REQUESTS, Proposal, ProposerRequest, ReplaceMode,
-    ReplaceShard, ShardRequest, ask, payload_bytes, stopped,
+    ExportRequest, MAX_REQUESTS, Proposal, ProposerRequest, ShardRequest, ask, payload_bytes,
+    stopped,
 };
 
 /// Most memory that queued commands of one shard may take, in bytes. A larger command is queued alone.
@@ -105,15 +104,6 @@ impl ShardHandle {
     /// Returns the checkpoint that it contains.
     pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {
         self.ask_task(|answer| ShardRequest::Export(ExportRequest { dir, answer })).await?
-    }
-
-    /// Replaces all data of the shard. Dropping the future does not withdraw the request.
-    pub(crate) async fn replace_data(
-        &self,
-        import: Option<ImportSource>,
-        mode: ReplaceMode,
-    ) -> Result<(), ExportError> {
-        self.ask_task(|answer| ShardRequest::Replace(ReplaceShard { import, mode, answer })).await?
     }
 
     /// Has the shard's task handle a request after everything that was proposed before.

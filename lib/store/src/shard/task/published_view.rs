@@ -29,7 +29,7 @@ impl ShardFailure {
                 self.shard
             ),
             (None, ErrorKind::Corrupt) => {
-                "see 'When a shard has failed' in docs/guides/backup.md".into()
+                "see 'When a shard is lost' in docs/guides/backup.md".into()
             }
             (None, _) => "it is tried again every 10 s".into(),
         }

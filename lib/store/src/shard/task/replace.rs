@@ -5,36 +5,30 @@
 
 use std::sync::Arc;
 
-use crate::export::ExportError;
-use crate::shard::task::request::{ImportSource, ReplaceMode, ReplaceShard};
+use crate::shard::task::request::ReplaceShard;
 use crate::shard::task::service::ShardService;
 use crate::shard::task::shard_storage::OpenShard;
 use crate::shard::task::writer_slot::WriterSlot;
 
 impl ShardService {
     /// Must be called while the writer is idle.
-    pub(crate) async fn replace(&mut self, request: ReplaceShard) {
-        let done = self.try_replace(request.import, request.mode).await;
+    pub(crate) async fn replace(
+        &mut self,
+        ReplaceShard { import, metadata, answer }: ReplaceShard,
+    ) {
+        let dir = Arc::clone(&self.state.view.dir);
+        let replaced = match self.storage.replace(import, metadata, dir).await {
+            Ok(opened) => {
+                self.begin_with(opened).await;
+                Ok(())
+            }
+            Err(error) => Err(error),
+        };
         // The caller may have gone away.
-        let _ = request.answer.send(done);
+        let _ = answer.send(replaced);
     }
 
-    async fn try_replace(
-        &mut self,
-        import: Option<ImportSource>,
-        mode: ReplaceMode,
-    ) -> Result<(), ExportError> {
-        let (shard, entries) = (self.options.shard, self.state.view.applied);
-        if mode == ReplaceMode::Fresh && import.is_some() && !self.state.view.producers.is_unused()
-        {
-            return Err(ExportError::NotEmpty { shard, entries });
-        }
-        if mode == ReplaceMode::OnlyIfFailed {
-            return Err(ExportError::NotFailed { shard });
-        }
-        let dir = Arc::clone(&self.state.view.dir);
-        let opened = self.storage.replace(import, mode, dir).await;
-        let OpenShard { writer, state, log } = opened?;
+    async fn begin_with(&mut self, OpenShard { writer, state, log }: OpenShard) {
         self.log = log;
         self.checkpoint = writer.written.position();
         self.state = state;
@@ -45,6 +39,5 @@ impl ShardService {
         self.is_log_full = false;
         self.publish();
         self.storage.remove_old_folders().await;
-        Ok(())
     }
 }

@@ -5,15 +5,15 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
-use tributary_proto::{ProposeError, ShardId};
+use tributary_model::codec::Writer;
+use tributary_proto::{EdgeId, ProposeError, ShardId};
 
-use crate::export::{ExportError, Part, ReadExported};
-use crate::log_position::LogPosition;
-use crate::shard::apply::log_entry::Answer;
+use crate::command::ShardCommand;
+use crate::export::{ExportError, Import};
+use crate::log_position::{Leader, LogPosition};
+use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, push_command};
 use crate::shard::task::published_view::PublishedView;
-use crate::shard::task::request::{
-    ApplyRequest, ImportSource, ReplaceMode, ReplaceShard, ShardRequest, ask,
-};
+use crate::shard::task::request::{ApplyRequest, NOT_HERE, ReplaceShard, ShardRequest, ask};
 
 /// What a replica holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,18 +51,54 @@ impl Replica {
         drop(self.requests.send(ShardRequest::LogIsDamaged(reason)).await);
     }
 
-    /// Replaces all data of this replica by an export of another one, and its log by an empty one that continues after
-    /// it, with this metadata. After an error the data is unchanged.
+    /// Replaces all data of this replica by an export or by nothing, and its log by an empty one that continues after it, with
+    /// this metadata. After an error the data is unchanged.
     pub async fn replace(
         &self,
-        part: Part,
-        read: ReadExported,
+        import: Option<Import>,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<(), ExportError> {
-        let import = Some(ImportSource { read, part, metadata });
-        let mode = ReplaceMode::AsReplica;
-        let request = |answer| ShardRequest::Replace(ReplaceShard { import, mode, answer });
+        let request = |answer| ShardRequest::Replace(ReplaceShard { import, metadata, answer });
         ask(self.shard, &self.requests, request).await?
+    }
+
+    /// Appends records to the log and applies all of it, while no consensus algorithm drives the replica. It purges what a
+    /// checkpoint contains, so any number of calls fits into the log.
+    pub async fn replay(&self, records: Vec<Bytes>) -> Result<(), ExportError> {
+        let stream = self.open_state()?.stream;
+        let end = || self.log.reader().bounds(stream).unwrap_or_default().end;
+        if !records.is_empty() {
+            self.log.append(stream, end(), records).await?;
+        }
+        while self.open_state()?.applied.entries < end().0 {
+            self.apply(stream, end()).await?;
+        }
+        Ok(self.log.purge_lazily(stream, Index(self.open_state()?.checkpoint.entries)).await?)
+    }
+
+    /// Ends a replay with the first entry of a new timeline. A checkpoint then has everything, and the log is empty.
+    /// Returns the stream of the log.
+    pub async fn begin_timeline(
+        &self,
+        leader: Leader,
+        awaited: Vec<EdgeId>,
+    ) -> Result<StreamId, ExportError> {
+        let mut commands = Writer::new();
+        push_command(&ShardCommand::SuspendProducers { except: awaited }.into(), &mut commands);
+        let content = EntryContent::Commands(commands.into_bytes().into());
+        self.replay(vec![LogEntry { leader, content }.encode()]).await?;
+        ask(self.shard, &self.requests, ShardRequest::Checkpoint).await??;
+        let ReplicaState { stream, checkpoint, .. } = self.open_state()?;
+        self.log.purge(stream, Index(checkpoint.entries)).await?;
+        Ok(stream)
+    }
+
+    fn open_state(&self) -> Result<ReplicaState, ProposeError> {
+        self.state.borrow().ok_or_else(|| {
+            let failure = self.published.borrow().clone().and_then(Result::err);
+            let reason = failure.map_or(NOT_HERE.to_owned(), |failure| failure.to_string());
+            ProposeError::Unavailable { shard: self.shard, reason }
+        })
     }
 
     /// Whether the node has no data of the shard, not even damaged data.

@@ -11,7 +11,7 @@ use tributary_proto::{Ack, ProposeError, ShardId};
 
 use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
-use crate::export::{ExportError, Part, ReadExported};
+use crate::export::{ExportError, Import};
 use crate::family::commit::CheckpointRow;
 use crate::family::dictionary::SeriesRef;
 use crate::shard::apply::log_entry::Answer;
@@ -61,30 +61,10 @@ pub(crate) struct ExportRequest {
 
 /// Replaces all data of the shard by an export, or by nothing.
 pub(crate) struct ReplaceShard {
-    pub(crate) import: Option<ImportSource>,
-    pub(crate) mode: ReplaceMode,
-    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplaceMode {
-    /// Start without known producers. An export can only be imported into an empty shard.
-    Fresh,
-    /// Close all producers of the export, since their edges no longer exist.
-    CloseProducers,
-    /// Become like the replica that the export is from, whatever the shard holds.
-    AsReplica,
-    /// Keep the producers: each continues with its next batch.
-    KeepProducers,
-    /// As `KeepProducers`, but only if the shard has failed because of damaged data.
-    OnlyIfFailed,
-}
-
-pub(crate) struct ImportSource {
-    pub(crate) read: ReadExported,
-    pub(crate) part: Part,
+    pub(crate) import: Option<Import>,
     /// The metadata of the new log.
     pub(crate) metadata: Vec<(MetadataKey, Bytes)>,
+    pub(crate) answer: oneshot::Sender<Result<(), ExportError>>,
 }
 
 pub(crate) type ScrubReply = oneshot::Sender<Result<ScrubPage, ProposeError>>;
@@ -105,7 +85,7 @@ pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
         }
         ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
         ShardCommand::SetRetention(_)
-        | ShardCommand::DataReplaced
+        | ShardCommand::SuspendProducers { .. }
         | ShardCommand::ExpireProducers { .. } => 0,
     }
 }

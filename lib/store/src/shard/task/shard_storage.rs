@@ -2,22 +2,19 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
 use tributary_journal::log::Index;
-use tributary_journal::log::streams::StreamsHandle;
-use tributary_model::codec::Writer;
+use tributary_journal::log::streams::{MetadataKey, StreamsHandle};
 use tributary_proto::ShardId;
 
-use crate::command::ShardCommand;
-use crate::export::{self, ExportError, Part};
+use crate::export::{self, ExportError, Import, Part};
 use crate::family::commit::CheckpointRow;
-use crate::shard::apply::log_entry::{EntryContent, LogEntry, push_command};
 use crate::shard::apply::state::ShardState;
 use crate::shard::storage::database::Database;
 use crate::shard::storage::load::load;
 use crate::shard::storage::place::Place;
 use crate::shard::storage::shard_log::ShardLog;
-use crate::shard::task::request::{ImportSource, ReplaceMode};
 use crate::shard::writer::Writer as RowWriter;
 
 pub(crate) struct ShardStorage {
@@ -87,17 +84,15 @@ impl ShardStorage {
     /// After an error the old data is unchanged.
     pub(crate) async fn replace(
         &mut self,
-        import: Option<ImportSource>,
-        mode: ReplaceMode,
+        import: Option<Import>,
+        metadata: Vec<(MetadataKey, Bytes)>,
         dir: Arc<str>,
     ) -> Result<OpenShard, ExportError> {
-        if mode == ReplaceMode::AsReplica {
-            // Without this file, the next start would take half a copy for the only folder of an absent shard.
-            self.place.make_current(&*self.disk).await?;
-        }
+        // Without this file, the next start would take half a copy for the only folder of an absent shard.
+        self.place.make_current(&*self.disk).await?;
         let next = self.next_unused().await?;
         self.streams.drop_stream(next.stream()).await?;
-        let written = self.write_new(next, import, mode).await;
+        let written = self.write_new(next, import, metadata).await;
         if written.is_err() {
             next.remove(&*self.disk).await;
         }
@@ -127,17 +122,15 @@ impl ShardStorage {
     async fn write_new(
         &self,
         next: Place,
-        import: Option<ImportSource>,
-        mode: ReplaceMode,
+        import: Option<Import>,
+        metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<OpenShard, ExportError> {
-        let (row, metadata) = match import {
-            None => (CheckpointRow::default(), Vec::new()),
-            Some(ImportSource { read, part, metadata }) => {
-                export::copy(&read, &part, &*self.disk, &next.dir()).await?;
-                let Part { commit, entries, leader, .. } = part;
-                (CheckpointRow { id: commit, applied: entries, leader }, metadata)
-            }
-        };
+        let mut row = CheckpointRow::default();
+        if let Some(import) = import {
+            export::copy(&import, &*self.disk, &next.dir()).await?;
+            let Part { commit, entries, leader, .. } = import.part;
+            row = CheckpointRow { id: commit, applied: entries, leader };
+        }
         let (stream, first) = (next.stream(), Index(row.applied));
         self.streams.restart(stream, first).await?;
         for (key, value) in metadata {
@@ -149,21 +142,6 @@ impl ShardStorage {
             let reason = format!("the last checkpoint is {written:?}, not {row:?}");
             return Err(DiskError::new(ErrorKind::Corrupt, next.dir(), "import", reason).into());
         }
-        let commands = match mode {
-            ReplaceMode::Fresh | ReplaceMode::AsReplica => return Ok(opened),
-            ReplaceMode::KeepProducers | ReplaceMode::OnlyIfFailed => {
-                vec![ShardCommand::DataReplaced]
-            }
-            ReplaceMode::CloseProducers => {
-                opened.state.view.close_messages().into_iter().map(ShardCommand::from).collect()
-            }
-        };
-        // The new log begins with this entry. The shard's Raft group has it applied when it starts.
-        let mut w = Writer::new();
-        commands.into_iter().for_each(|command| push_command(&command.into(), &mut w));
-        let content = EntryContent::Commands(w.into_bytes().into());
-        let entry = LogEntry { leader: row.leader, content };
-        self.streams.append(stream, first, vec![entry.encode()]).await?;
         Ok(opened)
     }
 

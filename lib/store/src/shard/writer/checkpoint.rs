@@ -52,9 +52,6 @@ impl Writer {
         for (tenant, cutoffs) in std::mem::take(&mut input.cutoffs) {
             output.put_state(StateRow::RetentionCutoffs(tenant, cutoffs));
         }
-        if input.was_replaced {
-            output.put_state(StateRow::Replaced);
-        }
         for tombstone in input.deletes.fresh() {
             let tombstone = Tombstone { commit: Some(row.id), ..tombstone.clone() };
             output.put_state(StateRow::Tombstone(tombstone));
