@@ -185,7 +185,7 @@ async fn an_expired_producer_stays_closed() {
         watermark_ms,
     };
     running.say(batch(1, JANUARY, &[1])).await;
-    running.say(ProducerMessage::Close { producer: producer(1) }).await;
+    running.say(ProducerMessage::Close { producer: producer(1), after: Seq(1) }).await;
     running.say(sealed(2, MARCH * DAY_MS)).await;
     let until_ms = MAY * DAY_MS;
     running.say(ShardCommand::ExpireProducers { until_ms }).await;

@@ -58,28 +58,18 @@ async fn what_cannot_be_imported_changes_nothing() {
     let store = open(&disk, 1).await;
     speak(&store, 1).await.expect("it is well");
     store.export("one", &[SHARD]).await.expect("it is well");
-    let import = async |store: &StoreHandle, dir: &str| {
-        store.import(SHARD, Arc::new(disk.clone()), dir).await
-    };
-    let refused = import(&store, "exports/one").await;
-    assert!(matches!(refused, Err(ExportError::NotEmpty { .. })), "{refused:?}");
-    let refused = import(&store, "exports/two").await;
-    assert!(matches!(refused, Err(ExportError::Damaged { .. })), "{refused:?}");
-    let other = open(&MemoryDisk::new(), 2).await;
-    let refused = import(&other, "exports/one").await;
-    assert!(matches!(refused, Err(ExportError::OtherCount { found: 1, shards: 2 })), "{refused:?}");
-
+    let import = async |into: &RunningStore| into.import(SHARD, &store, "one").await;
     let empty = open(&MemoryDisk::new(), 1).await;
     let path = "exports/one/00000/commit.rows";
     let sound = disk.read(path).await.expect("reads").expect("is there");
     let mut bytes = sound.to_vec();
     bytes[3] ^= 1;
     disk.replace(path, bytes.into()).await.expect("writes");
-    let refused = import(&empty, "exports/one").await;
+    let refused = import(&empty).await;
     assert!(matches!(refused, Err(ExportError::Damaged { .. })), "{refused:?}");
-    assert_eq!((heard(&store), heard(&other), heard(&empty)), (vec![1], vec![], vec![]));
+    assert_eq!((heard(&store), heard(&empty)), (vec![1], vec![]));
     disk.replace(path, sound).await.expect("writes");
-    import(&empty, "exports/one").await.expect("it is as it was exported");
+    import(&empty).await.expect("it is as it was exported");
     assert_eq!((speak(&empty, 2).await, heard(&empty)), (Ok(Ack::Applied), vec![1, 2]));
 }
 
@@ -166,8 +156,11 @@ impl Files for Liar {
         if path.ends_with(".place") && self.fails.load(Ordering::Relaxed) {
             return Err(failed(path));
         }
+        // Each replacement first confirms the present folder.
+        let before = self.disk.read(path).await?;
+        let is_switch = path.ends_with(".place") && before.is_some_and(|before| before != bytes);
         self.disk.replace(path, bytes).await?;
-        if path.ends_with(".place") && self.lies.swap(false, Ordering::Relaxed) {
+        if is_switch && self.lies.swap(false, Ordering::Relaxed) {
             self.fails.store(true, Ordering::Relaxed);
             return Err(failed(path));
         }
@@ -235,11 +228,10 @@ const ENOUGH: usize = 10;
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
-    let backup = MemoryDisk::new();
-    let store = open(&backup, 1).await;
-    speak(&store, 1).await.expect("it is well");
-    speak(&store, 2).await.expect("it is well");
-    store.export("one", &[SHARD]).await.expect("it is well");
+    let backup = open(&MemoryDisk::new(), 1).await;
+    speak(&backup, 1).await.expect("it is well");
+    speak(&backup, 2).await.expect("it is well");
+    backup.export("one", &[SHARD]).await.expect("it is well");
     let mut turns = 0;
     let mut whole = 0;
     let mut seen = BTreeSet::new();
@@ -249,7 +241,7 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
         speak(&store, 3).await.expect("it is well");
         let moving = async {
             let dropped = store.drop_shard(SHARD).await.is_ok();
-            let import = store.import(SHARD, Arc::new(backup.clone()), "exports/one");
+            let import = store.import(SHARD, &backup, "one");
             (dropped, dropped && import.await.is_ok())
         };
         let (moved, ()) = join!(moving, crash(&disk, turns));
@@ -292,7 +284,7 @@ async fn a_crash_at_any_turn_leaves_a_whole_export_or_none() {
             torn += 1;
         } else {
             let other = open(&MemoryDisk::new(), 1).await;
-            let import = other.import(SHARD, Arc::new(disk.clone()), "exports/one");
+            let import = other.import(SHARD, &store, "one");
             import.await.expect("it is whole");
             assert_eq!(heard(&other), [1]);
         }

@@ -125,7 +125,7 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
     assert!(failed.to_string().contains("docs/guides/backup.md"), "{failed}");
     let refused = running.store.propose(ShardId(0), batch(25, 3)).await.expect_err("it has failed");
     assert!(refused.is_retryable(), "{refused}");
-    running.store.replace(ShardId(0), Some("before"), false).await.expect("the disk is well");
+    running.store.import(ShardId(0), &running.store, "before").await.expect("the disk is well");
     running.say(25, 3).await;
     assert_eq!(running.counts(0).await, [(0, 25); GROUPS as usize]);
     running.end().await;

@@ -7,7 +7,6 @@ use tributary_journal::disk::real::RealDisk;
 use tributary_model::{DeltaSet, Labels, SeriesId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::Options;
-use tributary_store::export::ExportError;
 
 use crate::flipped_bits::copy;
 use crate::support::{RunningStore, batch_of};
@@ -143,12 +142,13 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         let next = ROWS + LOGGED + 1;
         let told = node.say(HURT, next).await.expect_err("it is refused").to_string();
         assert!(told.contains("docs/guides/backup.md"), "{told}");
-        let other = node.store.replace(ShardId(0), None, false).await;
-        assert!(matches!(other, Err(ExportError::NotFailed { .. })), "{what}: {other:?}");
         // The edge goes on where it is, with what was exported or with nothing.
-        let held = if what == "CURRENT" { Some("rows") } else { None };
-        node.store.replace(HURT, held, false).await.expect("the disk is well");
-        let before = held.map_or(0, |_| ROWS as usize);
+        let (replaced, before) = match what {
+            "CURRENT" => (node.store.import(HURT, &node.store, "rows").await, ROWS as usize),
+            _ => (node.store.drop_shard(HURT).await, 0),
+        };
+        replaced.expect("the disk is well");
+        node.store.declare_gap(HURT, before as u64 + 1, next - 1).await;
         assert_eq!(node.told().await, expected(Some(before)), "{what}");
         assert_eq!(node.say(HURT, next).await, Ok(Ack::Applied), "{what}");
         assert!(node.store.failed_shards().is_empty(), "{what}");

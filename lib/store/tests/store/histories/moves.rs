@@ -6,7 +6,6 @@ use rand::rngs::StdRng;
 use tokio::task::yield_now;
 use tributary_proto::{Ack, ProposeError};
 
-use crate::histories::history::edges::Proposal;
 use crate::histories::history::{Crash, Pace, Said};
 use crate::histories::names::SHARDS;
 use crate::histories::oracle::state::{Expected, State};
@@ -175,46 +174,6 @@ impl Run<'_> {
             }
             (Some(Err(_)), Some(states)) if is_cut => worlds.may_hold(states),
             _ => {}
-        }
-        Ok(())
-    }
-
-    /// The same in one step, after which edges go on where they are.
-    pub(crate) async fn replace(
-        &mut self,
-        shard: usize,
-        imports: bool,
-        crash: Option<Interruption>,
-    ) -> Verdict {
-        let backup = self.backup.clone().filter(|_| imports);
-        let subject = &self.subject;
-        let name = backup.as_ref().map(|backup| backup.name.as_str());
-        let (replaced, ()) = join!(subject.replace(shard, name), interrupt(subject, crash));
-        let is_cut = crash.is_some() && self.subject.is_in_memory();
-        let mut states = backup
-            .map_or_else(|| vec![State::default()], |mut backup| backup.states.swap_remove(shard));
-        let imported = states.clone();
-        states.iter_mut().for_each(|state| state.take(&Proposal::replaced(shard)));
-        match replaced {
-            Ok(()) => {
-                self.worlds[shard].hold(states);
-                if !is_cut && !self.subject.has_restarted(shard).await {
-                    if !self.may_fail(shard) {
-                        return Err(format!("shard {shard} does not answer after it was replaced"));
-                    }
-                    self.worlds[shard].may_hold(imported);
-                    self.worlds[shard].has_unanswered = true;
-                }
-                self.tally.drops += 1;
-                self.tally.resumed += 1;
-            }
-            Err(_) if is_cut => self.worlds[shard].may_hold(states),
-            Err(error) if !self.may_fail(shard) && self.troubles.is_empty() => {
-                return Err(format!(
-                    "shard {shard} is not replaced, and the disk is well: {error}"
-                ));
-            }
-            Err(_) => {}
         }
         Ok(())
     }

@@ -126,14 +126,10 @@ impl Run<'_> {
                 self.export(said, *after_yields, *crash).await
             }
             Step::Import => self.import_elsewhere(rng).await,
-            Step::Exchange { shard, imports, resumes, crash } => {
-                if *resumes {
-                    self.replace(*shard, *imports, *crash).await?;
-                } else {
-                    self.exchange(*shard, *imports, *crash).await?;
-                    // What they were answered is forgotten.
-                    self.edges.begin_anew(*shard);
-                }
+            Step::Exchange { shard, imports, crash } => {
+                self.exchange(*shard, *imports, *crash).await?;
+                // What they were answered is forgotten.
+                self.edges.begin_anew(*shard);
                 match crash {
                     Some((_, crash)) => self.crash(*crash).await,
                     None => Ok(()),

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::log::streams;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_store::export::ExportError;
-use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle, StoreMetrics, View};
+use tributary_store::{Options, StoreMetrics, View};
 
 use crate::histories::history::edges::Proposal;
 use crate::histories::history::{Crash, Ill, Trouble};
@@ -24,14 +23,9 @@ pub(crate) enum Ground {
 pub(crate) struct Subject {
     ground: Ground,
     options: Options,
-    life: Option<Life>,
+    life: Option<RunningStore>,
     /// Of the lives before.
     pub(crate) counted: Counted,
-}
-
-struct Life {
-    files: Arc<dyn Files>,
-    store: RunningStore,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,26 +97,7 @@ impl Subject {
         from: &Subject,
         name: &str,
     ) -> Result<(), ExportError> {
-        let (files, dir) = (from.life().files.clone(), format!("exports/{name}"));
-        self.handle().import(ShardId(shard as u16), files, &dir).await
-    }
-
-    pub(crate) async fn replace(
-        &self,
-        shard: usize,
-        with: Option<&str>,
-    ) -> Result<(), ExportError> {
-        self.handle().replace(ShardId(shard as u16), with, true).await
-    }
-
-    /// Waits until a shard whose data was replaced has applied its new log, by proposing a command that changes nothing.
-    /// Returns false if the shard does not answer.
-    pub(crate) async fn has_restarted(&self, shard: usize) -> bool {
-        let nothing =
-            SetRetention { tenant: "unused".into(), cutoffs: RetentionCutoffs::default() };
-        let propose = || self.handle().propose(ShardId(shard as u16), nothing.clone());
-        // The first attempt may reach the Raft group of the old data, which is ending.
-        propose().await.is_ok() || propose().await.is_ok()
+        self.handle().import(ShardId(shard as u16), from.handle(), name).await
     }
 
     pub(crate) async fn drop_shard(&self, shard: usize) -> Result<(), ExportError> {
@@ -181,33 +156,27 @@ impl Subject {
     }
 
     pub(crate) async fn end(&mut self) {
-        let Some(Life { store, .. }) = self.life.take() else { return };
+        let Some(store) = self.life.take() else { return };
         self.counted.add(store.metrics());
         store.stop().await;
     }
 
     pub(crate) async fn begin(&mut self) -> Result<(), String> {
-        let (opened, files): (_, Arc<dyn Files>) = match &mut self.ground {
+        let opened = match &mut self.ground {
             Ground::Memory(disk) => {
                 *disk = disk.reopen();
-                (RunningStore::start(disk, self.options).await, Arc::new(disk.clone()))
+                RunningStore::start(disk, self.options).await
             }
             #[cfg(feature = "rocksdb")]
             Ground::RocksDb(folder) => {
-                let disk = rocksdb::disk(folder)?;
-                (RunningStore::start(&disk, self.options).await, Arc::new(disk))
+                RunningStore::start(&rocksdb::disk(folder)?, self.options).await
             }
         };
-        let store = opened.map_err(|error| format!("it does not open: {error}"))?;
-        self.life = Some(Life { files, store });
+        self.life = Some(opened.map_err(|error| format!("it does not open: {error}"))?);
         Ok(())
     }
 
-    fn handle(&self) -> &StoreHandle {
-        &self.life().store
-    }
-
-    fn life(&self) -> &Life {
+    fn handle(&self) -> &RunningStore {
         self.life.as_ref().expect("between a beginning and an end")
     }
 }

@@ -54,7 +54,6 @@ tally! {
     imports,
     drops,
     /// Of these, with edges that went on where they were.
-    resumed,
     /// Windows of which no counter counts anything any more.
     forgotten,
 }
@@ -78,7 +77,6 @@ impl Tally {
             ("exports", self.exports, 0.5),
             ("imports", self.imports, 0.5),
             ("drops", self.drops, 0.3),
-            ("resumed", self.resumed, 0.1),
             ("forgotten", self.forgotten, 0.1),
         ];
         let is_rare = |count: u64, each: f64| (count as f64) < each * self.histories as f64;

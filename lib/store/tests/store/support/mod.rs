@@ -1,6 +1,7 @@
 //! A store that runs as in a cluster of one core: each shard is a Raft group with one member.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,13 +10,15 @@ use tokio::task::JoinHandle;
 use tributary_journal::disk::{self, Disk};
 use tributary_model::{DeltaSet, Layout};
 use tributary_proto::{
-    BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
 };
-use tributary_raft::ReplicatedStore;
+use tributary_raft::{RaftGroups, ReplicatedStore};
+use tributary_store::export::{ExportError, Import};
 use tributary_store::{Options, Projection, StoreHandle};
 
 pub(crate) struct RunningStore {
     handle: StoreHandle,
+    groups: Arc<RaftGroups>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
@@ -28,7 +31,32 @@ impl RunningStore {
         let (stop, stopped) = Shutdown::channel();
         let task = tokio::spawn(store.run(stopped));
         groups.ready().await;
-        Ok(RunningStore { handle, stop, task })
+        Ok(RunningStore { handle, groups, stop, task })
+    }
+
+    pub(crate) async fn drop_shard(&self, shard: ShardId) -> Result<(), ExportError> {
+        self.groups.replica(shard).replace(None, Vec::new()).await
+    }
+
+    /// Replaces the data of a shard by that in an export of any store.
+    pub(crate) async fn import(
+        &self,
+        shard: ShardId,
+        from: &StoreHandle,
+        name: &str,
+    ) -> Result<(), ExportError> {
+        let listed = from.exports().await?.into_iter().find(|(known, _)| known == name);
+        let (_, manifest) = listed.ok_or_else(|| ExportError::Unknown { name: name.into() })?;
+        let part = manifest.part(shard).expect("the shard was exported").clone();
+        let import = Import { part, read: from.read_export(name, shard).await? };
+        self.groups.replica(shard).replace(Some(import), Vec::new()).await
+    }
+
+    /// Tells a shard that the first producer no longer has these batches.
+    pub(crate) async fn declare_gap(&self, shard: ShardId, from: u64, until: u64) {
+        let gap =
+            ProducerMessage::Gap { producer: producer(1), from: Seq(from), until: Seq(until) };
+        assert_eq!(self.propose(shard, gap).await, Ok(Ack::Applied));
     }
 
     pub(crate) async fn stop(self) {

@@ -147,8 +147,7 @@ impl Draw<'_> {
 
     fn exchange(&mut self) -> Step {
         let (shard, imports) = (self.rng.gen_range(0..SHARDS), self.rng.gen_ratio(3, 4));
-        let (resumes, crash) = (self.rng.gen_bool(0.5), self.interruption());
-        Step::Exchange { shard, imports, resumes, crash }
+        Step::Exchange { shard, imports, crash: self.interruption() }
     }
 
     fn interruption(&mut self) -> Option<(usize, Crash)> {

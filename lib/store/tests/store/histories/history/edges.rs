@@ -196,7 +196,7 @@ impl Edge {
                 let forget = ShardCommand::ExpireProducers { until_ms: *until_ms };
                 return Some(Proposal::of(said.shard, forget));
             }
-            Word::Close => ProducerMessage::Close { producer },
+            Word::Close => ProducerMessage::Close { producer, after: Seq(0) },
         };
         Some(Proposal::of(said.shard, entry.into()))
     }
@@ -206,10 +206,6 @@ impl Proposal {
     fn of(shard: usize, entry: ShardCommand) -> Self {
         let (says, deletes) = (Arc::default(), Arc::default());
         Proposal { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
-    }
-
-    pub(crate) fn replaced(shard: usize) -> Self {
-        Proposal::of(shard, ShardCommand::DataReplaced)
     }
 
     fn delete(shard: usize, number: u128, deletes: &Deletion, names: &Names) -> Self {
@@ -282,7 +278,11 @@ fn sealed(producer: ProducerId, after: u64, watermark_ms: i64) -> ProducerMessag
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match &self.entry {
-            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::FromEvaluator { .. }
+            | ShardCommand::SuspendProducers { .. }
+            | ShardCommand::FromEdge(ProducerMessage::Gap { .. }) => {
+                unreachable!("histories have no rules and no restores")
+            }
             ShardCommand::SetRetention(cut) => return write!(f, "{cut:?} to shard {}", self.shard),
             ShardCommand::DeleteCommand(delete) => {
                 return write!(f, "delete {} to shard {}", delete.id.0, self.shard);
@@ -292,9 +292,6 @@ impl fmt::Display for Proposal {
             }
             ShardCommand::ExpireProducers { .. } => {
                 return write!(f, "forget sources of shard {}", self.shard);
-            }
-            ShardCommand::DataReplaced => {
-                return write!(f, "the data of shard {} was replaced", self.shard);
             }
             ShardCommand::FromEdge(ProducerMessage::Watermark { after, .. }) => {
                 format!("a promise after {after}")

@@ -65,12 +65,10 @@ pub(crate) enum Step {
     },
     /// A second store takes in what was exported last.
     Import,
-    /// A shard is dropped, and takes in what was exported last if it `imports`. Its edges go on where they are, if it
-    /// `resumes`, and else under other names.
+    /// A shard is dropped, and takes in what was exported last if it `imports`. Its edges go on under other names.
     Exchange {
         shard: usize,
         imports: bool,
-        resumes: bool,
         crash: Option<Interruption>,
     },
 }
@@ -230,10 +228,9 @@ impl fmt::Display for Step {
                 list(f, said)
             }
             Step::Import => write!(f, "another store takes in the last export"),
-            Step::Exchange { shard, imports, resumes, crash } => {
+            Step::Exchange { shard, imports, crash } => {
                 let then = if *imports { " and takes in the last export" } else { "" };
-                let after = if *resumes { " and resumes" } else { "" };
-                write!(f, "shard {shard} is dropped{then}{after}{}", Cut(crash))
+                write!(f, "shard {shard} is dropped{then}{}", Cut(crash))
             }
         }
     }

@@ -19,8 +19,6 @@ pub(crate) struct State {
     cuts: BTreeMap<usize, Cuts>,
     deleted: Vec<(DeleteId, Arc<Deletion>)>,
     producers: BTreeMap<ProducerId, Source>,
-    /// The data was replaced while edges went on.
-    was_replaced: bool,
     /// Producers that promised no more are forgotten, and what the furthest of them had promised.
     forgotten: Option<(i64, Option<i64>)>,
 }
@@ -28,7 +26,7 @@ pub(crate) struct State {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Source {
     last: u64,
-    /// Of every batch that counts, since the producer last skipped some.
+    /// Of every batch that counts.
     digests: BTreeMap<u64, Digest>,
     promised_ms: Option<i64>,
     is_closed: bool,
@@ -51,7 +49,9 @@ impl State {
         let unheard = Source::default();
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
-            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::FromEvaluator { .. } | ShardCommand::SuspendProducers { .. } => {
+                unreachable!("histories have no rules and no restores")
+            }
             ShardCommand::SetRetention(cut) => {
                 let (tenant, moved) = self.moved(cut);
                 let is_known = moved == self.cuts(tenant);
@@ -61,7 +61,7 @@ impl State {
                 let is_known = self.deleted.iter().any(|(id, _)| *id == delete.id);
                 return if is_known { Expected::Answered(Duplicate) } else { Expected::Taken };
             }
-            ShardCommand::DataReplaced | ShardCommand::ExpireSeries(_) => return Expected::Taken,
+            ShardCommand::ExpireSeries(_) => return Expected::Taken,
             ShardCommand::ExpireProducers { until_ms } => {
                 let is_new = self.forgets_until(*until_ms).is_some();
                 return if is_new { Expected::Taken } else { Expected::Answered(Duplicate) };
@@ -74,17 +74,15 @@ impl State {
         let last = producer.last;
         let answer = match entry {
             ProducerMessage::Close { .. } if producer.is_closed => Duplicate,
-            _ if producer.is_closed && !self.was_replaced => ProducerClosed,
+            _ if producer.is_closed => ProducerClosed,
             ProducerMessage::Close { .. } | ProducerMessage::Exemplars { .. } => {
                 return Expected::Taken;
             }
-            ProducerMessage::Watermark { after: seq, .. } if seq.0 > last && !self.was_replaced => {
+            ProducerMessage::Watermark { after: seq, .. } if seq.0 > last => {
                 OutOfSequence(Seq(last + 1))
             }
             ProducerMessage::Watermark { after: seq, .. } if seq.0 < last => Duplicate,
-            ProducerMessage::Batch(batch) if batch.seq.0 > last + 1 && !self.was_replaced => {
-                OutOfSequence(Seq(last + 1))
-            }
+            ProducerMessage::Batch(batch) if batch.seq.0 > last + 1 => OutOfSequence(Seq(last + 1)),
             ProducerMessage::Batch(batch) if batch.seq.0 <= last => {
                 let is_known = producer.digests.get(&batch.seq.0) == Some(&batch.digest);
                 if is_known { Duplicate } else { DigestMismatch }
@@ -99,7 +97,9 @@ impl State {
     pub(crate) fn take(&mut self, proposal: &Proposal) {
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
-            ShardCommand::FromEvaluator { .. } => unreachable!("histories have no rules"),
+            ShardCommand::FromEvaluator { .. } | ShardCommand::SuspendProducers { .. } => {
+                unreachable!("histories have no rules and no restores")
+            }
             ShardCommand::SetRetention(cut) => {
                 let (tenant, cuts) = self.moved(cut);
                 self.cuts.insert(tenant, cuts);
@@ -117,30 +117,21 @@ impl State {
                 self.deleted.push((delete.id, proposal.deletes.clone()));
                 return self.let_go_of_gone(proposal.deletes.tenant);
             }
-            ShardCommand::DataReplaced => {
-                self.was_replaced = true;
-                self.producers.values_mut().for_each(|producer| producer.is_closed = true);
-                return;
-            }
         };
         let says = match entry {
             ProducerMessage::Batch(_) => proposal.says.timely(proposal.came_ms, |of| self.cuts(of)),
             ProducerMessage::Exemplars { .. } => (*proposal.says).clone(),
-            ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => Plain::default(),
+            _ => Plain::default(),
         };
         let producer = self.producers.entry(entry.producer()).or_default();
         let promised_ms = match entry {
             ProducerMessage::Batch(batch) => {
-                producer.skip_to(batch.seq.0 - 1);
                 producer.last = batch.seq.0;
                 producer.digests.insert(batch.seq.0, batch.digest);
                 Some(batch.watermark_ms)
             }
-            ProducerMessage::Watermark { after, watermark_ms, .. } => {
-                producer.skip_to(after.0);
-                Some(*watermark_ms)
-            }
-            ProducerMessage::Exemplars { .. } => None,
+            ProducerMessage::Watermark { watermark_ms, .. } => Some(*watermark_ms),
+            ProducerMessage::Exemplars { .. } | ProducerMessage::Gap { .. } => None,
             ProducerMessage::Close { .. } => {
                 producer.is_closed = true;
                 producer.digests.clear();
@@ -227,16 +218,5 @@ impl State {
             promised.chain(self.forgotten.and_then(|(_, max_watermark_ms)| max_watermark_ms));
         let furthest = promised.filter(|promised_ms| *promised_ms > i64::MIN).max();
         (slowest.or(furthest), live)
-    }
-}
-
-impl Source {
-    /// The next batch follows this one; those between were acknowledged before the data was replaced.
-    fn skip_to(&mut self, seq: u64) {
-        self.is_closed = false;
-        if seq > self.last {
-            self.last = seq;
-            self.digests.clear();
-        }
     }
 }
