@@ -240,6 +240,8 @@ impl Senders {
                 damaged: self.damaged.clone(),
                 closed: self.closed.clone(),
                 latest,
+                timeline: Default::default(),
+                marks: Default::default(),
             };
             (latest_in, tokio::spawn(sender.run(shutdown.clone())))
         };

@@ -50,6 +50,7 @@ pub struct EdgeMetrics {
     pub batches_acked: Counter,
     pub batches_rejected: Counter,
     pub batches_dropped: Counter,
+    pub batches_lost: Counter,
     pub proposals_retried: Counter,
     pub journal_records: Counter,
     pub journal_syncs: Counter,
@@ -62,6 +63,9 @@ pub struct EdgeMetrics {
     /// Batches and other messages that shards have not acknowledged yet.
     pub outbox_messages: Gauge,
     pub outbox_bytes: Gauge,
+    /// Acknowledged messages that are not in the backup yet, and those of them for which the outbox had no room.
+    pub outbox_kept_messages: Gauge,
+    pub outbox_evicted_messages: Counter,
     pub receivers: Arc<ReceiverMetrics>,
     pub(crate) unacked_since: UnackedSince,
     pub unacked_age_seconds: Gauge,
@@ -312,7 +316,19 @@ impl EdgeMetrics {
             ),
             self.outbox_bytes
                 .metric("tributary_edge_outbox_bytes", "Size of the messages that wait for their shards."),
-self.ack_seconds.0.metric("tributary_edge_ack_seconds", "Time until a shard has acknowledged a message, with all attempts."),
+            self.outbox_kept_messages.metric(
+                "tributary_edge_outbox_kept_messages",
+                "Acknowledged messages that the edge keeps until they are in the cluster's backup.",
+            ),
+            self.outbox_evicted_messages.metric(
+                "tributary_edge_outbox_evicted_messages_total",
+                "Acknowledged messages that the edge removed for lack of room before they were in the backup.",
+            ),
+            self.batches_lost.metric(
+                "tributary_edge_batches_lost_total",
+                "Batches that a shard lacked, after a restore or damage, and that the edge no longer had.",
+            ),
+            self.ack_seconds.0.metric("tributary_edge_ack_seconds", "Time until a shard has acknowledged a message, with all attempts."),
             self.unacked_age_seconds.metric(
                 "tributary_edge_unacked_age_seconds",
                 "Time since the last window of the oldest unacknowledged batch ended.",

@@ -1,48 +1,55 @@
-//! What the shards have not acknowledged yet: a log on disk with one stream of messages for each shard.
+//! What the shards have not acknowledged, or have not backed up yet: a log on disk with one stream of messages for each shard.
 //!
 //! ```text
-//! sequencer: journal ── flushed batches ──▶ outbox ──▶ shard sender ── propose ──▶ shard
-//!                                             ◀── purge ──┘ ◀────── ack ──────────┘
+//!   purged │ kept: acknowledged, but not in the backup │ waiting: not acknowledged │ ◀── the sequencer appends
+//!          ▲ the backup has these                      ▲ the cursor of the shard's sender
 //! ```
 //!
 //! A message leaves the journal once it is here. So a shard that does not answer holds up its own stream alone.
 //!
 //! A crash between the two logs leads to a message that is here twice. A shard counts the first copy, and recognizes
-//! the second by its number as long as it is one of the last 128 of its producer. So purges must be durable at
+//! the second by its number as long as it is one of the last 128 of its producer. So the cursor must be durable at
 //! intervals ([`Outbox::acked`]).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use tracing::error;
+use tracing::{error, warn};
 use tributary_journal::disk::Files;
 use tributary_journal::encode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{
-    self, MIN_SEGMENTS, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
+    self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
 };
 use tributary_model::DeltaSet;
-use tributary_proto::{ProducerMessage, ShardId, off_runtime_if_large};
+use tributary_proto::{ProducerMessage, ShardId, Timeline, off_runtime_if_large};
 
 use crate::journal::journal_state::batch;
 use crate::metrics::EdgeMetrics;
 
 /// The size of a segment, in bytes. Disk space is freed by whole segments.
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// The number of acknowledged messages after which a purge is made durable.
-const DURABLE_PURGE_EVERY: u64 = 64;
+/// The number of acknowledged messages after which the cursor is saved.
+const SAVE_CURSOR_EVERY: u64 = 64;
+
+/// The metadata of a stream: the cursor, and the timeline in which the shard has acknowledged all kept messages.
+const CURSOR: MetadataKey = MetadataKey(0);
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]
 pub(crate) struct Outbox {
     streams: StreamsHandle,
-    /// The first message of each shard that is not acknowledged. Most purges are written later.
+    /// The first message of each shard that is not acknowledged.
     acked: Arc<Mutex<BTreeMap<ShardId, Index>>>,
+    /// The first message of each shard that is not purged. The log writes most purges later.
+    purged: Arc<Mutex<BTreeMap<ShardId, Index>>>,
+    /// Above this size in bytes, the kept messages are removed to make room for waiting ones.
+    evict_above_bytes: u64,
     /// The size of one append, in bytes. It has to fit into a segment.
     most_bytes: usize,
     /// Whether messages were lost to damage.
@@ -77,7 +84,14 @@ impl Outbox {
             }
         }
         let most_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
-        Ok((service, Outbox { streams, acked: Arc::default(), most_bytes, is_damaged }))
+        let ((acked, purged), evict_above_bytes) = (Default::default(), limit_bytes / 2);
+        let outbox = Outbox { streams, acked, purged, evict_above_bytes, most_bytes, is_damaged };
+        for shard in outbox.shards() {
+            // Damage may have shortened the stream.
+            let cursor = outbox.saved_cursor(shard).0.min(outbox.bounds(shard).end);
+            lock(&outbox.acked).insert(shard, cursor);
+        }
+        Ok((service, outbox))
     }
 
     /// Adds messages to the streams of their shards, and waits until they are durable. Each durable one is removed
@@ -87,6 +101,9 @@ impl Outbox {
         messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
         metrics: &EdgeMetrics,
     ) -> Result<(), StreamError> {
+        if self.bytes() > self.evict_above_bytes {
+            self.evict(metrics).await?;
+        }
         while !messages.is_empty() {
             let (mut appends, mut encoded_bytes) = (Vec::new(), 0);
             for (shard, messages) in messages.iter() {
@@ -147,9 +164,14 @@ impl Outbox {
 
     /// The messages that wait for a shard.
     pub(crate) fn waiting(&self, shard: ShardId) -> Range<Index> {
-        let Range { start, end } = self.streams.reader().bounds(stream(shard)).unwrap_or_default();
-        let acked = self.acked.lock().expect("nothing panics while it is held");
-        acked.get(&shard).copied().unwrap_or_default().max(start)..end
+        let Range { start, end } = self.bounds(shard);
+        lock(&self.acked).get(&shard).copied().unwrap_or_default().max(start)..end
+    }
+
+    /// The acknowledged messages that are still here.
+    pub(crate) fn kept(&self, shard: ShardId) -> Range<Index> {
+        let purged = lock(&self.purged).get(&shard).copied().unwrap_or_default();
+        purged.max(self.bounds(shard).start)..self.waiting(shard).start
     }
 
     /// Returns the next encoded messages from `from` on, at least one if any waits. A message that was lost to damage
@@ -163,28 +185,89 @@ impl Outbox {
         self.streams.reader().read(stream(shard), from..end, READ_BYTES).await
     }
 
-    /// Removes the messages before `next`, which the shard has acknowledged. After a crash, some may come back.
-    pub(crate) async fn acked(&self, shard: ShardId, next: Index) -> Result<(), StreamError> {
-        self.acked.lock().expect("nothing panics while it is held").insert(shard, next);
-        if next.0.is_multiple_of(DURABLE_PURGE_EVERY) {
-            return self.purge_durably(shard, next).await;
-        }
-        self.streams.purge_lazily(stream(shard), next).await
-    }
-
-    /// Removes the messages before `next`. They do not come back.
-    pub(crate) async fn purge_durably(
+    /// Moves the cursor to `next`, since the shard has acknowledged the messages before it. After a crash, some may be sent again.
+    pub(crate) async fn acked(
         &self,
         shard: ShardId,
         next: Index,
+        timeline: Timeline,
     ) -> Result<(), StreamError> {
-        self.streams.purge(stream(shard), next).await
+        lock(&self.acked).insert(shard, next);
+        if next.0.is_multiple_of(SAVE_CURSOR_EVERY) {
+            self.save_cursor(shard, timeline).await?;
+        }
+        Ok(())
     }
 
-    /// The size of the waiting messages, in bytes. It includes acknowledged ones whose purge is not written yet.
-    pub(crate) fn waiting_bytes(&self) -> u64 {
+    /// Makes the cursor durable. The shard must have acknowledged all kept messages in `timeline`.
+    pub(crate) async fn save_cursor(
+        &self,
+        shard: ShardId,
+        timeline: Timeline,
+    ) -> Result<(), StreamError> {
+        let cursor = self.waiting(shard).start;
+        let encoded = [&cursor.0.to_le_bytes()[..], &timeline.0.to_le_bytes()].concat();
+        self.streams.put_metadata(stream(shard), CURSOR, encoded.into()).await
+    }
+
+    /// The cursor and the timeline that were saved last. If they are damaged, all messages are sent again.
+    pub(crate) fn saved_cursor(&self, shard: ShardId) -> (Index, Timeline) {
+        let decoded = || {
+            let encoded = self.streams.reader().metadata(stream(shard), CURSOR).ok()??;
+            let (cursor, timeline) = encoded.split_first_chunk()?;
+            Some((
+                Index(u64::from_le_bytes(*cursor)),
+                Timeline(u32::from_le_bytes(timeline.try_into().ok()?)),
+            ))
+        };
+        decoded().unwrap_or_default()
+    }
+
+    /// Removes the messages before `next`, which must be acknowledged. After a crash, some may come back.
+    pub(crate) async fn purge(&self, shard: ShardId, next: Index) -> Result<(), StreamError> {
+        if next <= self.kept(shard).start {
+            return Ok(());
+        }
+        lock(&self.purged).insert(shard, next);
+        self.streams.purge_lazily(stream(shard), next).await
+    }
+
+    /// The size of the waiting and the kept messages, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
         self.streams.reader().usage().live_bytes
     }
+
+    pub(crate) fn kept_messages(&self) -> u64 {
+        self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
+    }
+
+    /// Removes all kept messages. The shards have them, so they would only be missed after the loss of all replicas.
+    async fn evict(&self, metrics: &EdgeMetrics) -> Result<(), StreamError> {
+        let messages = self.kept_messages();
+        for shard in self.shards() {
+            self.purge(shard, self.kept(shard).end).await?;
+        }
+        if messages > 0 {
+            warn!(
+                messages,
+                "the outbox is half full, and drops batches that the cores have but their backup lacks: see 'tributary ctl status', or raise edge.outbox.limit"
+            );
+        }
+        metrics.outbox_evicted_messages.add(messages);
+        Ok(())
+    }
+
+    fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        self.streams.reader().streams().into_iter().map(|stream| ShardId(stream.0 as u16))
+    }
+
+    fn bounds(&self, shard: ShardId) -> Range<Index> {
+        self.streams.reader().bounds(stream(shard)).unwrap_or_default()
+    }
+}
+
+fn lock(indexes: &Mutex<BTreeMap<ShardId, Index>>) -> MutexGuard<'_, BTreeMap<ShardId, Index>> {
+    indexes.lock().expect("nothing panics while it is held")
 }
 
 fn stream(shard: ShardId) -> StreamId {

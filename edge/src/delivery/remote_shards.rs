@@ -1,6 +1,7 @@
 //! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its cores.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,7 +17,9 @@ use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
 use tributary_proto::admin::CoreAddress;
-use tributary_proto::link::{Hello, LINK_VERSION, Levels, Propose, Watch, Welcome};
+use tributary_proto::link::{
+    CommandAnswer, Hello, LINK_VERSION, Levels, Propose, ShardProgress, Watch, Welcome,
+};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
@@ -40,6 +43,8 @@ pub struct RemoteShards {
     access: Arc<Access>,
     /// It is empty until a core has named them.
     cores: watch::Sender<Vec<CoreAddress>>,
+    /// What the latest answer of each shard has said.
+    progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
 }
 
 /// The cluster has removed the edge's registration.
@@ -73,6 +78,7 @@ impl RemoteShards {
             problem,
             access,
             cores: watch::Sender::default(),
+            progress: Mutex::default(),
         })
     }
 
@@ -182,6 +188,12 @@ impl RemoteShards {
         self.cores.subscribe()
     }
 
+    fn ack_of(&self, shard: ShardId, answer: CommandAnswer) -> Result<Ack, ProposeError> {
+        let progress = answer.progress.map(|progress| (shard, progress));
+        self.progress.lock().expect("nothing panics while it is held").extend(progress);
+        answer.into_ack(shard)
+    }
+
     /// Waits until the edge knows its cluster.
     async fn joined(&self) -> JoinedCluster {
         let mut joined_cluster = self.joined_cluster.subscribe();
@@ -240,19 +252,28 @@ impl Shards for RemoteShards {
             && level >= Levels::BUNDLED_WATERMARKS
         {
             let key = BundleKey { cluster, producer, watermark_ms };
-            return self
-                .watermarks
-                .send(key, shard, after)
-                .await
-                .map_err(unavailable)?
-                .into_ack(shard);
+            return self.ack_of(
+                shard,
+                self.watermarks.send(key, shard, after).await.map_err(unavailable)?,
+            );
         }
         let request = Propose { cluster, shard: shard.0.into() };
         match self.link.ask(request, encode_message(&message)).await {
-            Ok(answer) => answer.into_ack(shard),
+            Ok(answer) => self.ack_of(shard, answer),
             Err(LinkError::Rejected(reason)) => Err(ProposeError::Malformed { shard, reason }),
             Err(error) => Err(unavailable(error.to_string())),
         }
+    }
+
+    fn progress(&self, shard: ShardId) -> ShardProgress {
+        // Without an answer, nothing counts as backed up.
+        let unknown = ShardProgress { timeline: 0, entries: u64::MAX, backed_up: Some(0) };
+        self.progress
+            .lock()
+            .expect("nothing panics while it is held")
+            .get(&shard)
+            .copied()
+            .unwrap_or(unknown)
     }
 }
 

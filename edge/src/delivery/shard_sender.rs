@@ -5,24 +5,28 @@
 //!
 //! Batches of earlier processes that the shard rejects are dropped and counted: the end of the journal may have been
 //! lost, or a record damaged (decision 0009).
+//!
+//! Acknowledged messages stay in the outbox until they are in the cluster's backup. If the shard answers from another timeline, it
+//! was restored, and the sender sends them all again (decision 0054).
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
-use tributary_model::DeltaSet;
 use tributary_proto::{
-    Ack, Clock, DeltaBatch, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
-    Shards, Shutdown,
+    Ack, Clock, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
+    Shutdown, Timeline,
 };
 
+use crate::delivery::backup_marks::BackupMarks;
 use crate::delivery::outbox::Outbox;
 use crate::metrics::EdgeMetrics;
 
@@ -56,6 +60,20 @@ pub(crate) struct ShardSender {
     pub(crate) closed: Arc<Notify>,
     /// Also wakes the sender when there are new messages in the outbox.
     pub(crate) latest: watch::Receiver<Latest>,
+    /// The timeline of the shard's latest answer.
+    pub(crate) timeline: Timeline,
+    pub(crate) marks: BackupMarks,
+}
+
+/// The shard has answered from another timeline than before, so it may lack messages that it had acknowledged.
+struct TimelineChanged;
+
+/// Why a message is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    First,
+    /// The shard has acknowledged the message in another timeline.
+    Repeated,
 }
 
 /// Pause before a message is sent again. It doubles with each attempt, up to `LONGEST_PAUSE`.
@@ -76,12 +94,22 @@ impl ShardSender {
     }
 
     async fn serve(&mut self) {
-        let mut next = self.outbox.waiting(self.shard).start;
+        let cursor;
+        (cursor, self.timeline) = self.outbox.saved_cursor(self.shard);
+        if cursor > self.outbox.waiting(self.shard).start {
+            self.save_cursor().await;
+        }
+        while let Err(TimelineChanged) = self.send_new_messages().await {
+            while let Err(TimelineChanged) = self.send_kept_messages().await {}
+        }
+    }
+
+    async fn send_new_messages(&mut self) -> Result<(), TimelineChanged> {
         let (mut sent_watermark_ms, mut sent_exemplars) = (i64::MIN, 0);
         loop {
             // Taken before the outbox is read, so that the batches before this watermark are sent first.
             let latest = self.latest.borrow_and_update().clone();
-            next = self.send_outbox(next, &mut sent_watermark_ms).await;
+            self.send_waiting_messages(&mut sent_watermark_ms).await?;
             if let Some(producer) = self.current {
                 if let Some(Watermark { after, watermark_ms }) = latest.watermark
                     && watermark_ms > sent_watermark_ms
@@ -89,71 +117,137 @@ impl ShardSender {
                     let message = ProducerMessage::Watermark { producer, after, watermark_ms };
                     let now_ms = self.clock.now_ms();
                     self.metrics.unacked_since.set(self.shard, Some(watermark_ms), now_ms);
-                    self.deliver(&message).await;
+                    self.deliver(&message, Delivery::First).await?;
+                    self.purge_backed_up().await;
                     sent_watermark_ms = watermark_ms;
                 }
                 if latest.exemplars_set > sent_exemplars
                     && let Some(payload) = latest.exemplars
                 {
-                    self.deliver(&ProducerMessage::Exemplars { producer, payload }).await;
+                    self.deliver(
+                        &ProducerMessage::Exemplars { producer, payload },
+                        Delivery::First,
+                    )
+                    .await?;
                     sent_exemplars = latest.exemplars_set;
                 }
             }
             self.metrics.unacked_since.clear(self.shard);
             if self.latest.changed().await.is_err() && self.outbox.waiting(self.shard).is_empty() {
-                return;
+                return Ok(());
             }
         }
     }
 
-    /// Sends the messages in the outbox from `next` on, until there are no more. Returns the index after them.
-    async fn send_outbox(&mut self, mut next: Index, sent_watermark_ms: &mut i64) -> Index {
+    /// Sends the messages that wait in the outbox, until there are no more.
+    async fn send_waiting_messages(
+        &mut self,
+        sent_watermark_ms: &mut i64,
+    ) -> Result<(), TimelineChanged> {
+        while !self.outbox.waiting(self.shard).is_empty() {
+            for (index, record) in self.read(self.outbox.waiting(self.shard).start).await {
+                let message = record.and_then(|record| self.decode(&record));
+                if let Some(message) = &message {
+                    self.before_sending(message).await;
+                    self.deliver(message, Delivery::First).await?;
+                    if let ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
+                    | ProducerMessage::Watermark { watermark_ms, .. } = message
+                        && Some(message.producer()) == self.current
+                    {
+                        *sent_watermark_ms = (*watermark_ms).max(*sent_watermark_ms);
+                    }
+                }
+                // If this fails, the message is sent again after a restart, and the shard recognizes it.
+                if let Err(error) =
+                    self.outbox.acked(self.shard, Index(index.0 + 1), self.timeline).await
+                {
+                    warn!(shard = self.shard.0, %error, "the outbox could not be written");
+                }
+                // The shard's progress says nothing about earlier messages until it has answered this process.
+                if message.is_some() {
+                    self.purge_backed_up().await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a crash begins this again.
+    async fn send_kept_messages(&mut self) -> Result<(), TimelineChanged> {
+        let Range { start: mut next, end } = self.outbox.kept(self.shard);
+        if next < end {
+            let (shard, timeline, messages) = (self.shard.0, self.timeline, end.0 - next.0);
+            info!(shard, %timeline, messages, "the shard was restored, and gets the messages again that its backup may lack");
+        }
+        self.marks = BackupMarks::default();
+        while next < end {
+            for (index, record) in self.read(next).await {
+                if let Some(message) =
+                    record.filter(|_| index < end).and_then(|record| self.decode(&record))
+                {
+                    self.deliver(&message, Delivery::Repeated).await?;
+                }
+                next = Index(index.0 + 1);
+            }
+        }
+        self.save_cursor().await;
+        Ok(())
+    }
+
+    /// Reads at least one record from `next` on. A record is `None` if it is damaged, or was evicted.
+    async fn read(&mut self, next: Index) -> Vec<(Index, Option<Bytes>)> {
         let mut pause = FIRST_PAUSE;
-        while next < self.outbox.waiting(self.shard).end {
-            let records = match self.outbox.read(self.shard, next).await {
-                Ok(records) => records,
+        loop {
+            match self.outbox.read(self.shard, next).await {
+                Ok(records) => {
+                    return records
+                        .into_iter()
+                        .map(|(index, record)| (index, Some(record)))
+                        .collect();
+                }
+                Err(StreamError::Purged { first, .. }) => return vec![(Index(first.0 - 1), None)],
                 Err(StreamError::Lost { index, .. }) => {
                     error!(shard = self.shard.0, %index, "a batch in the outbox is damaged, and its counts are lost; check the disk");
                     self.metrics.batches_dropped.add(1);
                     self.outbox.is_damaged = true;
-                    next = Index(index.0 + 1);
-                    drop(self.outbox.acked(self.shard, next).await);
-                    continue;
+                    return vec![(index, None)];
                 }
                 Err(error) => {
-                    warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry");
-                    back_off(&mut pause).await;
-                    continue;
-                }
-            };
-            for (index, record) in records {
-                match decode_message(&record) {
-                    Ok(message) => {
-                        self.before_sending(&message, index).await;
-                        self.deliver(&message).await;
-                        if let ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
-                        | ProducerMessage::Watermark { watermark_ms, .. } = message
-                            && Some(message.producer()) == self.current
-                        {
-                            *sent_watermark_ms = watermark_ms.max(*sent_watermark_ms);
-                        }
-                    }
-                    Err(error) => {
-                        error!(shard = self.shard.0, %error, "a message in the outbox cannot be read, and is dropped");
-                        self.metrics.batches_dropped.add(1);
-                    }
-                }
-                next = Index(index.0 + 1);
-                // If this fails, the message is sent again after a restart, and the shard recognizes it.
-                if let Err(error) = self.outbox.acked(self.shard, next).await {
-                    warn!(shard = self.shard.0, %error, "the outbox could not be purged");
+                    warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry")
                 }
             }
+            back_off(&mut pause).await;
         }
-        next
     }
 
-    async fn before_sending(&self, message: &ProducerMessage, index: Index) {
+    fn decode(&self, record: &Bytes) -> Option<ProducerMessage> {
+        let decoded = decode_message(record).inspect_err(|error| {
+            error!(shard = self.shard.0, %error, "a message in the outbox cannot be read, and is dropped");
+            self.metrics.batches_dropped.add(1);
+        });
+        decoded.ok()
+    }
+
+    async fn purge_backed_up(&mut self) {
+        let (acked, progress) =
+            (self.outbox.waiting(self.shard).start, self.shards.progress(self.shard));
+        if Timeline(progress.timeline) == self.timeline
+            && let Some(next) = self.marks.note(acked, progress)
+            && let Err(error) = self.outbox.purge(self.shard, next).await
+        {
+            warn!(shard = self.shard.0, %error, "the outbox could not be purged");
+        }
+    }
+
+    async fn save_cursor(&self) {
+        let mut pause = FIRST_PAUSE;
+        while let Err(error) = self.outbox.save_cursor(self.shard, self.timeline).await {
+            warn!(shard = self.shard.0, %error, "the outbox could not be written; will retry");
+            back_off(&mut pause).await;
+        }
+    }
+
+    async fn before_sending(&self, message: &ProducerMessage) {
         match message {
             ProducerMessage::Batch(batch) => {
                 let now_ms = self.clock.now_ms();
@@ -161,37 +255,43 @@ impl ShardSender {
                 self.metrics.unacked_since.set(self.shard, ended_ms, now_ms);
             }
             // A batch that came again after the close would be taken for one that the shard does not have.
-            ProducerMessage::Close { .. } => {
-                let mut pause = FIRST_PAUSE;
-                while let Err(error) = self.outbox.purge_durably(self.shard, index).await {
-                    warn!(shard = self.shard.0, %error, "the outbox could not be purged; will retry");
-                    back_off(&mut pause).await;
-                }
-            }
-            ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. } => {}
+            ProducerMessage::Close { .. } => self.save_cursor().await,
+            ProducerMessage::Watermark { .. }
+            | ProducerMessage::Gap { .. }
+            | ProducerMessage::Exemplars { .. } => {}
         }
     }
 
     /// Sends a message until the shard acknowledges it, or until it is dropped. A batch of this process that the shard
     /// rejects is kept until an operator steps in, and those after it as well.
-    async fn deliver(&self, message: &ProducerMessage) {
+    async fn deliver(
+        &mut self,
+        message: &ProducerMessage,
+        delivery: Delivery,
+    ) -> Result<(), TimelineChanged> {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
         let (shard, producer) = (self.shard.0, message.producer());
         let (mut pause, mut log_next) = (FIRST_PAUSE, Instant::now() + UNLOGGED);
         let (began, mut is_rejected) = (Instant::now(), false);
         loop {
             let answer = self.shards.propose(self.shard, message.clone()).await;
+            let timeline = Timeline(self.shards.progress(self.shard).timeline);
+            if answer.is_ok() && std::mem::replace(&mut self.timeline, timeline) != timeline {
+                return Err(TimelineChanged);
+            }
             let is_logged = Instant::now() < log_next;
             let rejection = match answer {
                 Ok(Ack::Applied | Ack::Duplicate) => {
                     self.metrics.batches_acked.add(is_batch.into());
                     self.metrics.ack_seconds.0.observe_seconds(began.elapsed());
-                    return;
+                    return Ok(());
                 }
-                Ok(Ack::OutOfSequence(from))
-                    if self.outbox.is_damaged || self.damaged.contains(&producer) =>
-                {
-                    if self.fill_gap(producer, from).await {
+                // The shard has the message, but no longer remembers its digest.
+                Ok(Ack::DigestMismatch | Ack::ProducerClosed) if delivery == Delivery::Repeated => {
+                    return Ok(());
+                }
+                Ok(Ack::OutOfSequence(from)) if self.may_have_lost(message) => {
+                    if self.declare_gap(producer, from, message.after()).await {
                         continue;
                     }
                     None
@@ -217,7 +317,7 @@ impl ShardSender {
                 // data that it had acknowledged.
                 Ok(Ack::OutOfSequence(from)) => {
                     log_next = Instant::now() + LOG_EVERY;
-                    error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: restore it from an export or a replica, or let it resume without the lost data (docs/guides/backup.md)");
+                    error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force' (docs/guides/backup.md)");
                     None
                 }
                 Err(reason @ ProposeError::Unavailable { .. }) => {
@@ -230,7 +330,7 @@ impl ShardSender {
                 Some(reason) if Some(producer) != self.current => {
                     self.metrics.batches_dropped.add(1);
                     warn!(shard, %producer, reason, "the shard rejected a batch of an earlier process; the batch is dropped");
-                    return;
+                    return Ok(());
                 }
                 Some(reason) => {
                     if !is_rejected || !is_logged {
@@ -243,7 +343,7 @@ impl ShardSender {
                     self.metrics.batches_rejected.add((!is_rejected).into());
                     is_rejected = true;
                     if !is_batch {
-                        return;
+                        return Ok(());
                     }
                 }
                 None => {}
@@ -253,14 +353,23 @@ impl ShardSender {
         }
     }
 
-    /// Sends an empty batch in place of one that was lost to damage, so that the shard accepts the later ones. Returns
-    /// whether the shard has it.
-    async fn fill_gap(&self, producer: ProducerId, seq: Seq) -> bool {
-        let (shard, payload) = (self.shard, DeltaSet::default());
-        warn!(shard = shard.0, %producer, %seq, "a batch was lost to damage; an empty one replaces it");
-        let (digest, payload) = (Digest(payload.digest()), payload.encode().into());
-        let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms: i64::MIN, payload };
-        let answer = self.shards.propose(shard, ProducerMessage::Batch(batch)).await;
+    /// Whether there is a known reason why the shard lacks batches in front of this message. The last batch before a `Close` may
+    /// have been rejected and dropped.
+    fn may_have_lost(&self, message: &ProducerMessage) -> bool {
+        self.outbox.is_damaged
+            || self.damaged.contains(&message.producer())
+            || self.timeline != Timeline::default()
+            || matches!(message, ProducerMessage::Close { .. })
+    }
+
+    /// Tells the shard to go on without some batches. Returns whether it has answered.
+    async fn declare_gap(&self, producer: ProducerId, from: Seq, until: Seq) -> bool {
+        let answer =
+            self.shards.propose(self.shard, ProducerMessage::Gap { producer, from, until }).await;
+        if answer == Ok(Ack::Applied) {
+            warn!(shard = self.shard.0, %producer, %from, %until, "the shard lacks batches that this edge no longer has, and goes on without their counts");
+            self.metrics.batches_lost.add(until.next().0.saturating_sub(from.0));
+        }
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
     }
 }

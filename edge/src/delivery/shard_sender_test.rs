@@ -6,8 +6,9 @@ use std::sync::Mutex;
 use async_trait::async_trait;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_proto::link::ShardProgress;
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{BootId, EdgeId};
+use tributary_proto::{BootId, Digest, EdgeId};
 
 use super::*;
 
@@ -20,6 +21,7 @@ struct ScriptedShard {
     began: Instant,
     answers: Mutex<VecDeque<Answer>>,
     proposed: Mutex<Vec<(u128, ProducerMessage)>>,
+    progress: Mutex<ShardProgress>,
 }
 
 #[async_trait]
@@ -32,6 +34,10 @@ impl Shards for ScriptedShard {
         assert_eq!(shard, SHARD);
         self.proposed.lock().unwrap().push((self.began.elapsed().as_millis(), message));
         self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Ack::Applied))
+    }
+
+    fn progress(&self, _: ShardId) -> ShardProgress {
+        *self.progress.lock().unwrap()
     }
 }
 
@@ -55,6 +61,7 @@ async fn run(
         began: Instant::now(),
         answers: Mutex::new(answers.into_iter().collect()),
         proposed: Mutex::default(),
+        progress: Mutex::default(),
     });
     let metrics = Arc::new(EdgeMetrics::default());
     let disk = Arc::new(MemoryDisk::new());
@@ -75,6 +82,8 @@ async fn run(
         damaged: Arc::new(BTreeSet::from([damaged()])),
         closed: closed.clone(),
         latest: receiver,
+        timeline: Timeline::default(),
+        marks: BackupMarks::default(),
     };
     let (stop, stopped) = Shutdown::channel();
     let sender = tokio::spawn(sender.run(stopped));
@@ -128,7 +137,7 @@ fn malformed() -> Answer {
 
 #[tokio::test(start_paused = true)]
 async fn messages_are_sent_in_order_each_after_the_ack_of_the_one_before() {
-    let close = ProducerMessage::Close { producer: damaged() };
+    let close = ProducerMessage::Close { producer: damaged(), after: Seq(0) };
     let answers = [Ok(Ack::Applied), unavailable(), Ok(Ack::Duplicate)];
     let sender = run([batch(1), batch(2), close.clone()], answers).await;
     let outbox = sender.outbox.clone();
@@ -209,21 +218,50 @@ async fn rejected_batches_of_an_earlier_process_are_dropped_and_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn empty_batches_take_the_place_of_those_that_damage_has_lost() {
+async fn a_gap_is_declared_for_batches_that_damage_has_lost() {
     let later = batch_of(damaged(), 7);
-    let gap = |seq| Ok(Ack::OutOfSequence(Seq(seq)));
-    let answers = [gap(5), Ok(Ack::Applied), gap(6), Ok(Ack::Applied)];
-    let (proposed, metrics) = run([later.clone()], answers).await.finish().await;
-    let seqs: Vec<_> = messages(proposed)
-        .into_iter()
-        .map(|message| match message {
-            ProducerMessage::Batch(batch) => (batch.seq.0, batch.payload.len()),
-            other => panic!("{other:?}"),
-        })
-        .collect();
-    let empty = DeltaSet::default().encode().len();
-    assert_eq!(seqs, [(7, 6), (5, empty), (7, 6), (6, empty), (7, 6)]);
-    assert_eq!((metrics.batches_dropped.get(), metrics.batches_acked.get()), (0, 1));
+    let (proposed, metrics) =
+        run([later.clone()], [Ok(Ack::OutOfSequence(Seq(5)))]).await.finish().await;
+    let gap = ProducerMessage::Gap { producer: damaged(), from: Seq(5), until: Seq(6) };
+    assert_eq!(messages(proposed), [later.clone(), gap, later]);
+    assert_eq!((metrics.batches_lost.get(), metrics.batches_acked.get()), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() {
+    let sender = run([batch(1), batch(2)], []).await;
+    let answer_with = |timeline, backed_up| {
+        *sender.shards.progress.lock().unwrap() =
+            ShardProgress { timeline, entries: 10, backed_up: Some(backed_up) };
+    };
+    let send_watermark = async |watermark_ms| {
+        sender.latest.send_modify(|latest| {
+            latest.watermark = Some(Watermark { after: Seq(2), watermark_ms })
+        });
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        messages(std::mem::take(&mut *sender.shards.proposed.lock().unwrap()))
+    };
+    answer_with(0, 9);
+    send_watermark(100_000).await;
+    assert_eq!(sender.outbox.kept(SHARD), Index(0)..Index(2));
+
+    // The restored shard has the first batch, and no longer knows its digest.
+    answer_with(1, 0);
+    sender
+        .shards
+        .answers
+        .lock()
+        .unwrap()
+        .extend([Ok(Ack::OutOfSequence(Seq(2))), Ok(Ack::DigestMismatch)]);
+    let watermark =
+        ProducerMessage::Watermark { producer: producer(), after: Seq(2), watermark_ms: 110_000 };
+    assert_eq!(send_watermark(110_000).await, [watermark.clone(), batch(1), batch(2), watermark]);
+    assert_eq!(sender.outbox.saved_cursor(SHARD), (Index(2), Timeline(1)));
+
+    answer_with(1, 10);
+    send_watermark(120_000).await;
+    assert!(sender.outbox.kept(SHARD).is_empty());
+    assert_eq!((sender.metrics.batches_lost.get(), sender.metrics.batches_rejected.get()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -178,7 +178,10 @@ impl Sequencer {
                 let after = self.journal_state.last_seq(producer, shard);
                 ProducerMessage::Watermark { producer, after, watermark_ms }
             });
-            let closes = old.iter().map(|producer| ProducerMessage::Close { producer: *producer });
+            let closes = old.iter().map(|&producer| ProducerMessage::Close {
+                producer,
+                after: self.journal_state.last_seq(producer, shard),
+            });
             messages.insert(shard, watermarks.chain(closes).collect());
         }
         let stored = self.outbox.append(&mut messages, &self.metrics).await;
@@ -200,7 +203,8 @@ impl Sequencer {
         });
         let messages = waiting.sum();
         self.metrics.outbox_messages.set(messages);
-        self.metrics.outbox_bytes.set(if messages == 0 { 0 } else { self.outbox.waiting_bytes() });
+        self.metrics.outbox_kept_messages.set(self.outbox.kept_messages());
+        self.metrics.outbox_bytes.set(if messages == 0 { 0 } else { self.outbox.bytes() });
     }
 }
 

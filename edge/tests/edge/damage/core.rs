@@ -103,13 +103,16 @@ impl CoreState {
         match entry {
             ProducerMessage::Close { .. } if known.closed => Ack::Duplicate,
             _ if known.closed => Ack::ProducerClosed,
+            _ if entry.after().0 > last => resend,
+            ProducerMessage::Gap { until, .. } => {
+                known.digests.resize(until.0.max(last) as usize, Digest(0));
+                Ack::Applied
+            }
             ProducerMessage::Close { .. } => {
                 known.closed = true;
                 Ack::Applied
             }
-            ProducerMessage::Watermark { after, .. } if after.0 > last => resend,
             ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. } => Ack::Applied,
-            ProducerMessage::Batch(batch) if batch.seq.0 > last + 1 => resend,
             ProducerMessage::Batch(batch) if batch.seq.0 <= last => {
                 if known.digests[batch.seq.0 as usize - 1] == batch.digest {
                     Ack::Duplicate
