@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
 use tributary_link::pki::PeerName;
-use tributary_proto::EdgeId;
 use tributary_proto::link::{CoreMember, Levels};
+use tributary_proto::{EdgeId, ShardId, Timeline};
 
+use crate::state::backup::BackupState;
 use crate::state::membership::Membership;
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::registrations::{Registration, Registrations};
@@ -17,7 +18,7 @@ use crate::state::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
-    pub(crate) membership: Membership,
+    pub membership: Membership,
     /// The large parts are shared, since the state is copied after each entry.
     pub tenant_registry: Arc<TenantRegistry>,
     pub registrations: Arc<Registrations>,
@@ -26,12 +27,14 @@ pub struct ClusterMetadata {
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
     pub(crate) placements: BTreeMap<RaftGroupId, Placement>,
+    pub backup: Arc<BackupState>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one step further.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// The length of the log with the entry of this membership. It puts the reports in order.
+    /// The timeline, and the length of the log with the entry of this membership. They put the reports in order.
+    pub(crate) timeline: Timeline,
     pub(crate) entries: u64,
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) learners: BTreeSet<u64>,
@@ -61,7 +64,14 @@ impl ClusterMetadata {
         let place = |(id, voters): (&RaftGroupId, &Vec<u64>)| {
             let learners =
                 topology.holders(*id).into_iter().filter(|core| !voters.contains(core)).collect();
-            (*id, Placement { entries: 0, voters: voters.iter().copied().collect(), learners })
+            (
+                *id,
+                Placement {
+                    voters: voters.iter().copied().collect(),
+                    learners,
+                    ..Placement::default()
+                },
+            )
         };
         let mut state = ClusterMetadata {
             membership,
@@ -80,6 +90,16 @@ impl ClusterMetadata {
             let registration = Registration { key: core.key.clone(), ..Registration::default() };
             Arc::make_mut(&mut self.registrations).nodes.insert(name, registration);
         }
+    }
+
+    /// Whether a core has a replica of a shard, as far as its leader has reported.
+    pub fn has_replica(&self, shard: ShardId, core: u64) -> bool {
+        self.placements.get(&shard.into()).is_some_and(|placement| placement.voters.contains(&core))
+    }
+
+    /// The metadata without what changes all the time, and what a restore does not need.
+    pub fn for_backup(&self) -> Self {
+        ClusterMetadata { placements: BTreeMap::new(), backup: Arc::default(), ..self.clone() }
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

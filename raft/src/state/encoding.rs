@@ -3,12 +3,16 @@
 use tributary_access::stored::messages;
 use tributary_access::{stored_enum, stored_field, stored_struct};
 
+use super::backup::{
+    BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
+};
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
-use super::membership::{Departure, Membership, SkippedEntry};
+use super::membership::{Departure, Membership, Rebuild, SkippedEntry};
 use super::metadata_command::MetadataCommand;
 use super::raft_group_id::RaftGroupId;
 use super::registrations::{Applicant, Registration, Registrations, Token};
+use super::restored::RestoredState;
 use super::rollout::{Installation, Rollout, RolloutChange, UpgradeLock};
 use super::rule_states::{Evaluator, RuleChange, RuleStates};
 use super::settings::{RetentionPolicy, Settings};
@@ -21,7 +25,8 @@ stored_struct!(ClusterMetadata {
     rollout,
     rule_files,
     edges,
-    placements
+    placements,
+    backup
 });
 stored_struct!(Membership {
     cluster,
@@ -33,12 +38,16 @@ stored_struct!(Membership {
     departures,
     revoked_keys,
     edges_of_cores,
-    skipped_entries
+    skipped_entries,
+    generation,
+    timelines,
+    rebuilds
 });
+stored_struct!(Rebuild { core, until_ms });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
 stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars });
 stored_struct!(SkippedEntry { shard, index, hash });
-stored_struct!(Placement { entries, voters, learners });
+stored_struct!(Placement { timeline, entries, voters, learners });
 stored_struct!(EdgeMember { name, region, levels });
 stored_struct!(Registrations { tokens, nodes, ended });
 stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms });
@@ -49,6 +58,29 @@ stored_struct!(UpgradeLock { release, until_ms });
 stored_struct!(Applicant { token, key, is_core, wanted_name, now_ms });
 stored_struct!(RuleStates { evaluator, states });
 stored_struct!(Evaluator { core, epoch });
+stored_struct!(BackupState {
+    id,
+    began_ms,
+    metadata_ms,
+    shards,
+    tables_round,
+    verification_round,
+    verification,
+    verified_ms,
+    gap
+});
+stored_struct!(ShardBackup {
+    timeline,
+    entries,
+    complete_ms,
+    tables_ms,
+    tables_core,
+    tables_round
+});
+stored_struct!(BackupGap { from_ms, to_ms });
+stored_struct!(Verification { round, ended_ms, read_bytes, total_bytes, problems });
+stored_struct!(UploadedEntries { timeline, first, end, complete_ms });
+stored_struct!(RestoredState { metadata, rule_states, generation, until_ms, is_copy });
 stored_enum!(Content in content {} wrapping Metadata, RuleStates);
 stored_enum!(MetadataCommand in metadata_command {
     Barrier {},
@@ -66,6 +98,9 @@ stored_enum!(MetadataCommand in metadata_command {
     RevokeToken { fingerprint },
     EndRegistration { key, now_ms },
     PutRuleFiles { files },
+    BeginRebuild { shard, timeline, core },
+    FinishRebuilds { timelines },
+    ChangeBackup { id, change },
 } wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry);
 stored_enum!(RolloutChange in rollout_change {
     AcquireLock { node, release, now_ms },
@@ -73,6 +108,14 @@ stored_enum!(RolloutChange in rollout_change {
     Failed { node, release, reason },
     ForgetFailures {},
 });
+stored_enum!(BackupChange in backup_change {
+    BeginBackup { now_ms },
+    MetadataUploaded { now_ms },
+    LogUploaded { shards },
+    TablesUploaded { shard, tables, skips_log },
+    RequestTables { round },
+    RequestVerification { round },
+} wrapping Verified);
 stored_enum!(RuleChange in rule_change {
     PutStates { evaluator, states },
 } wrapping Claim);

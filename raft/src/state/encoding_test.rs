@@ -11,8 +11,10 @@ use tributary_link::pki::PeerName;
 use tributary_model::{
     AttributeSum, Duration, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
 };
+use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 
+use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use super::membership::{Membership, SkippedEntry};
@@ -89,7 +91,21 @@ fn additions() -> Vec<MetadataCommand> {
     let join = |token, key: &str, is_core| {
         Join(Applicant { token, key: key.into(), is_core, wanted_name: "wish".into(), now_ms: 4 })
     };
-    let placement = Placement { entries: 5, voters: [1, 2].into(), learners: [3].into() };
+    let placement = Placement {
+        timeline: Timeline(1),
+        entries: 5,
+        voters: [1, 2].into(),
+        learners: [3].into(),
+    };
+    let (timeline, backup) = (Timeline(1), |change| ChangeBackup { id: 7, change });
+    let tables = |entries| ShardBackup {
+        timeline,
+        entries,
+        complete_ms: 5,
+        tables_ms: 6,
+        tables_core: 1,
+        tables_round: 1,
+    };
     vec![
         PutCore { id: 2, member: core(2) },
         PutCore { id: 3, member: core(3) },
@@ -126,6 +142,24 @@ fn additions() -> Vec<MetadataCommand> {
         ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
         PutRuleFiles { files: [("file".into(), Some("text".into()))].into() },
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
+        BeginRebuild { shard: 1, timeline, core: 1 },
+        backup(BackupChange::BeginBackup { now_ms: 1 }),
+        backup(BackupChange::MetadataUploaded { now_ms: 2 }),
+        backup(BackupChange::TablesUploaded { shard: 1, tables: tables(3), skips_log: false }),
+        backup(BackupChange::LogUploaded {
+            shards: [(1, UploadedEntries { timeline, first: 3, end: 4, complete_ms: Some(4) })]
+                .into(),
+        }),
+        backup(BackupChange::TablesUploaded { shard: 1, tables: tables(9), skips_log: true }),
+        backup(BackupChange::RequestTables { round: 2 }),
+        backup(BackupChange::RequestVerification { round: 3 }),
+        backup(BackupChange::Verified(Verification {
+            round: 3,
+            ended_ms: 4,
+            read_bytes: 5,
+            total_bytes: 6,
+            problems: vec!["lost".into()],
+        })),
     ]
 }
 
@@ -141,13 +175,23 @@ fn removals() -> Vec<MetadataCommand> {
         ChangeRegistry(RegistryChange::RevokeKey { fingerprint }),
         ChangeRegistry(RegistryChange::DeleteTenant { name: Tenant::default() }),
         ChangeRollout(RolloutChange::ForgetFailures),
+        FinishRebuilds { timelines: [(1, Timeline(1))].into() },
     ]
 }
 
 fn core(id: u64) -> CoreMember {
-    let [address, admin_address, key, name, zone, release] =
-        ["a", "b", "k", "", "z", "r"].map(|prefix| format!("{prefix}{id}"));
-    CoreMember { address, admin_address, key, name, zone, release, levels: Some(LEVELS) }
+    let [address, admin_address, key, name, zone, release, backup_url] =
+        ["a", "b", "k", "", "z", "r", "u"].map(|prefix| format!("{prefix}{id}"));
+    CoreMember {
+        address,
+        admin_address,
+        key,
+        name,
+        zone,
+        release,
+        backup_url,
+        levels: Some(LEVELS),
+    }
 }
 
 fn settings(factor: u64) -> Settings {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
-use tributary_proto::{EdgeId, ShardId};
+use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_ring::REPLICAS;
 use tributary_store::EntryId;
 use xxhash_rust::xxh3::xxh3_128;
@@ -33,6 +33,20 @@ pub struct Membership {
     pub(crate) edges_of_cores: BTreeSet<String>,
     /// The entries that no replica could apply, and that an operator has skipped. A core needs them before it applies any log.
     pub(crate) skipped_entries: BTreeSet<SkippedEntry>,
+    /// The number of times that the cluster was restored from its backup.
+    pub generation: u16,
+    /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier timeline is deleted.
+    pub(crate) timelines: BTreeMap<u16, Timeline>,
+    /// The shards that are being rebuilt. None of their replicas runs meanwhile.
+    pub rebuilds: BTreeMap<u16, Rebuild>,
+}
+
+/// The order to a core to make the first replica of a shard's new timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rebuild {
+    pub core: u64,
+    /// The time up to which the backup is restored, unless all of it is.
+    pub until_ms: Option<i64>,
 }
 
 /// An entry of a shard's log, by its [`EntryId`].
@@ -81,6 +95,21 @@ impl Membership {
             cores: [(id, first_core)].into(),
             ..Membership::default()
         }
+    }
+
+    /// The present timeline of a shard. The other Raft groups stay in the first one of the generation.
+    pub fn timeline_of(&self, shard: u16) -> Timeline {
+        self.timelines.get(&shard).copied().unwrap_or(Timeline::first_of(self.generation))
+    }
+
+    /// Whether the cluster was restored, and its first core still has to fill the shards.
+    pub fn is_being_restored(&self) -> bool {
+        !self.rebuilds.is_empty() && self.timelines.is_empty()
+    }
+
+    /// The backup URL of the first core that has one.
+    pub fn backup_url(&self) -> Option<&str> {
+        self.cores.values().map(|core| core.backup_url.as_str()).find(|url| !url.is_empty())
     }
 
     /// Whether queries wait for the data of an edge.

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use tributary_access::{Fingerprint, RegistryChange};
 use tributary_link::pki::PeerName;
 use tributary_proto::link::CoreMember;
+use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
 
+use crate::state::backup::BackupChange;
 use crate::state::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
-use crate::state::membership::{Departure, ReplaceRefusal, SkippedEntry, newest_level};
+use crate::state::membership::{Departure, Rebuild, ReplaceRefusal, SkippedEntry, newest_level};
 use crate::state::raft_group_id::RaftGroupId;
 use crate::state::refusal::Refusal;
 use crate::state::registrations::{Applicant, JoinRefusal, Token};
@@ -91,6 +93,21 @@ pub enum MetadataCommand {
     },
     /// Has all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
+    /// Stops all replicas of a shard, and has a core begin this timeline, unless the shard has reached it already.
+    BeginRebuild {
+        shard: u16,
+        timeline: Timeline,
+        core: u64,
+    },
+    /// Says that the first replicas of these timelines are complete.
+    FinishRebuilds {
+        timelines: BTreeMap<u16, Timeline>,
+    },
+    /// Records the progress of the backup with this id.
+    ChangeBackup {
+        id: u64,
+        change: BackupChange,
+    },
 }
 
 impl ClusterMetadata {
@@ -144,7 +161,7 @@ impl ClusterMetadata {
             MetadataCommand::Placed { placements } => {
                 for (raft_group, placement) in placements {
                     let known = self.placements.entry(raft_group).or_default();
-                    if placement.entries >= known.entries {
+                    if (placement.timeline, placement.entries) >= (known.timeline, known.entries) {
                         *known = placement;
                     }
                 }
@@ -172,8 +189,30 @@ impl ClusterMetadata {
             MetadataCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout).apply(change)?;
             }
+            MetadataCommand::BeginRebuild { shard, timeline, core } => {
+                self.begin_rebuild(shard, timeline, core)
+            }
+            MetadataCommand::FinishRebuilds { timelines } => {
+                for (shard, timeline) in timelines {
+                    if timeline == self.membership.timeline_of(shard) {
+                        self.membership.rebuilds.remove(&shard);
+                    }
+                }
+            }
+            MetadataCommand::ChangeBackup { id, change } => {
+                Arc::make_mut(&mut self.backup).apply(id, change, &self.membership);
+            }
         }
         Ok(())
+    }
+
+    fn begin_rebuild(&mut self, shard: u16, timeline: Timeline, core: u64) {
+        if timeline > self.membership.timeline_of(shard) {
+            self.membership.timelines.insert(shard, timeline);
+            self.membership.rebuilds.insert(shard, Rebuild { core, until_ms: None });
+            let placement = Placement { timeline, voters: [core].into(), ..Placement::default() };
+            self.placements.insert(ShardId(shard).into(), placement);
+        }
     }
 
     fn put_rule_files(&mut self, changes: DocumentChanges) -> Result<(), Refusal> {
@@ -257,10 +296,6 @@ impl ClusterMetadata {
             }
             if let Some(earlier) = membership.id_of(&member.name) {
                 membership.departures.insert(earlier, Departure::Lost);
-            }
-            if membership.cores.len() == 1 {
-                // A single core may have replaced the data of a shard, whose log has then begun again.
-                self.placements.values_mut().for_each(|placement| placement.entries = 0);
             }
         }
         self.note_first_core(&member);

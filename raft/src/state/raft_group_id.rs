@@ -16,6 +16,11 @@ impl RaftGroupId {
     /// The Raft groups of which every core has a replica.
     pub(crate) const ON_ALL_CORES: [Self; 2] = [Self::RULE_STATES, Self::METADATA];
 
+    /// The number as the membership has it. No shard has those of the other Raft groups.
+    pub(crate) fn number(self) -> u16 {
+        self.0 as u16
+    }
+
     pub(crate) fn is_shard(self) -> bool {
         !Self::ON_ALL_CORES.contains(&self)
     }

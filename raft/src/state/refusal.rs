@@ -59,7 +59,7 @@ pub enum Refusal {
     #[error("{0} is running: use 'tributary ctl node drain {0}'")]
     CoreRunning(String),
     #[error(
-        "{group} has no majority without {core} ({shortage}): start the cores that are down first"
+        "{group} has no majority without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
     )]
     NeededForMajority { group: RaftGroupId, core: String, shortage: String },
 
@@ -88,6 +88,16 @@ pub enum Refusal {
         "no replica of shard {shard} has stopped at the entry {index}: see 'tributary ctl status'"
     )]
     NotStopped { shard: u16, index: u64 },
+    #[error(
+        "shard {0} has a leader that a majority follows, so it needs no rebuild: use --force to rebuild it anyway"
+    )]
+    ShardWorks(u16),
+    #[error(
+        "no core that answers has a healthy replica of shard {0}, and no backup has it: start the cores that are down, or use --force to go on with an empty shard"
+    )]
+    NothingToRebuildFrom(u16),
+    #[error("shard {0} was rebuilt 65,535 times: restore the cluster from its backup")]
+    TooManyRebuilds(u16),
 
     #[error("all rule files together may have {max_mib} MiB after compression: delete some")]
     RuleFilesTooLarge { max_mib: usize },

@@ -1,0 +1,226 @@
+//! How far the backup has come. The crate `backup` uploads, and records here what the bucket has.
+//!
+//! So a new leader goes on where the last one stopped, each replica keeps the entries that the bucket lacks, and any core can tell
+//! an edge which batches it may drop.
+
+use std::collections::BTreeMap;
+
+use tributary_proto::Timeline;
+
+use crate::state::membership::Membership;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupState {
+    /// The random id of the backup in the bucket. It is zero until a core has reached the bucket.
+    pub id: u64,
+    pub began_ms: i64,
+    /// When the cluster metadata was last uploaded. It is zero until then.
+    pub metadata_ms: i64,
+    /// The shards whose tables are in the bucket.
+    pub shards: BTreeMap<u16, ShardBackup>,
+    /// These count the requests to upload all tables, and to verify the backup.
+    pub tables_round: u64,
+    pub verification_round: u64,
+    /// The verification that is under way, or else the last one.
+    pub verification: Verification,
+    /// When a verification has last found nothing wrong. It is zero until then.
+    pub verified_ms: i64,
+    pub gap: Option<BackupGap>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardBackup {
+    pub timeline: Timeline,
+    /// The number of entries that can be restored from the bucket.
+    pub entries: u64,
+    /// The bucket has all entries that were applied at this time.
+    pub complete_ms: i64,
+    /// When the latest tables were exported, by which core, and for which round.
+    pub tables_ms: i64,
+    pub tables_core: u64,
+    pub tables_round: u64,
+}
+
+/// The latest period whose entries some shard had to purge before they were uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupGap {
+    pub from_ms: i64,
+    pub to_ms: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verification {
+    pub round: u64,
+    /// It is zero while the verification is under way.
+    pub ended_ms: i64,
+    pub read_bytes: u64,
+    pub total_bytes: u64,
+    pub problems: Vec<String>,
+}
+
+/// The entries of a shard from `first` up to, but not including, `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UploadedEntries {
+    pub timeline: Timeline,
+    pub first: u64,
+    pub end: u64,
+    /// The time at which these were all applied entries, if they were.
+    pub complete_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupChange {
+    /// Forgets the progress, if the bucket holds another backup than before.
+    BeginBackup {
+        now_ms: i64,
+    },
+    MetadataUploaded {
+        now_ms: i64,
+    },
+    LogUploaded {
+        shards: BTreeMap<u16, UploadedEntries>,
+    },
+    /// With `skips_log`, the uploads of the log go on after these tables, since no core has the entries in front of them.
+    TablesUploaded {
+        shard: u16,
+        tables: ShardBackup,
+        skips_log: bool,
+    },
+    RequestTables {
+        round: u64,
+    },
+    RequestVerification {
+        round: u64,
+    },
+    Verified(Verification),
+}
+
+impl BackupState {
+    /// How far a shard is backed up in a timeline.
+    pub fn of(&self, shard: u16, timeline: Timeline) -> Option<ShardBackup> {
+        self.shards.get(&shard).copied().filter(|backup| backup.timeline == timeline)
+    }
+
+    /// How far each shard is backed up in its present timeline.
+    pub fn of_all<'a>(
+        &'a self,
+        membership: &'a Membership,
+    ) -> impl Iterator<Item = Option<ShardBackup>> + 'a {
+        (0..membership.shards).map(|shard| self.of(shard, membership.timeline_of(shard)))
+    }
+
+    /// The time at which the bucket had all entries of all shards.
+    pub fn complete_ms(&self, membership: &Membership) -> Option<i64> {
+        self.of_all(membership).map(|backup| Some(backup?.complete_ms)).min()?
+    }
+
+    /// A change for another backup than `id`, or for an earlier timeline, has no effect.
+    pub(crate) fn apply(&mut self, id: u64, change: BackupChange, membership: &Membership) {
+        match change {
+            BackupChange::BeginBackup { now_ms } if id != self.id => {
+                *self = BackupState { id, began_ms: now_ms, ..BackupState::default() };
+            }
+            _ if id != self.id => {}
+            BackupChange::BeginBackup { .. } => {}
+            BackupChange::MetadataUploaded { now_ms } => self.metadata_ms = now_ms,
+            BackupChange::LogUploaded { shards } => {
+                for (shard, UploadedEntries { timeline, first, end, complete_ms }) in shards {
+                    if let Some(known) = self.shards.get_mut(&shard)
+                        && [known.timeline, membership.timeline_of(shard)] == [timeline; 2]
+                        && first <= known.entries
+                    {
+                        known.entries = known.entries.max(end);
+                        known.complete_ms = known.complete_ms.max(complete_ms.unwrap_or(i64::MIN));
+                    }
+                }
+            }
+            BackupChange::TablesUploaded { shard, tables, skips_log } => {
+                if tables.timeline == membership.timeline_of(shard) {
+                    self.add_tables(shard, tables, skips_log);
+                }
+            }
+            BackupChange::RequestTables { round } => {
+                self.tables_round = self.tables_round.max(round)
+            }
+            BackupChange::RequestVerification { round } => {
+                self.verification_round = self.verification_round.max(round);
+            }
+            BackupChange::Verified(verification) => {
+                if verification.problems.is_empty() {
+                    self.verified_ms = self.verified_ms.max(verification.ended_ms);
+                }
+                self.verification = verification;
+            }
+        }
+    }
+
+    fn add_tables(&mut self, shard: u16, mut tables: ShardBackup, skips_log: bool) {
+        match self.of(shard, tables.timeline) {
+            Some(known) if skips_log && known.entries < tables.entries => {
+                // The shards report the same outage one after another.
+                let same = self.gap.filter(|gap| gap.to_ms >= known.complete_ms);
+                let from_ms =
+                    same.map_or(known.complete_ms, |gap| gap.from_ms.min(known.complete_ms));
+                self.gap = Some(BackupGap { from_ms, to_ms: tables.tables_ms });
+            }
+            // The log goes on without a gap, so that each moment can be restored.
+            Some(known) => {
+                (tables.entries, tables.complete_ms) = (known.entries, known.complete_ms)
+            }
+            None => {}
+        }
+        self.shards.insert(shard, tables);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: u64 = 7;
+
+    fn tables(entries: u64, time_ms: i64, skips_log: bool) -> BackupChange {
+        let tables = ShardBackup {
+            entries,
+            complete_ms: time_ms,
+            tables_ms: time_ms,
+            ..ShardBackup::default()
+        };
+        BackupChange::TablesUploaded { shard: 0, tables, skips_log }
+    }
+
+    fn log(timeline: u32, first: u64, end: u64, time_ms: i64) -> BackupChange {
+        let entries = UploadedEntries {
+            timeline: Timeline(timeline),
+            first,
+            end,
+            complete_ms: Some(time_ms),
+        };
+        BackupChange::LogUploaded { shards: [(0, entries)].into() }
+    }
+
+    #[test]
+    fn only_entries_that_continue_the_backup_count() {
+        let (mut state, membership) =
+            (BackupState::default(), Membership { shards: 1, ..Membership::default() });
+        let steps = [
+            (ID, BackupChange::BeginBackup { now_ms: 1 }, None),
+            (ID, log(0, 0, 5, 10), None),
+            (ID, tables(5, 20, false), Some((5, 20))),
+            (ID, log(0, 6, 9, 30), Some((5, 20))),
+            (ID, log(1, 5, 9, 30), Some((5, 20))),
+            (ID + 1, log(0, 5, 9, 30), Some((5, 20))),
+            (ID, log(0, 3, 9, 30), Some((9, 30))),
+            (ID, tables(12, 40, false), Some((9, 30))),
+            (ID, tables(50, 90, true), Some((50, 90))),
+        ];
+        for (step, (id, change, expected)) in steps.into_iter().enumerate() {
+            state.apply(id, change, &membership);
+            let entries = state.shards.get(&0).map(|shard| shard.entries);
+            assert_eq!(entries.zip(state.complete_ms(&membership)), expected, "step {step}");
+        }
+        assert_eq!(state.gap, Some(BackupGap { from_ms: 30, to_ms: 90 }));
+        state.apply(ID + 1, BackupChange::BeginBackup { now_ms: 100 }, &membership);
+        assert!(state.shards.is_empty());
+    }
+}

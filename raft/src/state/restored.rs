@@ -1,0 +1,95 @@
+//! The state with which a restored cluster begins.
+
+use std::sync::Arc;
+
+use tributary_access::stored::Stored;
+use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
+use tributary_link::pki::PeerName;
+use tributary_proto::link::CoreMember;
+
+use crate::state::cluster_metadata::ClusterMetadata;
+use crate::state::membership::{Departure, Membership, Rebuild};
+use crate::state::rule_states::RuleStates;
+
+pub(crate) const RESTORE_FILE: &str = "RESTORE";
+
+/// What a backup holds besides the shards. A core that finds it in its data folder bootstraps the old cluster anew, with itself
+/// as the only core, and with all shards still to be rebuilt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredState {
+    pub metadata: ClusterMetadata,
+    pub rule_states: RuleStates,
+    /// It is higher than that of any earlier start of the cluster.
+    pub generation: u16,
+    pub until_ms: Option<i64>,
+    /// Whether the result is a cluster of its own, which knows none of the old nodes.
+    pub is_copy: bool,
+}
+
+impl RestoredState {
+    pub async fn save(&self, files: &dyn Files) -> disk::Result<()> {
+        files.replace(RESTORE_FILE, self.encode()).await
+    }
+
+    pub(crate) async fn load(files: &dyn Files) -> disk::Result<Option<Self>> {
+        let damaged = || {
+            DiskError::new(
+                ErrorKind::Corrupt,
+                RESTORE_FILE,
+                "read",
+                "it is damaged: restore into an empty folder",
+            )
+        };
+        files
+            .read(RESTORE_FILE)
+            .await?
+            .map(|stored| Self::decode(&stored).ok_or_else(damaged))
+            .transpose()
+    }
+
+    /// The membership with the core `id` in place of all old cores, which are refused from now on.
+    pub(crate) fn membership(&self, id: u64, member: CoreMember) -> Membership {
+        let mut old = self.metadata.membership.clone();
+        let new = Membership::first(id, member, old.shards, old.settings);
+        old.departures.extend(old.cores.keys().map(|core| (*core, Departure::Lost)));
+        let registered =
+            self.metadata.registrations.nodes.iter().filter(|(name, _)| name.is_core());
+        let keys =
+            old.cores.values().map(|core| &core.key).chain(registered.map(|(_, node)| &node.key));
+        old.revoked_keys.extend(keys.filter(|key| !key.is_empty()).cloned());
+        Membership {
+            cluster: if self.is_copy { new.cluster } else { old.cluster },
+            version: self.first_version(),
+            cores: new.cores,
+            generation: self.generation,
+            timelines: Default::default(),
+            rebuilds: (0..old.shards)
+                .map(|shard| (shard, Rebuild { core: id, until_ms: self.until_ms }))
+                .collect(),
+            ..old
+        }
+    }
+
+    pub(crate) fn first_metadata(&self, membership: Membership) -> ClusterMetadata {
+        let (mut old, first) = (self.metadata.clone(), ClusterMetadata::first(membership));
+        let stays = |name: &PeerName| !name.is_core() && !self.is_copy;
+        let registrations = Arc::make_mut(&mut old.registrations);
+        registrations.tokens.retain(|_, _| !self.is_copy);
+        registrations.nodes.retain(|name, _| stays(name));
+        registrations.nodes.extend(first.registrations.nodes.clone());
+        Arc::make_mut(&mut old.rollout).nodes.retain(|name, _| stays(name));
+        old.edges.retain(|_, edge| stays(&edge.name));
+        Arc::make_mut(&mut old.tenant_registry).version = self.first_version();
+        ClusterMetadata {
+            membership: first.membership,
+            placements: first.placements,
+            backup: first.backup,
+            ..old
+        }
+    }
+
+    /// A version above all of the old cluster. Nodes take only newer versions, and may have seen some that the backup lacks.
+    fn first_version(&self) -> u64 {
+        u64::from(self.generation) << 36
+    }
+}
