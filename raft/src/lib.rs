@@ -39,15 +39,21 @@ pub use cluster::usage::ClusterUsage;
 pub use node::core_links::CoreLinks;
 pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;
+pub use replication::applied_log::AppliedLog;
+pub use replication::parked_replica::ParkedReplica;
 pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
+pub use state::backup::{
+    BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
+};
 pub use state::cluster_metadata::{ClusterMetadata, EdgeMember};
-pub use state::membership::{Departure, Membership};
+pub use state::membership::{Departure, Membership, Rebuild};
 pub use state::metadata_command::MetadataCommand;
 pub use state::refusal::Refusal;
 pub use state::registrations::{
     Applicant, JoinRefusal, Registration, Registrations, Token, TokenFault,
 };
+pub use state::restored::RestoredState;
 pub use state::rollout::{Installation, LockRefusal, Rollout, RolloutChange, archive_of};
 pub use state::rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
 pub use state::settings::{RetentionPolicy, Settings};

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::error;
 use tributary_journal::log::streams::StreamError;
-use tributary_proto::Shutdown;
+use tributary_proto::{Shutdown, Timeline};
 use tributary_store::{LogPosition, ReplicaState};
 
 use crate::adapter::activity::Activity;
@@ -32,6 +32,7 @@ pub(crate) struct Instance {
     pub(crate) raft: Raft,
     pub(crate) log: RaftLog,
     pub(crate) replica: LocalReplica,
+    pub(crate) timeline: Timeline,
     /// The vote, the role and the members. The channel closes when openraft ends, as it does after any error of its storage.
     pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     /// The vote by which a sole member leads from the start, without an election.
@@ -77,6 +78,7 @@ impl Instance {
             server: raft.server_metrics(),
             raft,
             log,
+            timeline: replica.timeline().unwrap_or_default(),
             replica,
             restored_vote,
             stop_machine,

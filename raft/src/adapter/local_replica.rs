@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tributary_journal::log::streams::StreamsHandle;
+use tributary_proto::Timeline;
 use tributary_store::{Replica, ReplicaState};
 
 use crate::adapter::metadata_replica::MetadataReplica;
+use crate::adapter::types::{VOTE, decode_vote};
+use crate::node::raft_node::RaftNode;
 use crate::state::raft_group_id::RaftGroupId;
 
 #[derive(Clone)]
@@ -32,6 +35,20 @@ impl LocalReplica {
         match self {
             LocalReplica::Shard(replica) => replica.state.clone(),
             LocalReplica::Meta(replica) => replica.state.subscribe(),
+        }
+    }
+
+    /// The timeline of the saved vote. It is `None` unless the replica is open and has one.
+    pub(crate) fn timeline(&self) -> Option<Timeline> {
+        let encoded = self.streams().reader().metadata(self.state()?.stream, VOTE).ok()??;
+        Some(Timeline::of_term(decode_vote(&encoded)?.leader_id.term))
+    }
+
+    /// The number of entries that are in the backup. It is `None` if the log is not backed up.
+    pub(crate) fn backed_up(&self, node: &RaftNode, timeline: Timeline) -> Option<u64> {
+        match self {
+            LocalReplica::Shard(replica) => node.backed_up(replica.shard, timeline),
+            LocalReplica::Meta(_) => None,
         }
     }
 

@@ -14,20 +14,17 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use tracing::warn;
 use tributary_journal::log::Index;
-use tributary_journal::log::streams::{MetadataKey, StreamError, StreamId, StreamsHandle};
+use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
 use tributary_store::{EntryContent, LogEntry, ReplicaState};
 
 use crate::adapter::activity::Activity;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::{LogIndex, READ_BYTES};
 use crate::adapter::types::{
-    Entry, LogId, Proposal, StoredMembers, TypeConfig, Vote, decode_members, decode_vote,
-    encode_members, encode_vote, first_members, leader_of, log_id, sole_vote,
+    Entry, LogId, MEMBERS, Proposal, StoredMembers, TypeConfig, VOTE, Vote, decode_members,
+    decode_vote, encode_members, encode_vote, first_members, leader_of, log_id, sole_vote,
 };
 use crate::node::raft_node::RaftNode;
-
-pub(crate) const VOTE: MetadataKey = MetadataKey(0);
-pub(crate) const MEMBERS: MetadataKey = MetadataKey(1);
 
 /// How long to wait before a failed write is tried again. Meanwhile the replica takes no entries.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -49,8 +46,9 @@ impl RaftLog {
         activity: Arc<Activity>,
     ) -> Result<Self, StreamError> {
         let (streams, stream) = (replica.streams().clone(), opened.stream);
-        let index =
-            LogIndex::read(streams.reader(), stream, opened.checkpoint, !node.is_alone()).await?;
+        let timeline = node.membership().timeline_of(replica.id().number());
+        let for_others = !node.is_alone() || replica.backed_up(node, timeline).is_some();
+        let index = LogIndex::read(streams.reader(), stream, opened.checkpoint, for_others).await?;
         if streams.reader().bounds(stream).is_some_and(|bounds| bounds.start.0 < index.first()) {
             // The record in front of the first entry stays for others, since the next start needs its id.
             streams
@@ -61,10 +59,11 @@ impl RaftLog {
                 .await?;
         }
         if node.is_alone() && streams.reader().metadata(stream, VOTE)?.is_none() {
-            // The data is new, restored or replaced.
+            // The data is new.
             let members = first_members([node.id].into(), BTreeSet::new());
             streams.put_metadata(stream, MEMBERS, encode_members(&members)).await?;
-            let vote = sole_vote(node.id, index.last().map_or(0, |id| id.leader_id.term));
+            let term = index.last().map_or(0, |id| id.leader_id.term);
+            let vote = sole_vote(node.id, term.max(timeline.first_term()));
             streams.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
         }
         let index = Arc::new(Mutex::new(index));

@@ -15,10 +15,12 @@ use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, las
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 
-/// How much of the log is kept for members that are down or unreachable, although a checkpoint contains it. The lower limit counts.
+/// How much of the log is kept for members that are down or unreachable, and for the backup, although a checkpoint contains it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogRetention {
+    /// The last this many entries are kept, and all from the index `from` on, but never more than `bytes`.
     pub(crate) entries: u64,
+    pub(crate) from: u64,
     pub(crate) bytes: u64,
 }
 
@@ -138,7 +140,8 @@ impl LogIndex {
         let (mut entries, mut bytes) = (0, 0);
         for entry in self.entries.range(..held as usize).rev() {
             bytes += u64::from(entry.bytes);
-            if entries == kept.entries || bytes > kept.bytes {
+            let is_needed = entries < kept.entries || self.first() + held - entries > kept.from;
+            if !is_needed || bytes > kept.bytes {
                 break;
             }
             entries += 1;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use openraft::vote::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
+use tributary_journal::log::streams::MetadataKey;
 use tributary_store::{Answer, Leader, LogPosition};
 
 #[cfg(madsim)]
@@ -22,6 +23,10 @@ openraft::declare_raft_types!(
         Node = EmptyNode,
         AsyncRuntime = Runtime,
 );
+
+/// The metadata of a Raft group's stream in the log.
+pub(crate) const VOTE: MetadataKey = MetadataKey(0);
+pub(crate) const MEMBERS: MetadataKey = MetadataKey(1);
 
 /// The content of an entry.
 #[derive(Clone, Debug)]

@@ -157,7 +157,10 @@ impl EdgeService<'_> {
                 self.check_majority()?;
                 Ok(Err(ProposeError::Unavailable { shard, reason: NO_LEADER.into() }).into())
             }
-            answer = self.cluster.store.propose(shard, message) => Ok(answer.into()),
+            answer = self.cluster.store.propose(shard, message) => {
+                let progress = answer.is_ok().then(|| self.cluster.groups.progress(shard));
+                Ok(CommandAnswer { progress, ..answer.into() })
+            }
         }
     }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_link::pki::PeerName;
 use tributary_proto::admin::StatusAnswer;
-use tributary_proto::link::{CloseEdges, Identify};
-use tributary_proto::{EdgeId, ShardId};
+use tributary_proto::link::{CloseEdges, Identify, ShardProgress};
+use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_store::StoreHandle;
 
 use crate::adapter::types::is_majority;
@@ -29,6 +30,8 @@ pub struct Cluster {
     pub(crate) reports: Arc<EdgeReports>,
     /// The number of today's groups of the tenants that have a limit, as this core has counted it last.
     pub(super) counted_groups: Arc<Mutex<BTreeMap<String, u64>>>,
+    /// Why each task of the backup has last failed, as long as it does.
+    pub(super) backup_problems: Arc<Mutex<BTreeMap<&'static str, String>>>,
 }
 
 impl Cluster {
@@ -38,6 +41,7 @@ impl Cluster {
             store,
             reports: Arc::new(EdgeReports::new(node.clock.clone())),
             counted_groups: Arc::default(),
+            backup_problems: Arc::default(),
             node,
             groups,
         }
@@ -233,6 +237,22 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+}
+
+/// An edge in the process of a core proposes to the store directly.
+#[async_trait]
+impl Shards for Cluster {
+    async fn count(&self) -> u16 {
+        self.store.shards()
+    }
+
+    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        self.store.propose(shard, message).await
+    }
+
+    fn progress(&self, shard: ShardId) -> ShardProgress {
+        self.groups.progress(shard)
     }
 }
 

@@ -11,7 +11,7 @@ use rand::random;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_access::stored::Stored;
-use tributary_journal::disk::Disk;
+use tributary_journal::disk::{self, Disk, Files};
 use tributary_journal::message::inflated_bytes;
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
@@ -27,6 +27,7 @@ use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
 use crate::state::membership::{Departure, Membership};
+use crate::state::restored::RestoredState;
 
 const STARTING: &str = "this core is starting";
 /// The pause between two attempts to join, and between two lines about them in the log.
@@ -97,6 +98,11 @@ impl LinkedCore {
         }))
     }
 
+    /// Whether a core has ever started from a data folder.
+    pub async fn has_started(files: &dyn Files) -> disk::Result<bool> {
+        Ok(files.read(NODE_FILE).await?.is_some())
+    }
+
     /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one. The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut membership = match self.file.record().membership {
@@ -128,18 +134,19 @@ impl LinkedCore {
 
     async fn find_cluster(&self) -> Result<Membership, MembershipError> {
         let (id, options) = (self.id, &self.options);
-        // A folder that has shards but no membership was restored from an export. It begins alone, and others can join it.
-        let restored_shards = Store::shard_count(&*self.file.disk).await?;
         let record = match self.links.as_ref().filter(|_| !options.bootstraps) {
-            Some(_) if restored_shards.is_some() => return Err(MembershipError::Restored),
             Some(links) => NodeRecord {
                 id,
                 membership: Some(self.ask_to_join(links).await?),
                 ..NodeRecord::default()
             },
             None => {
-                let shards = restored_shards.unwrap_or(options.shards);
-                let membership = Membership::first(id, options.member(), shards, options.settings);
+                let membership = match RestoredState::load(&*self.file.disk).await? {
+                    Some(restored) => restored.membership(id, options.member()),
+                    None => {
+                        Membership::first(id, options.member(), options.shards, options.settings)
+                    }
+                };
                 NodeRecord {
                     id,
                     membership: Some(membership),

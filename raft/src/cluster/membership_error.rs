@@ -33,10 +33,6 @@ pub enum MembershipError {
     )]
     OtherCluster { address: String },
     #[error(
-        "the data folder was restored from an export, so it cannot join a cluster: bootstrap a new one with --init"
-    )]
-    Restored,
-    #[error(
         "this core was removed from its cluster: switch it off, or start it with an empty data folder and a new token"
     )]
     Removed,

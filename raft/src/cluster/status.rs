@@ -66,6 +66,7 @@ impl Cluster {
             cores: vec![CoreStatus {
                 round_trips_us,
                 registry_version: self.node.access.tenant_registry().version,
+                backup_problem: self.backup_problem().unwrap_or_default(),
                 ..CoreStatus::default()
             }],
             edges: self
@@ -118,6 +119,9 @@ impl Cluster {
                     .map(|core| core.round_trips_us.clone())
                     .unwrap_or_default(),
                 registry_version: reported.map_or(0, |core| core.registry_version),
+                backup_problem: reported
+                    .map(|core| core.backup_problem.clone())
+                    .unwrap_or_default(),
                 node,
             }
         });
@@ -131,7 +135,9 @@ impl Cluster {
             registry_version: meta.tenant_registry.version,
             evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
             settings: membership.settings.by_name(),
-            warnings: warnings(&self.node, &cores, &shards),
+            warnings: [warnings(&self.node, &cores, &shards), self.backup_warnings(&cores)]
+                .concat(),
+            backup: self.backup_status(),
             cores,
             shards,
             state,
@@ -182,6 +188,10 @@ impl Cluster {
         };
         let mut faults: Vec<_> = voters.iter().filter_map(fault).collect();
         faults.sort();
+        if let Some(rebuild) = topology.membership.rebuilds.get(&id.number()) {
+            shard.is_being_rebuilt = true;
+            faults = vec![format!("{} is rebuilding it", topology.membership.name(rebuild.core))];
+        }
         faults.extend((voters.len() < wanted.len()).then(|| "new replicas are being added".into()));
         let to_copy = wanted.iter().filter(|core| match replica(**core) {
             Some(replica) => !replica.failure.is_empty(),

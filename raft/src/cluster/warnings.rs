@@ -1,6 +1,7 @@
 //! What an operator should attend to. Each warning says what to do.
 
 use tributary_proto::admin::{CoreStatus, ShardStatus};
+use tributary_ring::REPLICAS;
 
 use crate::node::raft_node::RaftNode;
 use crate::state::membership::{Membership, id_text};
@@ -19,6 +20,19 @@ pub(super) fn warnings(
     for ShardStatus { replicas, .. } in shards {
         let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
+    }
+    let is_lost = |shard: &&ShardStatus| {
+        let healthy = shard.replicas.iter().filter(|replica| replica.failure.is_empty()).count();
+        shard.leader.is_empty()
+            && 2 * healthy <= membership.cores.len().min(REPLICAS)
+            && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
+            && !shard.is_being_rebuilt
+    };
+    if let lost @ 1.. = shards.iter().filter(is_lost).count() {
+        warnings.push(format!(
+            "{lost} of {} shards have no majority of healthy replicas: start the cores that are down, or run 'tributary ctl shard rebuild' if the replicas are lost",
+            shards.len()
+        ));
     }
     if membership.staying().count() == 2 {
         warnings.push(

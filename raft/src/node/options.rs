@@ -17,6 +17,8 @@ pub struct CoreOptions {
     pub admin_address: String,
     /// The hash of the core's public key, in hexadecimal digits.
     pub key: String,
+    /// The URL to which this core uploads backups, or nothing.
+    pub backup_url: String,
     /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of its `peers`.
     pub bootstraps: bool,
     /// Addresses at which the core looks for its cluster, beside those in its saved membership.
@@ -39,6 +41,7 @@ impl Default for CoreOptions {
             address: String::new(),
             admin_address: String::new(),
             key: String::new(),
+            backup_url: String::new(),
             bootstraps: false,
             peers: Vec::new(),
             shards: tributary_store::Options::default().shards,
@@ -57,6 +60,7 @@ impl CoreOptions {
             address: self.address.clone(),
             admin_address: self.admin_address.clone(),
             key: self.key.clone(),
+            backup_url: self.backup_url.clone(),
             name: self.name.clone(),
             zone: self.zone.clone(),
             release: env!("CARGO_PKG_VERSION").into(),

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Access;
-use tributary_proto::Clock;
 use tributary_proto::link::Request;
+use tributary_proto::{Clock, ShardId, Timeline};
 
 use crate::node::core_links::CoreLinks;
 use crate::node::node_file::NodeFile;
@@ -110,6 +110,14 @@ impl RaftNode {
     /// Whether this is the only core of its cluster.
     pub fn is_alone(&self) -> bool {
         self.membership().cores.keys().eq([&self.id])
+    }
+
+    /// The number of a shard's entries that are in the backup. It is `None` if the cluster has no backup.
+    pub(crate) fn backed_up(&self, shard: ShardId, timeline: Timeline) -> Option<u64> {
+        let has_backup =
+            !self.options.backup_url.is_empty() || self.membership().backup_url().is_some();
+        has_backup
+            .then(|| self.state().backup.of(shard.0, timeline).map_or(0, |backup| backup.entries))
     }
 
     /// Why this core is leaving its cluster, if it is.
@@ -232,7 +240,7 @@ impl RaftNode {
     }
 
     /// Whether a core is this one, or answers heartbeats.
-    pub(crate) fn is_up(&self, core: u64) -> bool {
+    pub fn is_up(&self, core: u64) -> bool {
         core == self.id || self.report_of(core).is_some()
     }
 

@@ -20,14 +20,14 @@ use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
 use tributary_proto::link::{Export, ExportAnswer, ReadFile, ReleaseExport};
-use tributary_proto::{Gauge, Shutdown};
-use tributary_store::export::{Manifest, ReadExported};
+use tributary_proto::{Gauge, Shutdown, Timeline};
+use tributary_store::export::{Import, Manifest, ReadExported};
 use tributary_store::{LogPosition, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
-use crate::adapter::log::{MEMBERS, RaftLog, VOTE};
+use crate::adapter::log::RaftLog;
 use crate::adapter::network::required_vote;
-use crate::adapter::types::{encode_vote, last_of};
+use crate::adapter::types::{MEMBERS, VOTE, encode_vote, last_of};
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
@@ -84,6 +84,11 @@ impl ReplicaCopy<'_> {
         position: LogPosition,
     ) -> Result<Vec<(MetadataKey, Bytes)>, String> {
         let mut vote = required_vote(export.vote)?;
+        if Timeline::of_term(vote.leader_id.term)
+            < self.node.membership().timeline_of(self.replica.id().number())
+        {
+            return Err("the export is from before a rebuild".into());
+        }
         if let Some(log) = &self.log {
             if last_of(position) < log.last() {
                 return Err("the export has fewer entries than this replica".into());
@@ -102,7 +107,8 @@ impl ReplicaCopy<'_> {
         let (entries, bytes) = (part.entries, part.bytes());
         let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
         self.bytes_to_copy.set(bytes);
-        let replaced = replica.replace(part, self.file_reader(export.name.clone()), metadata).await;
+        let import = Import { part, read: self.file_reader(export.name.clone()) };
+        let replaced = replica.replace(Some(import), metadata).await;
         self.bytes_to_copy.set(0);
         replaced.map_err(|error| error.to_string())?;
         self.metrics.copies.add(1);

@@ -137,7 +137,7 @@ impl RaftGroup {
 /// The answers to the requests of other cores.
 impl RaftGroup {
     pub(crate) async fn answer_vote(&self, request: RequestVote) -> Result<VoteAnswer, String> {
-        let instance = self.instance()?;
+        let instance = self.instance_for(required_vote(request.vote)?)?;
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different times.
             let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
@@ -153,12 +153,10 @@ impl RaftGroup {
     }
 
     pub(crate) async fn answer_transfer(&self, request: TransferLeadership) -> Result<(), String> {
-        let transfer = TransferLeaderRequest::new(
-            required_vote(request.vote)?,
-            self.node.id,
-            request.last.map(id_from_wire),
-        );
-        let taken = self.instance()?.raft.handle_transfer_leader(transfer).await;
+        let vote = required_vote(request.vote)?;
+        let transfer =
+            TransferLeaderRequest::new(vote, self.node.id, request.last.map(id_from_wire));
+        let taken = self.instance_for(vote)?.raft.handle_transfer_leader(transfer).await;
         taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }

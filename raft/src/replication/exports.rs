@@ -18,8 +18,8 @@ use crate::adapter::types::encode_members;
 use crate::replication::proposals::{NO_LEADER, PROPOSE_TIMEOUT};
 use crate::replication::raft_group::RaftGroup;
 
-/// The beginning of the names of exports for other members. The shard and the member follow.
-const PREFIX: &str = "replica-";
+/// The beginning of the names of the exports that a process needs only while it runs.
+pub(super) const PREFIX: &str = "replica-";
 /// An export is deleted when no member has read it for this long.
 const UNUSED: Duration = Duration::from_secs(600);
 
@@ -107,8 +107,9 @@ impl ReplicaExports {
         ReadFile { export, file, .. }: ReadFile,
     ) -> Result<Bytes, String> {
         *lock(&self.exports).get_mut(&export).ok_or("the export is gone")? = Instant::now();
-        let read = self.store.read_exported(&export, shard, file).await;
-        let content = read.map_err(|error| error.to_string())?;
+        let read =
+            self.store.read_export(&export, shard).await.map_err(|error| error.to_string())?;
+        let content = read(file).await.map_err(|error| error.to_string())?;
         content.ok_or_else(|| "the export has no such file".into())
     }
 
@@ -121,22 +122,13 @@ impl ReplicaExports {
     }
 }
 
-/// Deletes the exports that an earlier process has made for other members.
+/// Deletes the exports that an earlier process has made, for other members or for the backup.
 pub(crate) async fn release_leftovers(store: &StoreHandle) {
     for (name, _) in store.exports().await.unwrap_or_default() {
-        if is_of_member(&name) {
+        if name.starts_with(PREFIX) {
             release(store, &name).await;
         }
     }
-}
-
-/// Whether an export was made for a member.
-fn is_of_member(name: &str) -> bool {
-    let parts = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-'));
-    let are_digits = |text: &str, count| {
-        text.len() == count && text.bytes().all(|byte| byte.is_ascii_hexdigit())
-    };
-    parts.is_some_and(|(shard, node)| are_digits(shard, 5) && are_digits(node, 16))
 }
 
 async fn release(store: &StoreHandle, name: &str) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use openraft::LogIdOptionExt;
 use tokio::time::Instant;
+use tributary_proto::Timeline;
 use tributary_proto::link::{FollowerState, LedGroup, Role};
 
 use crate::adapter::instance::Instance;
@@ -83,6 +84,9 @@ impl RaftGroup {
 
     /// Takes note of how a core has answered `lead`.
     pub(super) async fn note_follower(&self, core: u64, lead: &LedGroup, state: FollowerState) {
+        if Timeline::of_term(lead.term) < self.node.membership().timeline_of(self.id.number()) {
+            return;
+        }
         let before = self.heard().followers.insert(core, (state, Instant::now()));
         if before.is_none_or(|(before, _)| before != state) {
             self.follower_changed.notify_one();
@@ -127,7 +131,10 @@ impl RaftGroup {
         }
         let stage = self.stage.borrow().clone();
         match stage {
-            Stage::Running(instance) if !self.activity.is_stalled() => {
+            Stage::Running(instance)
+                if instance.timeline == Timeline::of_term(lead.term)
+                    && !self.activity.is_stalled() =>
+            {
                 self.follow(&instance, vote, lead)
             }
             Stage::Copying => FollowerState::Copying,

@@ -4,14 +4,17 @@
 //! - `runner` starts and stops openraft for a local replica. `copy` and `exports` are the two ends of a copy.
 //! - `heartbeats` connects the cores, and `leaderships` is what a heartbeat says about one Raft group. `election` finds a leader.
 //! - A leader moves replicas: `plan` decides on the next step, and `rebalance` takes it.
+//! - `applied_log` is what the backup reads of a replica, and `parked_replica` what a rebuild writes.
 //! - `replicated_store` runs all of that beside the store.
 
+pub(crate) mod applied_log;
 pub(crate) mod copy;
 pub(crate) mod election;
 pub(crate) mod exports;
 pub(crate) mod heartbeats;
 pub(crate) mod leaderships;
 pub(crate) mod metrics;
+pub(crate) mod parked_replica;
 pub(crate) mod plan;
 pub(crate) mod proposals;
 pub(crate) mod raft_group;

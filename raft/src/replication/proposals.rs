@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
+use tributary_proto::Timeline;
 use tributary_proto::link::{AppliedEntry, Empty, Forward, ForwardOutcome};
 
 use crate::node::peer::Traffic;
@@ -24,6 +25,10 @@ impl RaftGroup {
     /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may or may not be applied.
     pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, String> {
         let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
+        if let Ok(Ok(entry)) = &proposed {
+            let mut latest = self.proposed.lock().expect("nothing panics while it is held");
+            *latest = (*latest).max((Timeline::of_term(entry.term), entry.index + 1));
+        }
         proposed.unwrap_or_else(|_| {
             let disk = "the entry cannot be written to the disk in time: see the log";
             Err(if self.node.is_alone() { disk } else { NO_LEADER }.into())
@@ -59,7 +64,7 @@ impl RaftGroup {
         loop {
             if self.node.is_alone() {
                 if let Stage::Closed = self.started().await {
-                    return Err(format!("{} has failed", self.id));
+                    return Err(format!("{} has failed, or is being rebuilt", self.id));
                 }
                 if let ForwardOutcome::Applied(entry) = self.write(content.clone()).await? {
                     return Ok(entry);
@@ -113,6 +118,7 @@ impl RaftGroup {
         match written.await.map_err(|error| error.to_string())? {
             Some(Ok(written)) => Ok(ForwardOutcome::Applied(AppliedEntry {
                 index: written.log_id.index,
+                term: written.log_id.leader_id.term,
                 commands: written.data.into_iter().map(Into::into).collect(),
             })),
             Some(Err(error)) if error.forward_to_leader().is_none() => Err(error.to_string()),

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
-use tributary_proto::Gauge;
 use tributary_proto::link::{
     AppendAnswer, AppendEntries, CatchUp, CatchUpAnswer, CatchUpOutcome, Empty, FollowerState,
 };
+use tributary_proto::{Gauge, Timeline};
 
 use crate::adapter::activity::Activity;
 use crate::adapter::instance::Instance;
@@ -36,6 +36,10 @@ pub(crate) struct RaftGroup {
     pub(super) proposing: Arc<Semaphore>,
     /// One permit for the leader's request that is being written, for the same reason.
     appending: Arc<Semaphore>,
+    /// The runner holds it, except while the shard is being rebuilt.
+    pub(super) replica_lock: Arc<tokio::sync::Mutex<()>>,
+    /// The timeline of the latest entry that this core has proposed, and the length of the log with it.
+    pub(super) proposed: Mutex<(Timeline, u64)>,
 }
 
 /// What the replica on this core is doing.
@@ -83,6 +87,8 @@ impl RaftGroup {
             follower_changed: Notify::new(),
             proposing: Arc::new(Semaphore::new(1)),
             appending: Arc::new(Semaphore::new(1)),
+            replica_lock: Arc::default(),
+            proposed: Mutex::default(),
         }
     }
 
@@ -96,6 +102,14 @@ impl RaftGroup {
     /// The running replica, for a request that needs one.
     pub(crate) fn instance(&self) -> Result<Arc<Instance>, String> {
         self.running().ok_or_else(|| format!("no replica of {} runs on this core", self.id))
+    }
+
+    /// The running replica, for a request of a member with this vote. Replicas of different timelines must not talk to each other:
+    /// the same index may stand for different entries in them.
+    pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, String> {
+        let is_related =
+            |instance: &Arc<Instance>| instance.timeline == Timeline::of_term(vote.leader_id.term);
+        Some(self.instance()?).filter(is_related).ok_or_else(|| format!("{} was rebuilt", self.id))
     }
 
     /// Waits while the local replica is starting, and returns its next stage.
@@ -113,7 +127,7 @@ impl RaftGroup {
     /// Takes note of a leader, unless a newer one is known.
     pub(super) fn note_leader(&self, vote: Vote) {
         self.leaders_vote.send_if_modified(|known| {
-            // The terms begin again when a single core replaces the data of a shard.
+            // The terms begin again if the data of a sole member is replaced without a vote.
             let is_newer = Some(vote) > *known || self.node.is_alone();
             is_newer && known.replace(vote) != Some(vote)
         });
@@ -150,7 +164,8 @@ impl RaftGroup {
         bulk: Bytes,
     ) -> Result<AppendAnswer, String> {
         let permit = self.appending.clone().acquire_owned().await;
-        let (instance, activity) = (self.instance()?, self.activity.clone());
+        let (instance, activity) =
+            (self.instance_for(required_vote(request.vote)?)?, self.activity.clone());
         // The task keeps the permit if the leader stops waiting.
         let answered = tokio::spawn(async move {
             let _permit = permit;
@@ -164,7 +179,7 @@ impl RaftGroup {
         CatchUp { vote, entries, .. }: CatchUp,
     ) -> Result<CatchUpAnswer, String> {
         let vote = required_vote(vote)?;
-        let outcome = match self.running() {
+        let outcome = match self.instance_for(vote).ok() {
             Some(instance) if instance.vote() > vote => {
                 CatchUpOutcome::HigherVote(vote_to_wire(&instance.vote()))
             }

@@ -1,6 +1,6 @@
 //! All Raft groups of a core: those of the shards, through which the store proposes, and the two that every core has.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,9 +11,9 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_access::stored::Stored;
 use tributary_journal::log::MAX_RECORD_BYTES;
-use tributary_proto::link::Delete;
+use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{Metric, ProposeError, ShardId};
-use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options};
+use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::LogRetention;
@@ -53,6 +53,8 @@ pub enum ChangeError {
 pub struct RaftGroups {
     pub node: Arc<RaftNode>,
     by_shard: Vec<RaftGroup>,
+    /// The local replica of each shard, once the store is open.
+    pub(super) replicas: OnceLock<Vec<Arc<Replica>>>,
     pub(crate) meta: RaftGroup,
     rule_states: RaftGroup,
     /// Held while this core reports the members of its Raft groups.
@@ -73,17 +75,18 @@ impl RaftGroups {
             .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
         let metadata_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
-        // All shards together keep up to a quarter of the log for members that are down or unreachable.
+        // All shards together keep up to a quarter of the log for members that are down or unreachable, and for the backup.
         let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
         let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
             by_shard: by_shard.collect(),
+            replicas: OnceLock::new(),
             meta: RaftGroup::new(RaftGroupId::METADATA, node.clone(), metadata_stage.clone()),
             rule_states: RaftGroup::new(RaftGroupId::RULE_STATES, node.clone(), metadata_stage),
             reporting: Default::default(),
             elected: watch::Sender::default(),
             copying: Semaphore::new(COPY_BUDGET_MIB as usize),
-            log_retention: LogRetention { entries, bytes },
+            log_retention: LogRetention { entries, from: u64::MAX, bytes },
             metrics: Arc::default(),
             max_entry_bytes: segment_bytes.min(MAX_RECORD_BYTES) - ENTRY_OVERHEAD_BYTES,
             node,
@@ -107,9 +110,20 @@ impl RaftGroups {
         self.of(shard).leader()
     }
 
-    /// The index of the first entry of a shard that this core can still send to others.
-    pub fn first_entry(&self, shard: ShardId) -> u64 {
-        self.of(shard).running().map_or(0, |instance| instance.log.index().first())
+    /// How far a shard was at the latest proposal of this core.
+    pub(crate) fn progress(&self, shard: ShardId) -> ShardProgress {
+        let (timeline, entries) =
+            *self.of(shard).proposed.lock().expect("nothing panics while it is held");
+        ShardProgress {
+            timeline: timeline.0,
+            entries,
+            backed_up: self.node.backed_up(shard, timeline),
+        }
+    }
+
+    /// The local replica of a shard, which may be absent.
+    pub fn replica(&self, shard: ShardId) -> &Arc<Replica> {
+        &self.replicas.get().expect("the store is open")[usize::from(shard.0)]
     }
 
     pub fn collect(&self) -> Vec<Metric> {

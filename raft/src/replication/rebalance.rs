@@ -107,7 +107,7 @@ impl RaftGroups {
     fn unreported(
         &self,
         group: &RaftGroup,
-        Leadership { members, .. }: &Leadership,
+        Leadership { members, instance, .. }: &Leadership,
     ) -> Option<(RaftGroupId, Placement)> {
         let entries = members.log_id().next_index();
         if self.node.state().placements.get(&group.id).is_some_and(|known| known.entries >= entries)
@@ -116,6 +116,6 @@ impl RaftGroups {
         }
         let (voters, learners) =
             (members.voter_ids().collect(), members.membership().learner_ids().collect());
-        Some((group.id, Placement { entries, voters, learners }))
+        Some((group.id, Placement { timeline: instance.timeline, entries, voters, learners }))
     }
 }

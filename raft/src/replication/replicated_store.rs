@@ -12,9 +12,8 @@ use tributary_proto::{Clock, ShardId, Shutdown};
 use tributary_store::{Options, Store, StoreHandle};
 
 use crate::adapter::local_replica::LocalReplica;
-use crate::adapter::log::MEMBERS;
 use crate::adapter::metadata_replica::MetadataReplica;
-use crate::adapter::types::{encode_members, first_members};
+use crate::adapter::types::{MEMBERS, encode_members, first_members};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
 use crate::replication::exports::release_leftovers;
@@ -24,6 +23,7 @@ use crate::replication::runner::{Runner, STOP_TIMEOUT};
 use crate::state::checkpoint::Content;
 use crate::state::cluster_metadata::{ClusterMetadata, Placement};
 use crate::state::membership::Membership;
+use crate::state::restored::{RESTORE_FILE, RestoredState};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -56,18 +56,23 @@ impl ReplicatedStore {
         let options = Options { shards: node.membership().shards, ..options };
         let groups = RaftGroups::new(&options, node.clone());
         let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
-        let first_state =
-            record.membership.filter(|_| record.lacks_first_replicas).map(ClusterMetadata::first);
+        let first_membership = record.membership.filter(|_| record.lacks_first_replicas);
+        let restored = RestoredState::load(disk).await?;
+        let first_state = first_membership.map(|membership| match &restored {
+            Some(restored) => restored.first_metadata(membership),
+            None => ClusterMetadata::first(membership),
+        });
         let to_create: Vec<_> =
             (0..options.shards).map(ShardId).filter(|_| node.is_alone()).collect();
         let (store, handle, log, shards) =
             Store::open(disk, options, groups.clone(), &to_create).await?;
         release_leftovers(&handle).await;
-        let mut replicas: Vec<_> =
-            shards.into_iter().map(Arc::new).map(LocalReplica::Shard).collect();
+        let shards = groups.replicas.get_or_init(|| shards.into_iter().map(Arc::new).collect());
+        let mut replicas: Vec<_> = shards.iter().cloned().map(LocalReplica::Shard).collect();
         if let Some(file) = &node.file {
             let metadata = Content::Metadata(Box::new(first_state.clone().unwrap_or_default()));
-            for first in [metadata, Content::RuleStates(Default::default())] {
+            let rule_states = restored.map(|restored| restored.rule_states).unwrap_or_default();
+            for first in [metadata, Content::RuleStates(rule_states)] {
                 let meta = MetadataReplica::open(
                     node.clone(),
                     file.disk.clone(),
@@ -147,7 +152,10 @@ async fn create_first_replicas(
     });
     join_all(Vec::from_iter(writes)).await.into_iter().collect::<Result<(), _>>()?;
     let file = node.file.as_ref().expect("the first state is from this file");
-    Ok(file.update(|record| record.lacks_first_replicas = false).await?)
+    file.update(|record| record.lacks_first_replicas = false).await?;
+    // A file that stays does no harm.
+    let _ = file.disk.remove(RESTORE_FILE).await;
+    Ok(())
 }
 
 async fn run_replicas(groups: &Arc<RaftGroups>, replicas: Vec<LocalReplica>, shutdown: Shutdown) {

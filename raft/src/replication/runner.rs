@@ -7,6 +7,8 @@
 //!    │                                             └────────────────────────┤ the leader has purged what it lacks
 //!    └──────────────────────────────────────────────────────────────────────┘ it is damaged, or no member any more
 //! ```
+//!
+//! While a shard is being rebuilt, its replicas are closed on all cores: see `parked_replica`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +18,13 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use tributary_proto::Shutdown;
 use tributary_proto::link::ReplicaSize;
+use tributary_proto::{Shutdown, Timeline};
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::adapter::instance::Instance;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
-use crate::adapter::log_index::LogRetention;
 use crate::node::peer::Traffic;
 use crate::replication::copy::ReplicaCopy;
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
@@ -62,14 +63,29 @@ impl Runner {
         let (mut pause, mut copy_pause, mut copy_at) =
             (FIRST_PAUSE, FIRST_COPY_PAUSE, Instant::now());
         let id = self.replica.id();
+        let mut lock = self.group().replica_lock.lock().await;
         while !self.shutdown.is_requested() && self.replica.subscribe().has_changed().is_ok() {
+            let membership = self.groups.node.membership();
+            if membership.rebuilds.contains_key(&id.number()) {
+                drop(lock);
+                self.await_rebuild().await;
+                lock = self.group().replica_lock.lock().await;
+                continue;
+            }
+            let timeline = membership.timeline_of(id.number());
+            if let LocalReplica::Shard(shard) = &self.replica
+                && self.replica.timeline().is_some_and(|own| own < timeline)
+            {
+                info!("{id} was rebuilt on another core, and its old replica is deleted here");
+                shard.discard().await;
+            }
             let opened = self.replica.state();
             let (job, log) = match opened {
-                None => (self.stay_closed(copy_at).await, None),
+                None => (self.stay_closed(copy_at, timeline).await, None),
                 Some(opened) => match self.start(opened).await {
                     Ok(instance) => {
                         let began = Instant::now();
-                        let job = Box::pin(self.serve(&instance, opened, copy_at)).await;
+                        let job = Box::pin(self.serve(&instance, opened, copy_at, timeline)).await;
                         if began.elapsed() > LONGEST_PAUSE {
                             pause = FIRST_PAUSE;
                         }
@@ -118,12 +134,32 @@ impl Runner {
         self.enter(Stage::Closed);
     }
 
-    /// Waits until the replica is open, there is a job, or the core stops.
-    async fn stay_closed(&self, copy_at: Instant) -> Option<Job<'_>> {
+    /// Leaves the replica alone until the shard is rebuilt, here or on another core, or this core stops.
+    async fn await_rebuild(&self) {
+        self.enter(Stage::Closed);
+        *self.group().heard() = Default::default();
+        let shard = self.replica.id().number();
+        tokio::select! {
+            () = self.shutdown.requested() => {}
+            () = self.groups.node.await_membership(|membership| !membership.rebuilds.contains_key(&shard)) => {}
+        }
+    }
+
+    async fn await_other_timeline(&self, known: Timeline) {
+        let shard = self.replica.id().number();
+        self.groups
+            .node
+            .await_membership(|membership| membership.timeline_of(shard) != known)
+            .await;
+    }
+
+    /// Waits until the replica is open, there is a job, a rebuild begins, or the core stops.
+    async fn stay_closed(&self, copy_at: Instant, timeline: Timeline) -> Option<Job<'_>> {
         self.enter(Stage::Closed);
         let mut state = self.replica.subscribe();
         tokio::select! {
             () = self.shutdown.requested() => None,
+            () = self.await_other_timeline(timeline) => None,
             _ = state.wait_for(Option::is_some) => None,
             job = self.await_job(copy_at) => Some(job),
         }
@@ -146,6 +182,7 @@ impl Runner {
         instance: &Arc<Instance>,
         opened: ReplicaState,
         copy_at: Instant,
+        timeline: Timeline,
     ) -> Option<Job<'_>> {
         let serve = async {
             // A sole member leads at once, and its whole log is committed. With others, only a leader can say how much is.
@@ -168,6 +205,7 @@ impl Runner {
         tokio::select! {
             biased;
             () = self.shutdown.requested() => None,
+            () = self.await_other_timeline(timeline) => None,
             () = self.follow_changes(instance, opened) => None,
             () = serve => None,
             job = self.await_job(copy_at) => Some(job),
@@ -209,16 +247,22 @@ impl Runner {
         }
     }
 
-    /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept for other members.
-    async fn purge(&self, Instance { raft, log, .. }: &Instance, checkpoint: LogPosition) {
+    /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept for other members or the backup.
+    async fn purge(
+        &self,
+        Instance { raft, log, timeline, .. }: &Instance,
+        checkpoint: LogPosition,
+    ) {
         let mut retention = self.groups.log_retention;
+        if let Some(backed_up) = self.replica.backed_up(&self.groups.node, *timeline) {
+            // After a restart, the first entry of the log only gives its id.
+            retention.from = backed_up.saturating_sub(1);
+        }
         if self.groups.node.is_alone() {
             retention.entries = 0;
         } else if self.group().activity.copy.is_recent() {
-            retention = LogRetention {
-                entries: u64::MAX,
-                bytes: RETENTION_FACTOR_FOR_COPIES * retention.bytes,
-            };
+            retention.from = 0;
+            retention.bytes *= RETENTION_FACTOR_FOR_COPIES;
         }
         log.index().release(checkpoint.entries, retention);
         let released = log.index().last_released();
