@@ -17,6 +17,7 @@
 //! - [`remote_write`]: a request of version 1.0 or 2.0.
 //! - [`rule_files`]: a rule file, whose templates are expanded.
 //! - [`link_frames`]: a request of an edge on the link.
+//! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
 //! - [`seeds`]: where the corpora begin.
 //!
 //! Not here: sockets, and the framing of HTTP and QUIC. Their libraries have fuzz targets of their own.

@@ -24,6 +24,8 @@ pub fn check(mut data: &[u8]) {
     match message {
         ProducerMessage::Batch(batch) => drop(DeltaSet::decode(&batch.payload)),
         ProducerMessage::Exemplars { payload, .. } => drop(decode_exemplars(&payload)),
-        ProducerMessage::Watermark { .. } | ProducerMessage::Close { .. } => {}
+        ProducerMessage::Watermark { .. }
+        | ProducerMessage::Gap { .. }
+        | ProducerMessage::Close { .. } => {}
     }
 }

@@ -37,6 +37,7 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
         ("remote_write_2", requests::remote_write(true)?),
         ("rule_files", requests::rule_files()),
         ("link_frames", requests::link_frames()),
+        ("backup_objects", tributary_backup::fuzzing::seeds()),
     ])
 }
 
@@ -117,6 +118,7 @@ mod tests {
                 "promql" => promql::check,
                 "remote_write_1" => remote_write::check_version_1,
                 "remote_write_2" => remote_write::check_version_2,
+                "backup_objects" => tributary_backup::fuzzing::check,
                 "rule_files" => rule_files::check,
                 "link_frames" => link_frames::check,
                 other => panic!("{other} has seeds and no target"),

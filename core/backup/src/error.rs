@@ -1,0 +1,79 @@
+//! Why an upload or a restore fails. Each message says what to do.
+
+use thiserror::Error;
+use tributary_journal::disk::DiskError;
+use tributary_proto::ProposeError;
+use tributary_raft::ChangeError;
+use tributary_store::export::ExportError;
+
+pub(crate) type Result<T> = std::result::Result<T, BackupError>;
+
+#[derive(Debug, Error)]
+pub enum BackupError {
+    #[error("{0}")]
+    Bucket(object_store::Error),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Store(#[from] ExportError),
+    #[error(transparent)]
+    Shard(#[from] ProposeError),
+    #[error(transparent)]
+    Cluster(#[from] ChangeError),
+
+    #[error("this core has no backup URL: set backup.url in the configuration of all cores")]
+    NotConfigured,
+    #[error(
+        "the encryption key must have at least {least} characters: make one with 'openssl rand -hex 32'"
+    )]
+    ShortKey { least: usize },
+    #[error(
+        "the backup at {url} was made with another encryption key: use that key, or another URL"
+    )]
+    OtherKey { url: String },
+    #[error(
+        "{url} holds the backup of another cluster, {cluster}: use another URL, or restore that cluster with --restore"
+    )]
+    OtherCluster { url: String, cluster: String },
+    #[error(
+        "the backup at {url} has the data format {found}, and this build needs {needed}: use the release that made it"
+    )]
+    OtherFormat { url: String, found: u32, needed: u32 },
+    #[error("{core} has another backup URL: give all cores the same one")]
+    OtherUrl { core: String },
+    #[error(
+        "this cluster was restored elsewhere from {url}, and the new cores upload there now: switch this core off, or give this cluster another URL"
+    )]
+    Superseded { url: String },
+
+    #[error("there is no backup at {url}: check the URL")]
+    NoBackup { url: String },
+    #[error(
+        "the backup does not reach back to {until}: the earliest time that can be restored is {earliest}"
+    )]
+    TooEarly { until: String, earliest: String },
+    #[error("the data folder already belongs to a cluster: restore into an empty one")]
+    FolderInUse,
+    #[error("the restore of this cluster was interrupted: start the core with --restore again")]
+    Interrupted,
+    #[error("the cluster was restored 65,535 times")]
+    TooManyRestores,
+    #[error("the object {object} is damaged or missing")]
+    Damaged { object: String },
+    #[error(
+        "the backup has no intact tables of shard {shard}: see 'When the backup is damaged' in docs/guides/backup.md"
+    )]
+    NoTables { shard: u16 },
+}
+
+impl From<object_store::Error> for BackupError {
+    fn from(error: object_store::Error) -> Self {
+        BackupError::Bucket(error)
+    }
+}
+
+impl BackupError {
+    pub(crate) fn damaged(object: impl ToString) -> Self {
+        BackupError::Damaged { object: object.to_string() }
+    }
+}

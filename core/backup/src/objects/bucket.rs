@@ -1,0 +1,261 @@
+//! Reads and writes the objects of a backup.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use object_store::path::Path;
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use serde::{Deserialize, Serialize};
+use tributary_journal::FORMAT;
+use tributary_proto::{Counter, Metric, off_runtime_if_large};
+use tributary_store::export::{FileSum, Manifest, Part};
+
+use super::key::EncryptionKey;
+use super::log_object::{self, Run};
+use super::names::{GenerationName, LOG, LogName, ManifestName, ObjectName, StateName, TableName};
+use crate::error::{BackupError, Result};
+
+const MARKER: &str = "backup.json";
+
+/// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as much as the largest entries.
+const MAX_OBJECT_BYTES: u64 = 1 << 30;
+
+/// The number of log objects that are read at the same time. Most are small, so the round trips count.
+const LOG_READS: usize = 32;
+
+/// The number of names in one response to a listing or in one request to delete, on S3.
+const PAGE: u64 = 1000;
+
+/// A place in object storage for the backup of one cluster.
+#[derive(Clone)]
+pub struct Bucket {
+    pub(crate) url: String,
+    store: Arc<dyn ObjectStore>,
+    key: EncryptionKey,
+    usage: Arc<Usage>,
+}
+
+/// The object that says whose backup a bucket holds.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Marker {
+    format: u32,
+    pub(crate) cluster: String,
+    /// It is random, so the cores notice if the bucket was emptied.
+    pub(crate) id: u64,
+    key_fingerprint: String,
+}
+
+#[derive(Default)]
+struct Usage {
+    puts: Counter,
+    gets: Counter,
+    lists: Counter,
+    deletes: Counter,
+    uploaded_bytes: Counter,
+}
+
+/// The owner of the bucket.
+impl Bucket {
+    /// `url` names the root of `store` in messages and in the cluster status.
+    pub fn new(url: String, store: Arc<dyn ObjectStore>, key: EncryptionKey) -> Self {
+        Bucket { url, store, key, usage: Arc::default() }
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Returns `None` if the bucket holds no backup, and an error if this build or this key cannot read it.
+    pub(crate) async fn marker(&self) -> Result<Option<Marker>> {
+        let Some(text) = self.get(MARKER).await? else { return Ok(None) };
+        let marker: Marker =
+            serde_json::from_slice(&text).map_err(|_| BackupError::damaged(MARKER))?;
+        let url = self.url.clone();
+        if marker.format != FORMAT {
+            Err(BackupError::OtherFormat { url, found: marker.format, needed: FORMAT })
+        } else if marker.key_fingerprint != self.key.fingerprint {
+            Err(BackupError::OtherKey { url })
+        } else {
+            Ok(Some(marker))
+        }
+    }
+
+    /// Makes an empty bucket that of a cluster, or checks that it is. Returns the id of the backup.
+    pub(crate) async fn claim(&self, cluster: &str) -> Result<u64> {
+        let mut marker = self.marker().await?;
+        if marker.is_none() {
+            let (id, key_fingerprint) =
+                (rand::random::<u64>().max(1), self.key.fingerprint.clone());
+            let new = Marker { format: FORMAT, cluster: cluster.into(), id, key_fingerprint };
+            self.create(
+                MARKER,
+                serde_json::to_vec_pretty(&new).expect("text can be encoded").into(),
+            )
+            .await?;
+            marker = self.marker().await?;
+        }
+        match marker.ok_or_else(|| BackupError::damaged(MARKER))? {
+            marker if marker.cluster == cluster => Ok(marker.id),
+            Marker { cluster, .. } => {
+                Err(BackupError::OtherCluster { url: self.url.clone(), cluster })
+            }
+        }
+    }
+
+    /// Fails if the cluster was restored since this generation began. A restore writes its generation before it lists the
+    /// shards' objects, so it sees all that was uploaded before a check that succeeds.
+    pub(crate) async fn check_generation(&self, generation: u16) -> Result<()> {
+        let Some(next) = generation.checked_add(1) else { return Ok(()) };
+        match self.get(GenerationName(next)).await? {
+            Some(_) => Err(BackupError::Superseded { url: self.url.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn collect(&self) -> Vec<Metric> {
+        let Usage { puts, gets, lists, deletes, uploaded_bytes } = &*self.usage;
+        let requests = [("put", puts), ("get", gets), ("list", lists), ("delete", deletes)].map(
+            |(method, count)| {
+                count.labelled(
+                    "tributary_backup_requests_total",
+                    "Requests to the bucket, without retries.",
+                    &[("method", method)],
+                )
+            },
+        );
+        let uploaded = uploaded_bytes
+            .metric("tributary_backup_uploaded_bytes_total", "Bytes that this core has uploaded.");
+        requests.into_iter().chain([uploaded]).collect()
+    }
+}
+
+/// Objects by their kind. Each read checks its object, and fails with [`BackupError::Damaged`].
+impl Bucket {
+    pub(crate) async fn put_state(&self, name: StateName, content: Vec<u8>) -> Result<()> {
+        self.create(name, self.key.encrypt(&name.to_string(), content)).await.map(drop)
+    }
+
+    pub(crate) async fn state(&self, name: StateName) -> Result<Vec<u8>> {
+        self.read(name, |encrypted| self.key.decrypt(&name.to_string(), &encrypted)).await
+    }
+
+    pub(crate) async fn manifest(&self, name: ManifestName) -> Result<Part> {
+        let part = |text: Bytes| Manifest::parse(&text).ok()?.part(name.shard).cloned();
+        self.read(name, |text| part(text).filter(|part| part.entries == name.entries)).await
+    }
+
+    pub(crate) async fn table(&self, name: TableName) -> Result<Bytes> {
+        let is_intact = |bytes: &Bytes| FileSum::of(String::new(), bytes).hash == name.hash;
+        self.read(name, |bytes| Some(bytes).filter(is_intact)).await
+    }
+
+    /// The log objects between two times, both included, with their sizes. The oldest comes first.
+    pub(crate) async fn list_log(
+        &self,
+        from_ms: i64,
+        until_ms: i64,
+    ) -> Result<Vec<(LogName, u64)>> {
+        let before = LogName { time_ms: from_ms.max(1) - 1, random: u64::MAX };
+        let listed =
+            self.sorted(self.store.list_with_offset(Some(&LOG.into()), &path(before))).await?;
+        let until =
+            listed.into_iter().take_while(|(name, _): &(LogName, _)| name.time_ms <= until_ms);
+        Ok(until.map(|(name, object)| (name, object.size)).collect())
+    }
+
+    pub(crate) fn read_log(
+        &self,
+        names: Vec<LogName>,
+    ) -> impl Stream<Item = (LogName, Result<Vec<Run>>)> + '_ {
+        let decode =
+            |object: Bytes| off_runtime_if_large(object.len(), || log_object::decode(&object));
+        stream::iter(names)
+            .map(move |name| async move { (name, self.read(name, decode).await) })
+            .buffered(LOG_READS)
+    }
+
+    async fn read<T>(
+        &self,
+        name: impl ToString + Copy,
+        decode: impl FnOnce(Bytes) -> Option<T>,
+    ) -> Result<T> {
+        self.get(name).await?.and_then(decode).ok_or_else(|| BackupError::damaged(name))
+    }
+}
+
+/// Requests.
+impl Bucket {
+    /// Writes an object unless it exists. Returns whether it has written it.
+    pub(crate) async fn create(&self, name: impl ToString, content: Bytes) -> Result<bool> {
+        let (path, bytes) = (path(name), content.len() as u64);
+        self.usage.puts.add(1);
+        match self.store.put_opts(&path, content.into(), PutMode::Create.into()).await {
+            Ok(_) => self.usage.uploaded_bytes.add(bytes),
+            Err(Error::AlreadyExists { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(true)
+    }
+
+    /// The objects of one kind in a folder, in the order of their names.
+    pub(crate) async fn list<N: ObjectName>(&self, folder: &str) -> Result<Vec<(N, ObjectMeta)>> {
+        self.sorted(self.store.list(Some(&folder.into()))).await
+    }
+
+    pub(crate) async fn names<N: ObjectName>(&self, folder: &str) -> Result<Vec<N>> {
+        Ok(self.list(folder).await?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// The number of all objects, and their size in bytes.
+    pub(crate) async fn size(&self) -> Result<(u64, u64)> {
+        let add =
+            async |(objects, bytes), object: ObjectMeta| Ok((objects + 1, bytes + object.size));
+        let size = self.store.list(None).try_fold((0, 0), add).await?;
+        self.usage.lists.add(size.0 / PAGE + 1);
+        Ok(size)
+    }
+
+    pub(crate) async fn delete<N: ObjectName>(&self, names: Vec<N>) -> Result<()> {
+        self.usage.deletes.add((names.len() as u64).div_ceil(PAGE));
+        let paths = Vec::from_iter(names.into_iter().map(|name| Ok(path(name))));
+        let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
+        while let Some(outcome) = deleted.next().await {
+            match outcome {
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    async fn get(&self, name: impl ToString) -> Result<Option<Bytes>> {
+        let path = path(name);
+        self.usage.gets.add(1);
+        match self.store.get(&path).await {
+            Ok(object) if object.meta.size > MAX_OBJECT_BYTES => Err(BackupError::damaged(path)),
+            Ok(object) => Ok(Some(object.bytes().await?)),
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn sorted<N: ObjectName>(
+        &self,
+        listing: impl Stream<Item = object_store::Result<ObjectMeta>>,
+    ) -> Result<Vec<(N, ObjectMeta)>> {
+        let objects: Vec<ObjectMeta> = listing.try_collect().await?;
+        self.usage.lists.add(objects.len() as u64 / PAGE + 1);
+        let mut named = Vec::from_iter(
+            objects
+                .into_iter()
+                .filter_map(|object| Some((N::parse(object.location.as_ref())?, object))),
+        );
+        named.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Ok(named)
+    }
+}
+
+fn path(name: impl ToString) -> Path {
+    Path::from(name.to_string())
+}

@@ -1,0 +1,29 @@
+//! The content of a metadata object, before it is encrypted.
+
+use tributary_access::stored::Stored;
+use tributary_link::pki::CertificateAuthority;
+use tributary_model::codec::{Reader, Writer};
+use tributary_raft::ClusterMetadata;
+
+/// `tributary dev` on loopback has no CA.
+pub(crate) fn encode(metadata: &ClusterMetadata, ca: Option<&CertificateAuthority>) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.bytes(&metadata.encode());
+    if let Some(CertificateAuthority { certificate, key }) = ca {
+        w.str(certificate);
+        w.str(key);
+    }
+    w.into_bytes()
+}
+
+pub(crate) fn decode(content: &[u8]) -> Option<(ClusterMetadata, Option<CertificateAuthority>)> {
+    let mut r = Reader::new(content);
+    let metadata = Stored::decode(r.bytes().ok()?)?;
+    if r.is_empty() {
+        return Some((metadata, None));
+    }
+    Some((
+        metadata,
+        Some(CertificateAuthority { certificate: r.str().ok()?.into(), key: r.str().ok()?.into() }),
+    ))
+}

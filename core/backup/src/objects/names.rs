@@ -1,0 +1,195 @@
+//! The names of the objects. They hold all that is needed to choose among objects, so that a listing suffices.
+
+use std::fmt;
+
+use tributary_proto::{ShardId, Timeline};
+
+pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
+    /// Returns `None` for an object that is not of this kind. Such objects are left alone.
+    fn parse(path: &str) -> Option<Self>;
+}
+
+/// The name of an object that makes earlier ones of its kind unnecessary, except for a restore of an earlier time.
+pub(crate) trait Dated: Ord {
+    fn time_ms(&self) -> i64;
+}
+
+/// The newest of the objects that existed at a time. A later timeline wins, since cores of an earlier one may have gone on.
+pub(crate) fn newest_until<N: Dated>(names: &[N], until_ms: i64) -> Option<&N> {
+    names.iter().filter(|name| name.time_ms() <= until_ms).max()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogName {
+    /// All entries in the object were committed at this time.
+    pub(crate) time_ms: i64,
+    pub(crate) random: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ManifestName {
+    pub(crate) shard: ShardId,
+    pub(crate) timeline: Timeline,
+    /// All entries in the tables were committed at this time.
+    pub(crate) time_ms: i64,
+    pub(crate) entries: u64,
+    /// No log object from before this time has later entries of the shard.
+    pub(crate) log_from_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TableName {
+    pub(crate) shard: ShardId,
+    pub(crate) hash: u128,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StateName {
+    /// [`METADATA`] or [`RULES`].
+    pub(crate) folder: &'static str,
+    pub(crate) generation: u16,
+    pub(crate) time_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GenerationName(pub(crate) u16);
+
+pub(crate) const LOG: &str = "log";
+pub(crate) const MANIFESTS: &str = "manifests";
+pub(crate) const TABLES: &str = "tables";
+pub(crate) const METADATA: &str = "metadata";
+pub(crate) const RULES: &str = "rules";
+pub(crate) const GENERATIONS: &str = "generations";
+
+/// The folder of one shard in [`MANIFESTS`] or [`TABLES`].
+pub(crate) fn of_shard(folder: &str, shard: ShardId) -> String {
+    format!("{folder}/{:05}", shard.0)
+}
+
+/// The parts of a path after its folder.
+fn parts<'a, const N: usize>(path: &'a str, folder: &str) -> Option<[&'a str; N]> {
+    Vec::from_iter(path.strip_prefix(folder)?.strip_prefix('/')?.split(['/', '-'])).try_into().ok()
+}
+
+impl fmt::Display for LogName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{LOG}/{:013}-{:016x}", self.time_ms, self.random)
+    }
+}
+
+impl ObjectName for LogName {
+    fn parse(path: &str) -> Option<Self> {
+        let [time_ms, random] = parts(path, LOG)?;
+        Some(LogName {
+            time_ms: time_ms.parse().ok()?,
+            random: u64::from_str_radix(random, 16).ok()?,
+        })
+    }
+}
+
+impl fmt::Display for ManifestName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ManifestName { shard, timeline: Timeline(timeline), time_ms, entries, log_from_ms } =
+            *self;
+        write!(
+            f,
+            "{}/{timeline}-{time_ms:013}-{entries}-{log_from_ms:013}",
+            of_shard(MANIFESTS, shard)
+        )
+    }
+}
+
+impl ObjectName for ManifestName {
+    fn parse(path: &str) -> Option<Self> {
+        let [shard, timeline, time_ms, entries, log_from_ms] = parts(path, MANIFESTS)?;
+        Some(ManifestName {
+            shard: ShardId(shard.parse().ok()?),
+            timeline: Timeline(timeline.parse().ok()?),
+            time_ms: time_ms.parse().ok()?,
+            entries: entries.parse().ok()?,
+            log_from_ms: log_from_ms.parse().ok()?,
+        })
+    }
+}
+
+impl Dated for ManifestName {
+    fn time_ms(&self) -> i64 {
+        self.time_ms
+    }
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{:032x}", of_shard(TABLES, self.shard), self.hash)
+    }
+}
+
+impl ObjectName for TableName {
+    fn parse(path: &str) -> Option<Self> {
+        let [shard, hash] = parts(path, TABLES)?;
+        Some(TableName {
+            shard: ShardId(shard.parse().ok()?),
+            hash: u128::from_str_radix(hash, 16).ok()?,
+        })
+    }
+}
+
+impl fmt::Display for StateName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}-{:013}", self.folder, self.generation, self.time_ms)
+    }
+}
+
+impl ObjectName for StateName {
+    fn parse(path: &str) -> Option<Self> {
+        let folder = if path.starts_with(METADATA) { METADATA } else { RULES };
+        let [generation, time_ms] = parts(path, folder)?;
+        Some(StateName {
+            folder,
+            generation: generation.parse().ok()?,
+            time_ms: time_ms.parse().ok()?,
+        })
+    }
+}
+
+impl Dated for StateName {
+    fn time_ms(&self) -> i64 {
+        self.time_ms
+    }
+}
+
+impl fmt::Display for GenerationName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{GENERATIONS}/{}", self.0)
+    }
+}
+
+impl ObjectName for GenerationName {
+    fn parse(path: &str) -> Option<Self> {
+        let [generation] = parts(path, GENERATIONS)?;
+        generation.parse().ok().map(GenerationName)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check<N: ObjectName + fmt::Debug>(name: N, pinned: &str) {
+        assert_eq!(name.to_string(), pinned);
+        assert_eq!(N::parse(pinned), Some(name));
+        assert_eq!(N::parse(&format!("{pinned}.tmp")), None);
+    }
+
+    #[test]
+    fn the_names_are_pinned() {
+        let (shard, time_ms) = (ShardId(3), 1_700_000_000_000);
+        check(LogName { time_ms, random: 255 }, "log/1700000000000-00000000000000ff");
+        let manifest =
+            ManifestName { shard, timeline: Timeline(2), time_ms, entries: 40, log_from_ms: 5 };
+        check(manifest, "manifests/00003/2-1700000000000-40-0000000000005");
+        check(TableName { shard, hash: 255 }, "tables/00003/000000000000000000000000000000ff");
+        check(StateName { folder: RULES, generation: 1, time_ms }, "rules/1-1700000000000");
+        check(GenerationName(1), "generations/1");
+    }
+}

@@ -1,0 +1,122 @@
+//! Which objects have expired, and which times can be restored. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tributary_proto::{DAY_MS, ShardId};
+
+use super::names::{Dated, ManifestName, newest_until};
+use crate::options::Options;
+
+/// The two periods of the options, at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Retention {
+    /// Any time from here on can be restored.
+    pub(crate) point_in_time_ms: i64,
+    /// The first backup of each day from here on can be restored.
+    daily_ms: i64,
+}
+
+impl Retention {
+    pub(crate) fn new(options: &Options, now_ms: i64) -> Self {
+        let ago = |period: Duration| now_ms.saturating_sub_unsigned(period.as_millis() as u64);
+        Retention { point_in_time_ms: ago(options.point_in_time), daily_ms: ago(options.daily) }
+    }
+
+    /// Divides the manifests of one shard, or the objects of one state, into those that stay and those that have expired. The
+    /// newest one always stays.
+    pub(crate) fn divide<N: Dated + Copy>(self, names: &[N]) -> (Vec<N>, Vec<N>) {
+        let base = newest_until(names, self.point_in_time_ms);
+        let mut by_time = names.to_vec();
+        by_time.sort_by_key(Dated::time_ms);
+        let mut days = BTreeSet::new();
+        by_time.into_iter().partition(|name| {
+            let day = day_of(name.time_ms());
+            let is_daily = days.insert(day) && day > day_of(self.daily_ms);
+            is_daily || name.time_ms() > self.point_in_time_ms || Some(name) == base
+        })
+    }
+
+    /// The time before which no restore needs a log object.
+    pub(crate) fn log_from_ms(self, manifests: &[ManifestName]) -> i64 {
+        let of_shard = |names: &[ManifestName]| match newest_until(names, self.point_in_time_ms) {
+            Some(base) => base.log_from_ms,
+            None => names.iter().map(|name| name.log_from_ms).fold(i64::MAX, i64::min),
+        };
+        by_shard(manifests).values().map(|names| of_shard(names)).min().unwrap_or(i64::MIN)
+    }
+}
+
+pub(crate) fn day_of(time_ms: i64) -> i64 {
+    time_ms.div_euclid(DAY_MS)
+}
+
+pub(crate) fn by_shard(manifests: &[ManifestName]) -> BTreeMap<ShardId, Vec<ManifestName>> {
+    let mut shards = BTreeMap::<_, Vec<_>>::new();
+    manifests.iter().for_each(|name| shards.entry(name.shard).or_default().push(*name));
+    shards
+}
+
+/// For each day, the time at which each of the shards had its first tables of that day. It leaves out days that lack a shard.
+pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<i64> {
+    let mut days = BTreeMap::<_, BTreeMap<_, i64>>::new();
+    for name in manifests {
+        let first_ms =
+            days.entry(day_of(name.time_ms)).or_default().entry(name.shard).or_insert(i64::MAX);
+        *first_ms = name.time_ms.min(*first_ms);
+    }
+    let whole = days.into_values().filter(|day| day.len() == usize::from(shards));
+    whole.filter_map(|day| day.into_values().max()).collect()
+}
+
+/// The time from which each shard that is in the backup has tables.
+pub(crate) fn earliest_ms(manifests: &[ManifestName]) -> Option<i64> {
+    by_shard(manifests)
+        .values()
+        .filter_map(|names| names.iter().map(|name| name.time_ms).min())
+        .max()
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_proto::Timeline;
+
+    use super::*;
+
+    const HOUR_MS: i64 = DAY_MS / 24;
+
+    fn manifest(timeline: u32, hour: i64) -> ManifestName {
+        let time_ms = hour * HOUR_MS;
+        ManifestName {
+            shard: ShardId(0),
+            timeline: Timeline(timeline),
+            time_ms,
+            entries: 0,
+            log_from_ms: time_ms - 1,
+        }
+    }
+
+    fn at_hour(hour: i64) -> Retention {
+        let days = |days: u64| Duration::from_secs(days * 24 * 3600);
+        Retention::new(
+            &Options { point_in_time: days(2), daily: days(5), ..Options::default() },
+            hour * HOUR_MS,
+        )
+    }
+
+    #[test]
+    fn the_last_days_stay_whole_and_earlier_ones_keep_their_first_backup() {
+        let twice_a_day = Vec::from_iter((0..=20).map(|half| manifest(0, 12 * half)));
+        let retention = at_hour(240 + 13);
+        let (kept, _) = retention.divide(&twice_a_day);
+        let hours = Vec::from_iter(kept.iter().map(|name| name.time_ms / HOUR_MS));
+        assert_eq!(hours, [144, 168, 192, 204, 216, 228, 240]);
+        assert_eq!(retention.log_from_ms(&kept), 204 * HOUR_MS - 1);
+    }
+
+    #[test]
+    fn the_latest_timeline_stays_however_old_it_is() {
+        let (kept, _) = at_hour(10_000).divide(&[manifest(0, 1), manifest(1, 2), manifest(0, 3)]);
+        assert_eq!(kept, [manifest(1, 2)]);
+    }
+}
