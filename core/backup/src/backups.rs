@@ -1,0 +1,277 @@
+//! The backup of a core: its tasks, and what an operator asks of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{info, warn};
+use tributary_link::pki::CertificateAuthority;
+use tributary_proto::admin::{ListBackupsAnswer, RestorablePeriod};
+use tributary_proto::{Counter, Metric, MetricValue};
+use tributary_raft::{BackupChange, BackupGap, Cluster};
+
+use crate::error::{BackupError, Result};
+use crate::objects::bucket::Bucket;
+use crate::objects::names::MANIFESTS;
+use crate::objects::retention::{Retention, daily_moments, earliest_ms};
+use crate::options::Options;
+use crate::restore::rebuild::{Repairs, orders_of, rebuild};
+use crate::upload::log::LogUploads;
+use crate::upload::metadata::MetadataUploads;
+use crate::upload::tables;
+use crate::upload::uploader::Uploader;
+use crate::upload::verify::Upkeep;
+
+/// The pause after a round that has failed. It doubles with each further one, up to a limit for each task.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest pause of the tasks whose rounds are expensive.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOG_EVERY: Duration = Duration::from_secs(300);
+
+/// The longest text of an error in the cluster status, in characters. A proxy may answer with a whole web page.
+const MAX_PROBLEM_CHARACTERS: usize = 600;
+
+pub struct Backups {
+    cluster: Cluster,
+    /// It is `None` without a bucket. Shards can still be rebuilt from a replica that has survived.
+    uploader: Option<Uploader>,
+    started_ms: i64,
+    failures: Counter,
+}
+
+impl Backups {
+    pub fn new(
+        cluster: Cluster,
+        bucket: Option<Bucket>,
+        options: Options,
+        ca: Option<CertificateAuthority>,
+    ) -> Arc<Self> {
+        let uploader = bucket.map(|bucket| Uploader {
+            cluster: cluster.clone(),
+            bucket,
+            options,
+            ca,
+            stranded: Default::default(),
+        });
+        Arc::new(Backups {
+            started_ms: cluster.now_ms(),
+            cluster,
+            uploader,
+            failures: Counter::default(),
+        })
+    }
+
+    /// Restores all shards, if this core was prepared for a restore and has not finished it. The default source is its own bucket.
+    pub async fn finish_restore(&self, source: Option<&Bucket>) -> Result<()> {
+        if !self.cluster.node.membership().is_being_restored() {
+            return Ok(());
+        }
+        rebuild(&self.cluster, Some(source.or(self.bucket()).ok_or(BackupError::Interrupted)?))
+            .await
+    }
+
+    /// Runs all tasks until the future is dropped.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(Box::pin(self.upload()), Box::pin(self.rebuild()));
+    }
+
+    async fn upload(&self) {
+        let Some(uploader) = &self.uploader else { return };
+        let log = async {
+            let (mut uploads, mut task) =
+                (LogUploads::default(), self.task("upload the log", uploader.options.every));
+            loop {
+                task.pause_after(uploads.round(uploader).await).await;
+            }
+        };
+        let metadata = async {
+            let (mut uploads, mut task) = (
+                MetadataUploads::default(),
+                self.task("upload the cluster metadata", uploader.options.every),
+            );
+            loop {
+                task.pause_after(uploads.round(uploader).await).await;
+            }
+        };
+        let tables = async {
+            let mut task = self.task("upload tables", LONGEST_PAUSE);
+            loop {
+                task.pause_after(tables::round(uploader).await).await;
+            }
+        };
+        let upkeep = async {
+            let (mut upkeep, mut task) =
+                (Upkeep::default(), self.task("verify the backup", LONGEST_PAUSE));
+            loop {
+                task.pause_after(upkeep.round(uploader).await).await;
+            }
+        };
+        tokio::join!(Box::pin(log), Box::pin(metadata), Box::pin(tables), Box::pin(upkeep));
+    }
+
+    async fn rebuild(&self) {
+        let (cluster, mut repairs, mut task) =
+            (&self.cluster, Repairs::default(), self.task("rebuild a shard", LONGEST_PAUSE));
+        loop {
+            let round = async {
+                if self.uploader.is_some() {
+                    repairs.order(cluster).await?;
+                }
+                if !orders_of(cluster.node.id, &cluster.node.membership()).is_empty() {
+                    rebuild(cluster, self.bucket()).await?;
+                }
+                Ok(LOOK_EVERY)
+            };
+            task.pause_after(round.await).await;
+        }
+    }
+
+    fn task(&self, name: &'static str, longest_pause: Duration) -> Task<'_> {
+        let now = Instant::now();
+        Task { backups: self, name, pause: FIRST_PAUSE, longest_pause, began: now, log_at: now }
+    }
+
+    fn bucket(&self) -> Option<&Bucket> {
+        self.uploader.as_ref().map(|uploader| &uploader.bucket)
+    }
+}
+
+/// What an operator asks.
+impl Backups {
+    /// Has the cores upload the tables of all shards. Returns the number of this round.
+    pub async fn create(&self) -> Result<u64> {
+        let (uploader, id) = self.connect().await?;
+        let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
+        uploader.record(id, BackupChange::RequestTables { round }).await.map(|()| round)
+    }
+
+    /// Has a core read the whole backup. Returns the number of this round.
+    pub async fn verify(&self) -> Result<u64> {
+        let (uploader, id) = self.connect().await?;
+        let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
+        uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
+    }
+
+    pub async fn list(&self) -> Result<ListBackupsAnswer> {
+        let ((Uploader { bucket, options, .. }, _), state) =
+            (self.connect().await?, self.cluster.node.state());
+        let (manifests, (objects, bytes)) = (bucket.names(MANIFESTS).await?, bucket.size().await?);
+        let retention = Retention::new(options, self.cluster.now_ms());
+        let from_ms = earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
+        let to_ms = state
+            .backup
+            .complete_ms(&state.membership)
+            .map_or(i64::MIN, |to_ms| to_ms.max(from_ms));
+        let daily = daily_moments(&manifests, state.membership.shards)
+            .into_iter()
+            .filter(|time_ms| *time_ms < from_ms);
+        let continuous = match state.backup.gap.filter(|gap| gap.to_ms > from_ms) {
+            Some(BackupGap { from_ms: end_ms, to_ms: begin_ms }) => {
+                vec![(from_ms, end_ms), (begin_ms, to_ms)]
+            }
+            None => vec![(from_ms, to_ms)],
+        };
+        let periods = daily
+            .map(|time_ms| (time_ms, time_ms))
+            .chain(continuous)
+            .filter(|(from_ms, to_ms)| from_ms <= to_ms);
+        Ok(ListBackupsAnswer {
+            periods: periods.map(|(from_ms, to_ms)| RestorablePeriod { from_ms, to_ms }).collect(),
+            bytes,
+            objects,
+        })
+    }
+
+    /// A cluster without a backup has no such metrics.
+    pub fn collect(&self) -> Vec<Metric> {
+        let (Some(bucket), state) = (self.bucket(), self.cluster.node.state()) else {
+            return Vec::new();
+        };
+        let backup = &state.backup;
+        // A shard that is not in the backup lags since the backup, or else this process, began.
+        let began_ms = if backup.id == 0 { self.started_ms } else { backup.began_ms };
+        let complete_ms =
+            |shard| backup.shards.get(&shard).map_or(began_ms, |shard| shard.complete_ms);
+        let complete_ms = (0..state.membership.shards).map(complete_ms).min().unwrap_or(began_ms);
+        let gauge = |name, help, value| Metric {
+            name,
+            help,
+            labels: Vec::new(),
+            value: MetricValue::Gauge(value),
+        };
+        let age = |time_ms: i64| (self.cluster.now_ms() - time_ms).max(0) as f64 / 1000.0;
+        let mut metrics = vec![
+            gauge(
+                "tributary_backup_lag_seconds",
+                "Time since the backup last had all that the shards had stored.",
+                age(complete_ms),
+            ),
+            gauge(
+                "tributary_backup_unverified_seconds",
+                "Time since a verification of the backup last found nothing wrong, or since the backup began.",
+                age(backup.verified_ms.max(began_ms)),
+            ),
+            gauge(
+                "tributary_backup_verification_problems",
+                "Damaged or missing objects that the last verification has found, up to 20.",
+                backup.verification.problems.len() as f64,
+            ),
+            self.failures.metric(
+                "tributary_backup_failures_total",
+                "Rounds of uploads, verifications and rebuilds that have failed.",
+            ),
+        ];
+        metrics.extend(bucket.collect());
+        metrics
+    }
+
+    async fn connect(&self) -> Result<(&Uploader, u64)> {
+        let uploader = self.uploader.as_ref().ok_or(BackupError::NotConfigured)?;
+        Ok((uploader, uploader.connect().await?))
+    }
+}
+
+/// Paces the rounds of one task, and reports those that fail.
+struct Task<'a> {
+    backups: &'a Backups,
+    /// It continues the sentence "This core cannot …".
+    name: &'static str,
+    pause: Duration,
+    longest_pause: Duration,
+    began: Instant,
+    log_at: Instant,
+}
+
+impl Task<'_> {
+    /// A round that succeeds returns the time from its beginning to that of the next one.
+    async fn pause_after(&mut self, round: Result<Duration>) {
+        let (Backups { cluster, failures, .. }, name) = (self.backups, self.name);
+        match round {
+            Ok(interval) => {
+                if cluster.set_backup_problem(name, None) {
+                    info!("this core can {name} again");
+                }
+                self.pause = FIRST_PAUSE;
+                sleep_until(self.began + interval).await;
+            }
+            Err(error) => {
+                failures.add(1);
+                let text = Vec::from_iter(error.to_string().split_whitespace().map(str::to_owned))
+                    .join(" ");
+                let problem = String::from_iter(text.chars().take(MAX_PROBLEM_CHARACTERS));
+                if !cluster.set_backup_problem(name, Some(problem.clone()))
+                    || Instant::now() >= self.log_at
+                {
+                    warn!("this core cannot {name}, and keeps trying: {problem}");
+                    self.log_at = Instant::now() + LOG_EVERY;
+                }
+                sleep(self.pause).await;
+                self.pause = (2 * self.pause).min(self.longest_pause);
+            }
+        }
+        self.began = Instant::now();
+    }
+}

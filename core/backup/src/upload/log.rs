@@ -1,0 +1,113 @@
+//! Uploads the committed entries of the shards that this core leads, as one object in each round.
+//!
+//! A follower steps in if a shard's backup stands still. The leader may lack the entries, because it has just copied the shard, or
+//! may not reach the bucket. If no replica has the entries, the shard is **stranded**, and its leader uploads new tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tributary_proto::{ShardId, off_runtime_if_large};
+use tributary_raft::{AppliedLog, BackupChange, UploadedEntries};
+
+use super::uploader::Uploader;
+use crate::error::Result;
+use crate::objects::log_object::{self, Run};
+use crate::objects::names::LogName;
+
+/// The size of the entries in one object, in bytes. Each shard gets an equal share, and at least one entry.
+const OBJECT_BYTES: usize = 16 << 20;
+
+/// The number of rounds for which a shard's backup has to stand still before a follower uploads, and before the shard is stranded.
+const ROUNDS_BEFORE_HELP: u32 = 2;
+const ROUNDS_BEFORE_STRANDED: u32 = 4;
+
+#[derive(Default)]
+pub(crate) struct LogUploads {
+    /// The id of the backup, if the last round has succeeded.
+    id: Option<u64>,
+    /// For each shard with entries to upload, the number of entries in the backup, and for how many rounds that has been so.
+    standstills: BTreeMap<ShardId, (u64, u32)>,
+}
+
+/// A shard whose entries from `first` on are to be uploaded.
+struct Backlog {
+    shard: ShardId,
+    log: AppliedLog,
+    first: u64,
+    rounds: u32,
+}
+
+impl LogUploads {
+    /// Returns the pause before the next round.
+    pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
+        let id = match self.id.take() {
+            Some(id) => id,
+            None => {
+                self.standstills.clear();
+                uploader.cluster.latest_metadata().await?;
+                uploader.connect().await?
+            }
+        };
+        let time_ms = uploader.cluster.now_ms();
+        let backlogs = self.backlogs(uploader);
+        let (mut runs, mut shards, mut stranded) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        for Backlog { shard, log, first, rounds } in &backlogs {
+            let Ok(records) = log.read(*first, OBJECT_BYTES / backlogs.len()).await else {
+                let is_stranded =
+                    *rounds >= ROUNDS_BEFORE_STRANDED || uploader.cluster.node.is_alone();
+                stranded.extend((log.leads && is_stranded).then_some(*shard));
+                continue;
+            };
+            let run = Run { shard: *shard, timeline: log.timeline, first: *first, records };
+            let complete_ms = (run.end() >= log.entries.end).then_some(time_ms);
+            shards.insert(
+                shard.0,
+                UploadedEntries {
+                    timeline: log.timeline,
+                    first: *first,
+                    end: run.end(),
+                    complete_ms,
+                },
+            );
+            runs.extend((!run.records.is_empty()).then_some(run));
+        }
+        *uploader.stranded.lock().expect("nothing panics while it is held") = stranded;
+        if !runs.is_empty() {
+            let bytes = runs.iter().flat_map(|run| &run.records).map(|record| record.len()).sum();
+            let object = off_runtime_if_large(bytes, || log_object::encode(&runs));
+            uploader.bucket.create(LogName { time_ms, random: rand::random() }, object).await?;
+        }
+        let has_more = shards
+            .values()
+            .any(|entries| entries.complete_ms.is_none() && entries.end > entries.first);
+        if shards.is_empty() {
+            uploader.connect().await?;
+        } else {
+            uploader.confirm(id, BackupChange::LogUploaded { shards }).await?;
+        }
+        self.id = Some(uploader.cluster.node.state().backup.id);
+        Ok(if has_more { Duration::ZERO } else { uploader.options.every })
+    }
+
+    fn backlogs(&mut self, uploader: &Uploader) -> Vec<Backlog> {
+        let (state, before) =
+            (uploader.cluster.node.state(), std::mem::take(&mut self.standstills));
+        let backlog = |shard: ShardId| {
+            let log = uploader.cluster.groups.applied_log(shard)?;
+            // Entries are of no use without tables in front of them.
+            let first = state.backup.of(shard.0, log.timeline)?.entries;
+            let same = before.get(&shard).filter(|(entries, _)| *entries == first);
+            let rounds = same.map_or(0, |(_, rounds)| rounds + 1);
+            if log.entries.end > first {
+                self.standstills.insert(shard, (first, rounds));
+            }
+            (log.leads || rounds >= ROUNDS_BEFORE_HELP).then_some(Backlog {
+                shard,
+                log,
+                first,
+                rounds,
+            })
+        };
+        uploader.shards().filter_map(backlog).collect()
+    }
+}

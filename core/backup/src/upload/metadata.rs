@@ -1,0 +1,82 @@
+//! Uploads the cluster metadata and the states of rules. The leader of the cluster metadata does so.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_access::stored::Stored;
+use tributary_raft::{BackupChange, ClusterMetadata, RuleStates};
+
+use super::uploader::Uploader;
+use crate::error::Result;
+use crate::objects::metadata_object;
+use crate::objects::names::{METADATA, RULES, StateName};
+use crate::objects::retention::day_of;
+
+/// A change of the cluster metadata is uploaded within this time. The edges cannot make up for one that is lost.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The states of rules are uploaded once in this many uploads of the log. After a restore, the rules catch up from there.
+const RULES_EVERY: u32 = 6;
+
+#[derive(Default)]
+pub(crate) struct MetadataUploads {
+    metadata: Option<ClusterMetadata>,
+    uploaded_rules: Option<Arc<RuleStates>>,
+    /// The next states to upload, and the time at which they were taken.
+    next_rules: Option<(Arc<RuleStates>, i64)>,
+}
+
+impl MetadataUploads {
+    /// Returns the pause before the next round.
+    pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
+        if uploader.cluster.groups.leads_metadata() {
+            self.upload_metadata(uploader).await?;
+            self.upload_rules(uploader).await?;
+        } else {
+            *self = MetadataUploads::default();
+        }
+        Ok(LOOK_EVERY)
+    }
+
+    /// Uploads after each change, and at the beginning of each day for that day's backup.
+    async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
+        let Uploader { cluster, bucket, ca, .. } = uploader;
+        let state = cluster.node.state();
+        if self.metadata == Some(state.for_backup())
+            && day_of(state.backup.metadata_ms) >= day_of(cluster.now_ms())
+        {
+            return Ok(());
+        }
+        let id = uploader.connect().await?;
+        let metadata = cluster.latest_metadata().await?.for_backup();
+        // The name has to come after that of the last upload, even if that core's clock was ahead.
+        let time_ms = cluster.now_ms().max(cluster.node.state().backup.metadata_ms + 1);
+        let name =
+            StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
+        bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
+        uploader.confirm(id, BackupChange::MetadataUploaded { now_ms: time_ms }).await?;
+        self.metadata = Some(metadata);
+        Ok(())
+    }
+
+    /// Uploads states only once the shards' backups have the samples that the rules had recorded by then. Otherwise the restored
+    /// rules would not evaluate the timestamps again whose samples are lost.
+    async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
+        let (cluster, state) = (&uploader.cluster, uploader.cluster.node.state());
+        let time_ms = cluster.now_ms();
+        let (rules, taken_ms) =
+            self.next_rules.get_or_insert_with(|| (cluster.node.rule_states(), time_ms)).clone();
+        let every_ms = (RULES_EVERY * uploader.options.every).as_millis() as i64;
+        let is_due = self.uploaded_rules.is_none() || time_ms - taken_ms >= every_ms;
+        if !is_due || state.backup.complete_ms(&state.membership) < Some(taken_ms) {
+            return Ok(());
+        }
+        if self.uploaded_rules.as_ref() != Some(&rules) {
+            let name =
+                StateName { folder: RULES, generation: state.membership.generation, time_ms };
+            uploader.bucket.put_state(name, rules.encode().into()).await?;
+        }
+        (self.uploaded_rules, self.next_rules) = (Some(rules), None);
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! Uploads the tables of shards, and deletes those that have expired.
+//!
+//! Replicas have different files for the same data. So the core that has made a shard's last upload makes the next one, and
+//! uploads only the files that are new since. The same task deletes the shard's files, so that none vanishes during an upload.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::ObjectMeta;
+use tracing::{debug, warn};
+use tributary_proto::{ShardId, Timeline};
+use tributary_raft::{AppliedLog, BackupChange, ShardBackup};
+use tributary_store::export::{FileSum, Manifest, Part};
+
+use super::uploader::Uploader;
+use crate::error::{BackupError, Result};
+use crate::objects::log_tail::MAX_CLOCK_OFFSET_MS;
+use crate::objects::names::{MANIFESTS, ManifestName, TABLES, TableName, of_shard};
+use crate::objects::retention::day_of;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The number of files that are uploaded at the same time. Each is in memory meanwhile.
+const UPLOADS: usize = 4;
+
+/// What the bucket had of a shard before an upload.
+struct Stored {
+    manifests: Vec<(ManifestName, ObjectMeta)>,
+    tables: BTreeMap<TableName, ObjectMeta>,
+}
+
+/// Uploads the tables of all shards that are due on this core. Returns the pause before the next round.
+pub(crate) async fn round(uploader: &Uploader) -> Result<Duration> {
+    let mut outcome = Ok(LOOK_EVERY);
+    for shard in uploader.shards().filter(|shard| due(uploader, *shard).is_some()) {
+        let id = uploader.connect().await?;
+        // Another core may just have uploaded them.
+        uploader.cluster.latest_metadata().await?;
+        let Some(timeline) = due(uploader, shard) else { continue };
+        let export = AppliedLog::export_name("backup");
+        let uploaded = Box::pin(upload(uploader, id, shard, timeline, &export)).await;
+        // After an error there may be no export.
+        let _ = uploader.cluster.store.release(&export).await;
+        match uploaded {
+            Err(error @ BackupError::Bucket(_)) => return Err(error),
+            // A shard that cannot be exported does not hold up the others.
+            Err(error) => outcome = Err(error),
+            Ok(()) => {}
+        }
+    }
+    outcome
+}
+
+/// Returns the shard's timeline if this core should upload its tables now.
+fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
+    let (cluster, state) = (&uploader.cluster, uploader.cluster.node.state());
+    let log = cluster
+        .groups
+        .applied_log(shard)
+        .filter(|log| log.timeline == state.membership.timeline_of(shard.0))?;
+    let is_due = match state.backup.of(shard.0, log.timeline) {
+        // Nothing can be restored without the cluster metadata.
+        _ if state.backup.metadata_ms == 0 => false,
+        None => log.leads,
+        Some(_) if is_stranded(uploader, shard) => true,
+        Some(ShardBackup { tables_ms, tables_core: last, tables_round, .. }) => {
+            let is_old = day_of(tables_ms) < day_of(cluster.now_ms())
+                || tables_round < state.backup.tables_round;
+            let has_url =
+                state.membership.cores.get(&last).is_some_and(|core| !core.backup_url.is_empty());
+            let stays = has_url && cluster.node.is_up(last) && state.has_replica(shard, last);
+            is_old && if stays { last == cluster.node.id } else { log.leads }
+        }
+    };
+    is_due.then_some(log.timeline)
+}
+
+fn is_stranded(uploader: &Uploader, shard: ShardId) -> bool {
+    uploader.stranded.lock().expect("nothing panics while it is held").contains(&shard)
+}
+
+async fn upload(
+    uploader: &Uploader,
+    id: u64,
+    shard: ShardId,
+    timeline: Timeline,
+    export: &str,
+) -> Result<()> {
+    let Uploader { cluster, bucket, .. } = uploader;
+    let stored = Stored {
+        manifests: bucket.list(&of_shard(MANIFESTS, shard)).await?,
+        tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
+    };
+    let (backup, skips_log, began_ms) =
+        (cluster.node.state().backup.clone(), is_stranded(uploader, shard), cluster.now_ms());
+    let manifest = cluster.store.export(export, &[shard]).await?;
+    let (part, time_ms) = (&manifest.parts[0], cluster.now_ms());
+    if Timeline::of_term(part.leader.term) != timeline {
+        return Ok(());
+    }
+    if has_changed_table(uploader, &stored, part).await? {
+        cluster.store.check(shard).await?;
+    }
+    upload_files(uploader, &stored, &manifest, export).await?;
+    let log_from_ms = (began_ms - MAX_CLOCK_OFFSET_MS).max(0);
+    let name = ManifestName { shard, timeline, time_ms, entries: part.entries, log_from_ms };
+    bucket.create(name, manifest.text().into()).await?;
+    let tables = ShardBackup {
+        timeline,
+        entries: part.entries,
+        complete_ms: began_ms,
+        tables_ms: time_ms,
+        tables_core: cluster.node.id,
+        tables_round: backup.tables_round,
+    };
+    uploader
+        .confirm(id, BackupChange::TablesUploaded { shard: shard.0, tables, skips_log })
+        .await?;
+    if uploader.stranded.lock().expect("nothing panics while it is held").remove(&shard) {
+        warn!(
+            shard = shard.0,
+            "the log was purged before it was uploaded, so the backup goes on with new tables"
+        );
+    }
+    debug!(shard = shard.0, entries = part.entries, "the tables of a shard are uploaded");
+    if let Err(error) = prune(uploader, stored, name).await {
+        warn!(shard = shard.0, %error, "expired tables cannot be deleted from the backup; the next upload tries again");
+    }
+    Ok(())
+}
+
+/// Whether a table has the name and the size that it had at the last upload, but other content. Tables never change, so either the
+/// replica was copied since, or the disk has damaged it. A damaged table must not take the place of the intact one in the backup.
+async fn has_changed_table(uploader: &Uploader, stored: &Stored, part: &Part) -> Result<bool> {
+    let Some((last, _)) = stored.manifests.last() else { return Ok(false) };
+    let before = match uploader.bucket.manifest(*last).await {
+        Err(BackupError::Damaged { .. }) => return Ok(false),
+        read => read?.files,
+    };
+    let before =
+        BTreeMap::from_iter(before.iter().map(|file| ((&file.name, file.bytes), file.hash)));
+    let mut tables = part.files.iter().filter(|file| file.name.ends_with(".sst"));
+    Ok(tables
+        .any(|file| before.get(&(&file.name, file.bytes)).is_some_and(|hash| *hash != file.hash)))
+}
+
+async fn upload_files(
+    uploader: &Uploader,
+    stored: &Stored,
+    manifest: &Manifest,
+    export: &str,
+) -> Result<()> {
+    let Part { shard, files, .. } = &manifest.parts[0];
+    let read = uploader.cluster.store.read_export(export, *shard).await?;
+    let upload = |file: FileSum| {
+        let (name, content) =
+            (TableName { shard: *shard, hash: file.hash }, read(file.name.clone()));
+        async move {
+            if !stored.tables.contains_key(&name) {
+                let content = content
+                    .await?
+                    .filter(|content| FileSum::of(file.name.clone(), content) == file);
+                uploader
+                    .bucket
+                    .create(name, content.ok_or_else(|| BackupError::damaged(file.name))?)
+                    .await?;
+            }
+            Ok(())
+        }
+    };
+    stream::iter(files.clone()).map(upload).buffer_unordered(UPLOADS).try_collect().await
+}
+
+/// Deletes the shard's expired manifests, and then the files that no manifest names.
+async fn prune(uploader: &Uploader, stored: Stored, newest: ManifestName) -> Result<()> {
+    let (Some(retention), Some((_, previous))) = (uploader.retention(), stored.manifests.last())
+    else {
+        return Ok(());
+    };
+    let names = Vec::from_iter(stored.manifests.iter().map(|(name, _)| *name).chain([newest]));
+    let (kept, expired) = retention.divide(&names);
+    if expired.is_empty() {
+        return Ok(());
+    }
+    let mut needed = BTreeSet::new();
+    for name in kept {
+        needed
+            .extend(uploader.bucket.manifest(name).await?.files.into_iter().map(|file| file.hash));
+    }
+    uploader.bucket.delete(expired).await?;
+    // A newer file may belong to an upload that another core has not finished yet.
+    let is_unused = |(name, file): &(TableName, ObjectMeta)| {
+        !needed.contains(&name.hash) && file.last_modified <= previous.last_modified
+    };
+    uploader
+        .bucket
+        .delete(stored.tables.into_iter().filter(is_unused).map(|(name, _)| name).collect())
+        .await
+}

@@ -1,0 +1,62 @@
+//! What the uploading tasks of a core share.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use tributary_link::pki::CertificateAuthority;
+use tributary_proto::ShardId;
+use tributary_raft::{BackupChange, Cluster, MetadataCommand};
+
+use crate::error::{BackupError, Result};
+use crate::objects::bucket::Bucket;
+use crate::objects::retention::Retention;
+use crate::options::Options;
+
+pub(crate) struct Uploader {
+    pub(crate) cluster: Cluster,
+    pub(crate) bucket: Bucket,
+    pub(crate) options: Options,
+    pub(crate) ca: Option<CertificateAuthority>,
+    /// The shards that this core leads, and whose next entries no core uploads. They need new tables.
+    pub(crate) stranded: Mutex<BTreeSet<ShardId>>,
+}
+
+impl Uploader {
+    /// Checks that this cluster may upload to the bucket, and returns the id of the backup there.
+    pub(crate) async fn connect(&self) -> Result<u64> {
+        let (node, membership) = (&self.cluster.node, self.cluster.node.membership());
+        // Otherwise each core would reset the progress of the other.
+        let differs = |url: &str| !url.is_empty() && url != self.bucket.url;
+        if let Some((_, core)) = membership
+            .staying()
+            .find(|(id, core)| *id != node.id && node.is_up(*id) && differs(&core.backup_url))
+        {
+            return Err(BackupError::OtherUrl { core: core.name.clone() });
+        }
+        let id = self.bucket.claim(&membership.cluster).await?;
+        self.bucket.check_generation(membership.generation).await?;
+        if node.state().backup.id != id {
+            self.record(id, BackupChange::BeginBackup { now_ms: self.cluster.now_ms() }).await?;
+        }
+        Ok(id)
+    }
+
+    /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so it checks the bucket once more.
+    pub(crate) async fn confirm(&self, id: u64, change: BackupChange) -> Result<()> {
+        self.connect().await?;
+        self.record(id, change).await
+    }
+
+    pub(crate) async fn record(&self, id: u64, change: BackupChange) -> Result<()> {
+        Ok(Box::pin(self.cluster.change(MetadataCommand::ChangeBackup { id, change })).await?)
+    }
+
+    /// Returns `None` unless most cores answer. So one clock that is ahead lets no backup expire.
+    pub(crate) fn retention(&self) -> Option<Retention> {
+        Some(Retention::new(&self.options, self.cluster.node.agreed_now_ms()?))
+    }
+
+    pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.cluster.store.shards()).map(ShardId)
+    }
+}
