@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tributary_backup::Bucket;
 use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors};
@@ -17,6 +18,10 @@ pub struct Environment<D> {
     pub identity: Option<Arc<NodeIdentity>>,
     /// A core without a link is a cluster of its own.
     pub link: Option<LinkPort>,
+    /// The bucket to which the core uploads, and from which it rebuilds shards.
+    pub backup: Option<Bucket>,
+    /// The bucket that the data folder was prepared from, if the core is to restore a cluster.
+    pub restore_from: Option<Bucket>,
     /// Receives the alerts while this core evaluates the rules.
     pub notifier: Arc<dyn Notifier>,
     /// Runs the reads of this core's shards for the queries of other cores.
@@ -46,6 +51,8 @@ impl<D> Environment<D> {
             clock,
             identity: None,
             link: None,
+            backup: None,
+            restore_from: None,
             notifier,
             query_executor: inline.clone(),
             rule_executor: inline,

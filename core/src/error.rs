@@ -1,6 +1,7 @@
 //! Why a core cannot start, or has ended.
 
 use thiserror::Error;
+use tributary_backup::BackupError;
 use tributary_control::ControlError;
 use tributary_edge::EdgeError;
 use tributary_identity::CredentialsError;
@@ -19,6 +20,8 @@ pub enum CoreError {
         "the cluster metadata or the state of the rules is damaged: see the log, and docs/guides/backup.md"
     )]
     DamagedMetadata,
+    #[error("cannot restore the shards")]
+    Restore(#[from] BackupError),
     #[error("cannot open the edge of this core")]
     Edge(#[from] EdgeError),
     #[error(transparent)]

@@ -1,8 +1,8 @@
 //! Starts and stops a core. The binary, the simulator and the tests all call [`Core::start`].
 //!
 //! ```text
-//! start:  link ─▶ find the cluster ─▶ shards and Raft ─▶ built-in edge ─▶ serve other nodes ─▶ retention, rules
-//! stop:   retention, rules ─▶ built-in edge ─▶ transfer leaderships, shards ─▶ link
+//! start:  link ─▶ find the cluster ─▶ shards and Raft ─▶ finish a restore ─▶ built-in edge ─▶ serve other nodes ─▶ services
+//! stop:   services (retention, rules, backup) ─▶ built-in edge ─▶ transfer leaderships, shards ─▶ link
 //! ```
 //!
 //! A core gets its disk, its link, its clock and its threads from an [`Environment`]. It opens no TCP port: the binary serves

@@ -18,4 +18,5 @@ pub struct Options {
     /// The core adds what the cluster metadata says about tenants and edges.
     pub series: span_series::Options,
     pub rules: tributary_rules::Options,
+    pub backup: tributary_backup::Options,
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
+use tributary_backup::{Backups, Bucket};
 use tributary_control::{Control, ControlError, RetentionTask};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
@@ -14,7 +15,7 @@ use tributary_proto::{Clock, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::{
     Cluster, CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MembershipError,
-    MetadataCommand, ReplicatedStore, ShardReads,
+    MetadataCommand, RaftNode, ReplicatedStore, ShardReads,
 };
 use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};
@@ -48,6 +49,7 @@ pub struct CoreHandle {
     pub rules: Arc<Rules>,
     pub rule_metrics: Arc<RuleMetrics>,
     pub scrub: ScrubHandle,
+    pub backups: Arc<Backups>,
 }
 
 /// The stages stop in the order of the fields, since each sends through the later ones.
@@ -65,15 +67,29 @@ impl Core {
         environment: Environment<D>,
         options: Options,
     ) -> Result<Core, CoreError> {
-        let Environment { disk, clock, identity, link, notifier, query_executor, rule_executor } =
-            environment;
+        let Environment {
+            disk,
+            clock,
+            identity,
+            link,
+            backup,
+            restore_from,
+            notifier,
+            query_executor,
+            rule_executor,
+        } = environment;
         let (files, mut stages) = (Arc::new(disk.clone()), Stages::default());
         let links = link.as_ref().zip(identity.as_ref()).map(|(link, identity)| CoreLinks {
             endpoint: link.endpoint.clone(),
             identity: identity.link.clone(),
             protocol_errors: link.protocol_errors.clone(),
         });
-        let member = with_identity(options.member, identity.as_deref(), links.is_some());
+        let backup_url = backup.as_ref().map(|bucket| bucket.url().to_owned()).unwrap_or_default();
+        let member = with_identity(
+            CoreOptions { backup_url, ..options.member },
+            identity.as_deref(),
+            links.is_some(),
+        );
         let (settings, levels) = (member.settings, member.levels);
         let linked = LinkedCore::open(files.clone(), member, links.clone()).await?;
         // Cores that start at the same time ask each other for the membership.
@@ -83,23 +99,18 @@ impl Core {
         }
         let node = linked.join(clock.clone()).await?;
 
-        let (store, shards) = ReplicatedStore::open(&disk, options.store, node.clone()).await?;
-        let cluster = Cluster::new(shards.with_clock(clock.clone()), store.groups().clone());
-        stages.store.spawn("the store", |shutdown| store.run(shutdown));
-        cluster.groups.ready().await;
-        if node.is_alone() && !cluster.groups.has_state() {
-            return Err(CoreError::DamagedMetadata);
-        }
+        let cluster =
+            open_store(&disk, options.store, node.clone(), clock.clone(), &mut stages.store)
+                .await?;
+        let ca = identity.as_deref().map(NodeIdentity::issuer);
+        let backups = Backups::new(cluster.clone(), backup, options.backup, ca.clone());
+        Box::pin(backups.finish_restore(restore_from.as_ref())).await?;
         let (scrubber, scrub) =
             Scrubber::new(cluster.store.clone(), files.clone(), options.scrub_every, clock.clone());
         stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
 
         let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
-        let control = Arc::new(Control::new(
-            cluster.clone(),
-            rules.clone(),
-            identity.as_deref().map(NodeIdentity::issuer),
-        ));
+        let control = Arc::new(Control::new(cluster.clone(), rules.clone(), ca));
         if links.is_none() && control.settings.get() != settings {
             control.settings.change(control.settings.get(), settings, true).await?;
         }
@@ -118,7 +129,7 @@ impl Core {
             BootIdentity::random(),
             files.clone(),
             clock.clone(),
-            Arc::new(cluster.store.clone()),
+            Arc::new(cluster.clone()),
         )
         .await?;
         stages.edge.spawn("the built-in edge", |shutdown| own_edge.run(shutdown));
@@ -143,6 +154,7 @@ impl Core {
             rules,
             rule_metrics: Arc::default(),
             scrub,
+            backups,
         };
         Ok(Core {
             handle,
@@ -152,6 +164,24 @@ impl Core {
             edge_options,
             evaluation: Some((notifier, rule_executor)),
         })
+    }
+
+    /// Fills the shards of a data folder that was prepared for a copy. It starts no edge and no service, so the data stays as it was.
+    pub async fn restore_copy<D: Disk + Clone>(
+        disk: D,
+        clock: Arc<dyn Clock>,
+        source: &Bucket,
+        options: Options,
+    ) -> Result<(), CoreError> {
+        let linked = LinkedCore::open(Arc::new(disk.clone()), options.member, None).await?;
+        let (node, mut stage) = (linked.join(clock.clone()).await?, Stage::default());
+        let cluster = open_store(&disk, options.store, node, clock, &mut stage).await?;
+        let restored = Box::pin(
+            Backups::new(cluster, None, options.backup, None).finish_restore(Some(source)),
+        )
+        .await;
+        stage.stop().await?;
+        Ok(restored?)
     }
 
     pub fn handle(&self) -> &CoreHandle {
@@ -197,12 +227,13 @@ impl Core {
 
     fn start_services(&mut self) {
         let Some((notifier, executor)) = self.evaluation.take() else { return };
-        let CoreHandle { cluster, rules, series, rule_metrics, .. } = self.handle.clone();
+        let CoreHandle { cluster, rules, series, rule_metrics, backups, .. } = self.handle.clone();
         let evaluator = EvaluatorService { rules, source: series, notifier, metrics: rule_metrics };
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| {
             executor(Box::pin(evaluator.run(shutdown)))
         });
+        services.spawn_endless("the backup", backups.run());
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
     }
 
@@ -217,7 +248,7 @@ impl Core {
             self.edge_options.clone(),
             self.files.clone(),
             self.clock.clone(),
-            Arc::new(cluster.store.clone()),
+            Arc::new(cluster.clone()),
         )
         .await?;
         let (_stop, shutdown) = Shutdown::channel();
@@ -236,6 +267,24 @@ impl Stages {
             failure = self.link.failed() => failure,
         }
     }
+}
+
+/// Opens the shards, and waits until their Raft groups run.
+async fn open_store(
+    disk: &(impl Disk + Clone),
+    options: tributary_store::Options,
+    node: Arc<RaftNode>,
+    clock: Arc<dyn Clock>,
+    stage: &mut Stage,
+) -> Result<Cluster, CoreError> {
+    let (store, shards) = ReplicatedStore::open(disk, options, node).await?;
+    let cluster = Cluster::new(shards.with_clock(clock), store.groups().clone());
+    stage.spawn("the store", |shutdown| store.run(shutdown));
+    cluster.groups.ready().await;
+    if cluster.node.is_alone() && !cluster.groups.has_state() {
+        return Err(CoreError::DamagedMetadata);
+    }
+    Ok(cluster)
 }
 
 fn with_identity(
@@ -266,7 +315,7 @@ async fn finish_bootstrap(
     if identity.is_bootstrapping() {
         let key = new_key();
         files.replace(OPERATOR_KEY_FILE, format!("{key}\n").into()).await?;
-        Box::pin(control.api_keys.put_operator_key(Fingerprint::of(key))).await?;
+        Box::pin(control.api_keys.put_first_operator_key(Fingerprint::of(key))).await?;
         info!(
             "this core has bootstrapped a cluster, whose operator key is in the file {OPERATOR_KEY_FILE} of the data folder"
         );

@@ -21,13 +21,28 @@ impl ApiKeys {
         &self,
         fingerprint: Fingerprint,
     ) -> Result<RegistryChanged, ControlError> {
-        let role = Role::Operator { is_read_only: false };
-        let key = Key {
-            name: OPERATOR.into(),
-            role,
-            created_ms: self.cluster.now_ms(),
-            expires_ms: None,
+        self.put_named_operator_key(OPERATOR.into(), fingerprint).await
+    }
+
+    /// Adds the operator key of the core that has bootstrapped or restored the cluster. After a restore, the old one stays valid.
+    pub async fn put_first_operator_key(
+        &self,
+        fingerprint: Fingerprint,
+    ) -> Result<RegistryChanged, ControlError> {
+        let name = match self.cluster.node.membership().generation {
+            0 => OPERATOR.into(),
+            generation => format!("{OPERATOR}-restore-{generation}"),
         };
+        self.put_named_operator_key(name, fingerprint).await
+    }
+
+    async fn put_named_operator_key(
+        &self,
+        name: String,
+        fingerprint: Fingerprint,
+    ) -> Result<RegistryChanged, ControlError> {
+        let role = Role::Operator { is_read_only: false };
+        let key = Key { name, role, created_ms: self.cluster.now_ms(), expires_ms: None };
         change_registry(&self.cluster, RegistryChange::PutKey { fingerprint, key, replace: true })
             .await
     }

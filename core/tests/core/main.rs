@@ -1,5 +1,6 @@
 //! Tests of a single core on a disk in memory. Those of several cores are the scripts of the simulator.
 
+mod backup;
 mod control;
 mod one_member;
 mod retention;

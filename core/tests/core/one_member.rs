@@ -1,4 +1,4 @@
-//! Groups with this node as their only member: what they acknowledged survives restarts, crashes and replaced data.
+//! Groups with this node as their only member: what they acknowledged survives restarts and crashes.
 
 use std::sync::Arc;
 
@@ -68,33 +68,6 @@ async fn acknowledged_entries_survive_stops_and_crashes() {
         }
         disk = if life % 2 == 0 { node.crash(life as u64) } else { node.stop().await };
     }
-}
-
-#[tokio::test]
-async fn a_shard_whose_data_was_dropped_goes_on() {
-    let node = Node::start(MemoryDisk::new()).await;
-    for seq in 1..=3 {
-        assert_eq!(node.propose(1, batch(1, seq)).await, Ack::Applied);
-    }
-    node.store.drop_shard(ShardId(1)).await.expect("drops");
-    assert_eq!(node.watermark(1), None);
-    assert_eq!(node.propose(1, batch(1, 1)).await, Ack::Applied);
-    let node = Node::start(node.crash(7)).await;
-    assert_eq!(node.watermark(1), Some(1000));
-    assert_eq!(node.propose(1, batch(1, 2)).await, Ack::Applied);
-}
-
-#[tokio::test]
-async fn a_shard_that_was_replaced_by_its_export_goes_on() {
-    let node = Node::start(MemoryDisk::new()).await;
-    assert_eq!(node.propose(2, batch(2, 1)).await, Ack::Applied);
-    node.store.export("backup", &[ShardId(2)]).await.expect("exports");
-    assert_eq!(node.propose(2, batch(2, 2)).await, Ack::Applied);
-    node.store.replace(ShardId(2), Some("backup"), true).await.expect("replaces");
-
-    assert_eq!(node.propose(2, batch(2, 2)).await, Ack::Applied);
-    let node = Node::start(node.crash(3)).await;
-    assert_eq!(node.watermark(2), Some(2000));
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::ManualClock;
 use tributary_rules::{Notification, Notifier, Role};
 
-struct NoAlertmanager;
+pub(crate) struct NoAlertmanager;
 
 impl Notifier for NoAlertmanager {
     fn notify(&self, _: &Role, _: Vec<Notification>) {}
