@@ -13,12 +13,9 @@ use tributary_access::Caller;
 use tributary_control::EdgeRegistry;
 use tributary_edge::{Sample, SampleDelivery};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{DeltaSet, Labels, Metadata, Naming, Tenant};
+use tributary_model::{Labels, Metadata, Naming, Tenant};
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{
-    Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown, SystemClock,
-};
+use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_query::Engine;
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_store::Scrubber;
@@ -387,86 +384,6 @@ async fn scrub_answers_once_all_rows_were_read() {
     assert_eq!((status, &data["isDone"], &data["failedShards"]), (200, &json!(true), &json!(0)));
     assert_eq!(data["rows"], world.rig.store.metrics().scrubbed_rows.get());
     assert!(data["rows"].as_u64() > Some(4), "{answer}");
-}
-
-#[tokio::test]
-async fn an_export_is_listed_until_it_is_released() {
-    let world = World::start().await;
-    let admin = "/api/v1/admin/tsdb";
-    let names = async || {
-        let data = world.data(&format!("{admin}/exports")).await;
-        let names = data.as_array().unwrap().iter().map(|one| one["name"].clone());
-        names.collect::<Vec<_>>()
-    };
-    let (status, answer) = world.post(&format!("{admin}/export"), "name=monday").await;
-    assert_eq!((status, &answer["data"]["folder"]), (200, &json!("exports/monday")), "{answer}");
-    assert_eq!(answer["data"]["shards"].as_array().unwrap().len(), 16);
-    assert!(answer["data"]["bytes"].as_u64() > Some(0));
-    let (status, answer) = world.post(&format!("{admin}/export?name=monday"), "").await;
-    assert_eq!((status, &answer["errorType"]), (400, &json!("bad_data")), "{answer}");
-    let (status, by_time) = world.post(&format!("{admin}/export"), "").await;
-    assert_eq!(status, 200, "{by_time}");
-    assert_eq!(names().await, [&by_time["data"]["name"], &json!("monday")].map(Clone::clone));
-    for (name, expected) in [("monday", 204), ("monday", 404), ("..", 400), ("", 400)] {
-        let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
-        let request = format!("POST {admin}/release?name={name} HTTP/1.1\r\n{head}\r\n\r\n");
-        assert_eq!(send_request(world.at, &request).await.0, expected, "{name:?}");
-    }
-    assert_eq!(names().await, [by_time["data"]["name"].clone()]);
-}
-
-#[tokio::test]
-async fn shard_that_has_not_failed_is_replaced_only_with_force() {
-    let world = World::start().await;
-    let admin = "/api/v1/admin/tsdb";
-    let post = async |path: &str| {
-        let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
-        send_request(world.at, &format!("POST {admin}/{path} HTTP/1.1\r\n{head}\r\n\r\n")).await
-    };
-    assert_eq!(world.post(&format!("{admin}/export"), "name=monday").await.0, 200);
-    let series = async || world.data("/api/v1/label/shop/values").await;
-    for (path, status, expected) in [
-        ("drop_shard", 400, "from 0 to 15"),
-        ("drop_shard?shard=16", 400, "from 0 to 15"),
-        ("drop_shard?shard=3", 400, "force=true"),
-        ("import_shard?shard=3", 400, "name"),
-        ("import_shard?shard=3&name=monday", 400, "force=true"),
-        ("import_shard?shard=3&name=friday&force=true", 404, "friday"),
-    ] {
-        let (found, body) = post(path).await;
-        assert!(found == status && body.contains(expected), "{path}: {found} {body}");
-    }
-    assert_eq!(series().await, json!(["a", "b"]));
-    for shard in 0..16 {
-        assert_eq!(post(&format!("drop_shard?shard={shard}&force=true")).await.0, 204);
-    }
-    assert_eq!(series().await, json!([]));
-    for shard in 0..16 {
-        let path = format!("import_shard?shard={shard}&name=monday&force=true");
-        assert_eq!(post(&path).await.0, 204);
-    }
-    assert_eq!(series().await, json!(["a", "b"]));
-}
-
-#[tokio::test]
-async fn edge_can_continue_after_a_shard_was_dropped() {
-    let world = World::start().await;
-    let content = DeltaSet::default();
-    let batch = ProducerMessage::Batch(DeltaBatch {
-        producer: ProducerId { edge: EdgeId([7; 16]), boot: BootId([7; 8]) },
-        shard: ShardId(3),
-        seq: Seq(9),
-        digest: Digest(content.digest()),
-        watermark_ms: 0,
-        payload: content.encode().into(),
-    });
-    let store = &world.rig.store;
-    assert_eq!(store.propose(ShardId(3), batch.clone()).await, Ok(Ack::OutOfSequence(Seq(1))));
-    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
-    let path = "/api/v1/admin/tsdb/drop_shard?shard=3&force=true";
-    let request = format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n");
-    assert_eq!(send_request(world.at, &request).await, (204, String::new()));
-    assert_eq!(store.propose(ShardId(3), batch).await, Ok(Ack::Applied));
 }
 
 #[tokio::test]

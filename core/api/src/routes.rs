@@ -113,11 +113,6 @@ fn operations() -> Routes<Api> {
     Routes::default()
         .route(Post, "/api/v1/admin/tsdb/checkpoint", Operate, admin::checkpoint, "Writes what is in memory to tables, so that the next start is quick.")
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
-        .route(Post, "/api/v1/admin/tsdb/export", Operate, admin::export, "Exports this core's shards, for a backup.")
-        .route(Get, "/api/v1/admin/tsdb/exports", Observe, admin::exports, "Lists the exports on this core.")
-        .route(Post, "/api/v1/admin/tsdb/release", Operate, admin::release, "Deletes an export.")
-        .route(Post, "/api/v1/admin/tsdb/import_shard", Operate, admin::import_shard, "Replaces a shard's data with that of an export.")
-        .route(Post, "/api/v1/admin/tsdb/drop_shard", Operate, admin::drop_shard, "Discards the data of a shard that has failed.")
 }
 
 /// Counts errors. If a handler panics, answers with an internal error.

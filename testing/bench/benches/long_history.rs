@@ -57,7 +57,13 @@ async fn main() -> anyhow::Result<()> {
         sender.propose(&by_shard, end_ms).await?;
     }
     for shard in (0..shards).map(ShardId) {
-        store.handle.propose(shard, ProducerMessage::Close { producer: PRODUCER }).await?;
+        store
+            .handle
+            .propose(
+                shard,
+                ProducerMessage::Close { producer: PRODUCER, after: Default::default() },
+            )
+            .await?;
     }
     eprintln!("bytes of tables: {:?}", store.disk.table_bytes().await?);
     store.stop(folder).await?;

@@ -31,10 +31,9 @@ API_ROUTES = [
     (READ, "GET", "status/tsdb status/regions status/rejections"),
     ({"write"}, "POST", "write"),
     ({"delete"}, "POST PUT", "admin/tsdb/delete_series"),
-    (OBSERVERS, "GET", "/metrics targets scrape_pools admin/tsdb/exports"),
+    (OBSERVERS, "GET", "/metrics targets scrape_pools"),
     (OBSERVERS, "GET", "status/config status/runtimeinfo status/cluster status/edges"),
-    (OPERATOR, "POST", "admin/tsdb/checkpoint admin/tsdb/scrub admin/tsdb/export admin/tsdb/release"),
-    (OPERATOR, "POST", "admin/tsdb/drop_shard admin/tsdb/import_shard"),
+    (OPERATOR, "POST", "admin/tsdb/checkpoint admin/tsdb/scrub"),
 ]
 GRPC_STATUS = {"UNAUTHENTICATED": 401, "PERMISSION_DENIED": 403, "UNIMPLEMENTED": 404, "UNAVAILABLE": 503}
 
