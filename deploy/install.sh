@@ -14,6 +14,8 @@ PATH=$PATH:/usr/sbin:/sbin
 usage() {
     cat <<'END'
 Usage: install.sh core --init --host HOST [--zone ZONE]      bootstrap a cluster
+       install.sh core --restore URL [--until TIME] --host HOST [--zone ZONE] --config FILE
+                                                             restore one from its backup
        install.sh core|edge --join HOST:PORT,... --token-file FILE|-
                                                              join one: 'tributary ctl core token' and 'edge token' print this
        install.sh                                            upgrade, or apply a changed /etc/tributary/config.yaml
@@ -48,6 +50,7 @@ main() {
         exec sudo sh "$0" "$@"
     fi
     check_machine
+    case $founding in --restore*) [ ! -e $etc/last-good/service.env ] || die "a node is installed here. --restore needs a new machine, or 'install.sh uninstall --with-data' first" ;; esac
     exec 9>/run/tributary-install.lock
     flock -n 9 || { say "Waiting for another run of install.sh." && flock 9; }
     work=$(mktemp -d)
@@ -65,16 +68,16 @@ main() {
 
 read_arguments() {
     action='' archive='' sha256='' config='' hosts='' listen='' join='' token_file='' new_node='' machine=''
-    is_founder='' is_urgent='' is_automatic='' with_data=''
+    founding='' until='' is_urgent='' is_automatic='' with_data=''
     while [ $# -gt 0 ]; do
         case $1 in
             core | edge | uninstall) action=$1 ;;
-            --init) is_founder=1 ;;
+            --init) founding=--init ;;
             --now) is_urgent=1 ;;
             --with-data) with_data=1 ;;
             --automatic) is_automatic=1 ;; # The timer of a machine of Terraform runs this script.
             -h | --help) usage && exit 0 ;;
-            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone)
+            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone | --restore | --until)
                 [ $# -gt 1 ] || die "$1 needs a value"
                 read_value "$1" "$2"
                 shift
@@ -92,6 +95,10 @@ read_value() {
         --sha256) sha256=$2 ;;
         --config) config=$2 ;;
         --token-file) token_file=$2 ;;
+        --restore | --until)
+            case $2 in '' | *[!]A-Za-z0-9.,:_/?\&=%+[-]*) die "$1 takes letters, digits and . , : _ - / ? & = % + [ ], and not '$2'" ;; esac
+            if [ "$1" = --restore ]; then founding="$1 $2"; else until=" $1 $2"; fi
+            ;;
         *) # These values go into the service's command line.
             case $2 in '' | *[!]A-Za-z0-9.,:_[-]*) die "$1 takes letters, digits and . , : _ - [ ], and not '$2'" ;; esac
             case $1 in
@@ -302,8 +309,8 @@ install_first() {
     is_enrolled() { "$new/bin/tributary" installer --data $data name >/dev/null 2>&1; }
     if is_enrolled; then
         arguments=''
-    elif [ -n "$is_founder" ] && [ "$role" = core ]; then
-        arguments="--init$new_node"
+    elif [ -n "$founding" ] && [ "$role" = core ]; then
+        arguments="$founding$until$new_node"
     elif [ -n "$join" ] && [ -s "$work/token" ]; then
         arguments="--token-file $first_start/token$new_node"
         [ "$role" = edge ] || arguments="--join $join $arguments"

@@ -5,12 +5,13 @@
 //! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
 //! - `admin`: the admin port, which `tributary ctl` calls. [`web`]: the web UI at `/`.
 //! - `options`: turns the configuration into the options of each part. [`logs`]: the log on standard error.
-//! - [`restore`]: creates a data folder from an export.
+//! - `backup`: opens buckets. [`restore`]: creates a data folder from a backup.
 //! - [`scrape`]: the span metrics as an endpoint that Prometheus can scrape.
 //! - [`health`], [`self_metrics`], [`probe`]: the node's own health and metrics.
 //! - [`demo`]: generated traffic of a small web shop.
 
 mod admin;
+mod backup;
 pub mod core;
 pub mod demo;
 pub mod edge;

@@ -8,11 +8,13 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tributary_bucket::BucketUrl;
 use tributary_config::{Config, Format, Machine};
 use tributary_core::CoreError;
 use tributary_ctl as ctl;
 use tributary_memory::{CountingAllocator, tune_for_limit};
-use tributary_node::process::Joining;
+use tributary_model::rfc3339;
+use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, local, logs, process, restore};
 use tributary_raft::MembershipError;
 
@@ -43,14 +45,20 @@ enum Command {
         #[command(subcommand)]
         command: ctl::Command,
     },
-    /// Creates a new data folder from an export
+    /// Makes a data folder with a copy of a cluster's data from its backup, to look at with `dev`
     Restore {
-        /// Folder of the export, or a copy of it
-        #[arg(value_name = "EXPORT")]
-        export: PathBuf,
+        /// URL of the backup. Its encryption key is in TRIBUTARY_BACKUP_KEY or in backup.key_file
+        #[arg(value_name = "URL")]
+        url: BucketUrl,
         /// Data folder to create. It must not exist, or be empty
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
+        /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        until: Option<i64>,
+        /// Configuration file, for backup.key_file and backup.credentials_file
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
     },
     /// Checks whether the node on this machine is healthy
     Health(local::health::HealthArgs),
@@ -120,7 +128,13 @@ struct JoinArgs {
 
 impl JoinArgs {
     fn joining(self, init: bool) -> Joining {
-        Joining { init, join: self.join, token_file: self.token_file, name: self.name, zone: None }
+        Joining {
+            init,
+            join: self.join,
+            token_file: self.token_file,
+            name: self.name,
+            ..Joining::default()
+        }
     }
 }
 
@@ -129,12 +143,18 @@ struct CoreArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Bootstraps a new cluster, with its CA and an operator key, unless the data folder already belongs to a cluster
-    #[arg(long, conflicts_with = "join")]
+    #[arg(long, group = "first", conflicts_with = "join")]
     init: bool,
+    /// Restores the cluster whose backup is at this URL, unless the data folder already belongs to a cluster
+    #[arg(long, value_name = "URL", group = "first", conflicts_with = "join")]
+    restore: Option<BucketUrl>,
+    /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore")]
+    until: Option<i64>,
     #[command(flatten)]
     join: JoinArgs,
     /// Zone of the first core. The other cores get their zones from their tokens
-    #[arg(long, value_name = "ZONE", requires = "init")]
+    #[arg(long, value_name = "ZONE", requires = "first")]
     zone: Option<String>,
 }
 
@@ -155,8 +175,10 @@ fn main() {
             args.demo.then_some(args.demo_seed),
             |options| core::run(core::DEV, options),
         ),
-        Command::Core(CoreArgs { node, init, join, zone }) => {
-            run(node, Machine::core, Joining { zone, ..join.joining(init) }, None, |options| {
+        Command::Core(CoreArgs { node, init, restore, until, join, zone }) => {
+            let restore = restore.map(|url| RestoreSource { url, until_ms: until });
+            let joining = join.joining(init || restore.is_some());
+            run(node, Machine::core, Joining { zone, restore, ..joining }, None, |options| {
                 core::run(core::CORE, options)
             })
         }
@@ -170,7 +192,9 @@ fn main() {
         Command::Ctl { command } => run_command(ctl::run(command)),
         Command::Health(args) => run_command(local::health::run(args)),
         Command::Installer(args) => run_command(local::installer::run(args)),
-        Command::Restore { export, data } => restore(&export, &data),
+        Command::Restore { url, data, until, config } => {
+            run_command(restore(RestoreSource { url, until_ms: until }, config, data))
+        }
         Command::Check { file } => check_config(&file),
     };
     exit(ended.unwrap_or_else(|error| {
@@ -207,16 +231,18 @@ fn check_config(file: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn restore(export: &Path, data: &Path) -> Result<ExitCode> {
-    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    let restored = runtime.block_on(restore::restore(export, data))?;
-    let shards = restored.shards;
-    let bytes = restored.bytes;
-    let data = data.display();
-    println!(
-        "restored {shards} shards ({bytes} bytes) into {data}; start with: tributary dev --data {data}"
-    );
-    Ok(ExitCode::SUCCESS)
+async fn restore(from: RestoreSource, config: Option<PathBuf>, data: PathBuf) -> Result<()> {
+    let config = Config::load_for(config.as_deref(), None)?;
+    logs::start(&config.log)?;
+    raise_file_limit();
+    restore::restore(&from, &config, &data).await?;
+    println!("The copy is complete. Look at it with: tributary dev --data {}", data.display());
+    Ok(())
+}
+
+fn parse_time(text: &str) -> Result<i64, &'static str> {
+    rfc3339::parse(text)
+        .ok_or("a date and a time with its zone are expected, such as 2026-03-01T12:00:00Z")
 }
 
 /// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such builds to check that the

@@ -110,6 +110,14 @@ pub(crate) fn identity(role: Role, config: &Config) -> IdentityOptions {
     }
 }
 
+pub(crate) fn backup(backup: &tributary_config::Backup) -> tributary_backup::Options {
+    tributary_backup::Options {
+        every: backup.every.get(),
+        point_in_time: backup.point_in_time.get(),
+        daily: backup.daily.get(),
+    }
+}
+
 pub(crate) fn series(config: &Config) -> span_series::Options {
     // With the default bounds, those of the edges apply: they may have been set only there.
     let histogram = &config.edge.histogram;

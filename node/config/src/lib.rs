@@ -32,6 +32,7 @@ pub use checks::InvalidValue;
 pub use error::Error;
 pub use machine::Machine;
 pub use rule_files::{read_file, read_matching};
+pub use sections::backup::Backup;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use sections::link::{CongestionControl, Link};
@@ -64,6 +65,8 @@ section! {
         pub receivers: Receivers = Receivers::default(),
         /// Memory, log size and retention of the shards.
         pub store: Store = Store::default(),
+        /// The continuous backup in object storage. Give all cores the same section.
+        pub backup: Backup = Backup::default(),
         /// Limits of queries.
         pub query: Query = Query::default(),
         /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
@@ -121,6 +124,7 @@ impl Config {
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
         checks.section("store", |checks| self.store.check(checks));
+        checks.section("backup", |checks| self.backup.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("rules", |checks| self.rules.check(checks));
         checks.section("web_ui", |checks| self.web_ui.check(checks));

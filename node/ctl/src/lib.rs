@@ -1,5 +1,6 @@
 //! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
 
+mod backup;
 mod client;
 mod cluster;
 mod explain;
@@ -22,12 +23,15 @@ pub enum Command {
     /// Adds, lists, drains and removes cores
     #[command(subcommand, visible_alias = "core")]
     Node(cores::NodeCommand),
-    /// Lists shards, with their leaders and replicas
+    /// Lists shards with their leaders and replicas, and repairs them
     #[command(subcommand)]
     Shard(shards::ShardCommand),
     /// Adds, lists and removes edges
     #[command(subcommand)]
     Edge(edges::EdgeCommand),
+    /// Lists, creates and verifies backups
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Creates, shows and deletes tenants
     #[command(subcommand)]
     Tenant(tenants::TenantCommand),
@@ -59,6 +63,7 @@ pub enum Command {
 pub async fn run(command: Command) -> Result<()> {
     match command {
         Command::Ca(command) => tokens::show_ca(command).await,
+        Command::Backup(command) => backup::run(command).await,
         Command::Tenant(command) => tenants::run(command).await,
         Command::Key(command) => keys::run(command).await,
         Command::Rule(command) => rules::run(command).await,

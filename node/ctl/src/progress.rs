@@ -12,6 +12,9 @@ use crate::table::{size, time};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const PRINT_EVERY: Duration = Duration::from_secs(2);
+/// The beginning of the estimate at the end of a line. A change of the estimate alone is no progress.
+const ESTIMATE: &str = "; about ";
+
 /// After this time without progress, the warnings of the status are printed, since they usually name the reason.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How long the core may be out of reach, as it is while it starts.
@@ -45,13 +48,8 @@ pub(crate) async fn wait_until(
     is_done: impl Fn(&StatusAnswer) -> bool,
 ) -> Result<StatusAnswer> {
     let (mut most, mut most_at) = (Backlog::default(), Instant::now());
-    let (mut printed, mut print_next) = (String::new(), Instant::now());
-    loop {
-        let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;
-        if is_done(&status) {
-            return Ok(status);
-        }
-        let backlog = Backlog::of(&status);
+    follow(admin, |status| {
+        let backlog = Backlog::of(status);
         if backlog.shards > most.shards {
             (most, most_at) = (backlog, Instant::now());
         }
@@ -65,11 +63,29 @@ pub(crate) async fn wait_until(
             let state = core.phase().leaving().or(given(&core.problem).map(|_| "unreachable"));
             line.extend(state.map(|state| format!("; {} is {state}", core.name)));
         }
-        if line != printed && Instant::now() >= print_next {
-            match backlog.time_left(most, most_at.elapsed()) {
-                Some(left) => eprintln!("{line}; about {} more", time(left.as_secs() + 1)),
-                None => eprintln!("{line}"),
-            }
+        line.extend(
+            backlog
+                .time_left(most, most_at.elapsed())
+                .map(|left| format!("{ESTIMATE}{} more", time(left.as_secs() + 1))),
+        );
+        (!is_done(status)).then_some(line)
+    })
+    .await
+}
+
+/// Prints each new line that `progress` returns to standard error, until it returns none. Returns the last status.
+pub(crate) async fn follow(
+    admin: &AdminArgs,
+    mut progress: impl FnMut(&StatusAnswer) -> Option<String>,
+) -> Result<StatusAnswer> {
+    let (mut printed, mut print_next) = (String::new(), Instant::now());
+    loop {
+        let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;
+        let Some(line) = progress(&status) else { return Ok(status) };
+        if line.split(ESTIMATE).next() != printed.split(ESTIMATE).next()
+            && Instant::now() >= print_next
+        {
+            eprintln!("{line}");
             (printed, print_next) = (line, Instant::now() + PRINT_EVERY);
         } else if Instant::now() >= print_next + STUCK_AFTER {
             status.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));

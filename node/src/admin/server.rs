@@ -8,6 +8,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
 use tributary_api::Api;
+use tributary_backup::Backups;
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_config::{Config, change_setting};
 use tributary_control::{Control, ControlError};
@@ -22,7 +23,7 @@ use tributary_rules::{FileChange, Rules};
 use super::archive::Archive;
 use super::registration::RegistrationService;
 use super::rules;
-use super::status::{Answer, answer, status};
+use super::status::{Answer, answer, backup_answer, status};
 
 /// The size of the largest request that a caller without an API key may send, in bytes.
 const MAX_REGISTRATION_BYTES: usize = 4 << 10;
@@ -32,6 +33,7 @@ pub(crate) struct AdminService {
     pub(crate) cluster: Cluster,
     pub(crate) control: Arc<Control>,
     pub(crate) rules: Arc<Rules>,
+    pub(crate) backups: Arc<Backups>,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
     pub(crate) archive: Arc<Archive>,
     /// Whether other nodes can join this core. Otherwise it takes its settings from its file at each start.
@@ -74,6 +76,28 @@ impl Admin for AdminService {
         let SkipEntryRequest { shard, index } = request.into_inner();
         self.cluster.skip_entry(shard, index).await.map_err(status)?;
         Ok(Response::new(SkipEntryAnswer {}))
+    }
+
+    async fn rebuild_shards(
+        &self,
+        request: Request<RebuildShardsRequest>,
+    ) -> Answer<RebuildShardsAnswer> {
+        let RebuildShardsRequest { shards, force } = request.into_inner();
+        answer(
+            self.cluster.rebuild(&shards, force).await.map(|cores| RebuildShardsAnswer { cores }),
+        )
+    }
+
+    async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsAnswer> {
+        backup_answer(self.backups.list().await)
+    }
+
+    async fn create_backup(&self, _: Request<CreateBackupRequest>) -> Answer<BackupRound> {
+        backup_answer(self.backups.create().await.map(|round| BackupRound { round }))
+    }
+
+    async fn verify_backup(&self, _: Request<VerifyBackupRequest>) -> Answer<BackupRound> {
+        backup_answer(self.backups.verify().await.map(|round| BackupRound { round }))
     }
 
     async fn change_setting(
@@ -279,7 +303,8 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
-            | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives",
+            | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives"
+            | "ListBackups",
         )) => Some(Permission::Observe),
         Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),

@@ -1,6 +1,7 @@
 //! The errors of the control plane as gRPC statuses.
 
 use tonic::{Code, Response, Status};
+use tributary_backup::BackupError;
 use tributary_control::ControlError;
 use tributary_rules::RulesError;
 
@@ -11,6 +12,14 @@ pub(super) type Answer<T> = Result<Response<T>, Status>;
 
 pub(super) fn answer<T>(result: Result<T, impl Into<ControlError>>) -> Answer<T> {
     result.map(Response::new).map_err(status)
+}
+
+pub(super) fn backup_answer<T>(result: Result<T, BackupError>) -> Answer<T> {
+    result.map(Response::new).map_err(|error| match error {
+        BackupError::Cluster(change) => status(change),
+        BackupError::Bucket(_) => with_message(Code::Unavailable, &error),
+        _ => with_message(Code::FailedPrecondition, &error),
+    })
 }
 
 pub(super) fn status(error: impl Into<ControlError>) -> Status {
@@ -38,5 +47,9 @@ pub(super) fn status(error: impl Into<ControlError>) -> Status {
         | NotACore
         | NoCa => Code::FailedPrecondition,
     };
+    with_message(code, &error)
+}
+
+fn with_message(code: Code, error: &impl ToString) -> Status {
     Status::new(code, String::from_iter(error.to_string().chars().take(MAX_MESSAGE_CHARS)))
 }

@@ -88,6 +88,6 @@ impl CoreProcess {
     }
 
     fn shards(&self) -> Arc<dyn Shards> {
-        Arc::new(self.cluster().store.clone())
+        Arc::new(self.cluster().clone())
     }
 }

@@ -14,10 +14,10 @@ use tributary_raft::{Cluster, Membership, Settings};
 use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};
 use super::{link, rules};
-use crate::health;
 use crate::options::{self, processors};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
+use crate::{backup, health};
 
 /// On a busy processor, a thread with this nice value gets a third as much time as one that takes spans or runs Raft.
 const QUERY_NICE: i32 = 5;
@@ -68,10 +68,14 @@ impl CoreProcess {
         })
     }
 
-    /// Opens the core of `tributary dev` with the default configuration.
+    /// Opens the core of `tributary dev` with the default configuration and a backup.
     #[cfg(test)]
     pub(super) async fn open_for_test(data: &std::path::Path) -> Self {
-        let options = Options { data: data.join("data"), ..Options::default() };
+        let mut options = Options { data: data.join("data"), ..Options::default() };
+        let key_file = data.join("backup.key");
+        std::fs::write(&key_file, "key ".repeat(9)).expect("writes");
+        options.config.backup.key_file = key_file.display().to_string();
+        options.config.backup.url = format!("file://{}/backup", data.display());
         // No process listens on these ports, so no probe succeeds by chance.
         let ports = Ports::new(&options.config.listen, 50_000).expect("fits");
         Self::open(super::roles::DEV, options, ports).await.expect("opens")
@@ -104,11 +108,14 @@ async fn start_core(
     let rule_workers =
         Workers::start("rules", processors(), 0).context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
+    let restore = process.options.joining.restore.as_ref();
     let environment = Environment {
         disk: (*process.folder.disk).clone(),
         clock: process.clock.clone(),
         identity: process.identity.clone(),
         link,
+        backup: backup::configured(&config.backup)?,
+        restore_from: restore.map(|from| backup::open(&from.url, &config.backup)).transpose()?,
         notifier,
         query_executor: Arc::new(move |read| run_query(Box::pin(CountedQuery::new(read)))),
         rule_executor: executor(rule_workers),
@@ -120,6 +127,7 @@ async fn start_core(
         edge: options::edge(&config.edge, "edge", &Labels::default()),
         series: options::series(config),
         rules,
+        backup: options::backup(&config.backup),
     };
     match Box::pin(Core::start(environment, options)).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
@@ -158,13 +166,15 @@ fn log_membership(config: &Config, membership: &Membership) {
 }
 
 fn observe(process: &mut Process, core: &CoreHandle) {
-    let (CoreHandle { cluster, rule_metrics, .. }, clock) = (core.clone(), process.clock.clone());
+    let (CoreHandle { cluster, rule_metrics, backups, .. }, clock) =
+        (core.clone(), process.clock.clone());
     process.registry.add(&[], move || {
         [
             cluster.collect_limits(),
             cluster.collect(),
             cluster.store.collect(),
             cluster.groups.collect(),
+            backups.collect(),
             rule_metrics.collect(clock.now_ms()),
         ]
         .concat()

@@ -103,6 +103,7 @@ impl CoreProcess {
             cluster,
             control,
             rules,
+            backups: self.core.handle().backups.clone(),
             identity,
             archive,
             is_peer: self.profile.has(Role::Peer),

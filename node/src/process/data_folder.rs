@@ -45,7 +45,7 @@ impl DataFolder {
         set_permissions(&self.path, Permissions::from_mode(0o700)).with_context(|| {
             format!("{} contains private keys, and its permissions cannot be restricted: run the node as its owner", self.path.display())
         })?;
-        Box::pin(joining.register(role, &config.listen.names, &*self.disk)).await?;
+        Box::pin(joining.register(role, config, &*self.disk)).await?;
         Ok(NodeIdentity::open(
             crate::options::identity(role, config),
             self.disk.clone(),

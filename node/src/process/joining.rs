@@ -3,11 +3,17 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use tracing::warn;
+use tributary_backup::{Restore, RestoreTarget};
+use tributary_bucket::BucketUrl;
 use tributary_client::{GrpcRegistrar, read_secret};
+use tributary_config::Config;
 use tributary_identity::{JoinOptions, JoinToken, Role, bootstrap, is_registered, join};
 use tributary_journal::disk::Files;
-use tributary_link::pki::PeerName;
+use tributary_link::pki::{CertificateAuthority, PeerName};
 use tributary_proto::{Clock, SystemClock};
+
+use crate::backup;
 
 const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
 /// The longest name that a node takes from its machine. It leaves room for a suffix.
@@ -25,6 +31,37 @@ pub struct Joining {
     pub name: Option<String>,
     /// The zone of a core that bootstraps a cluster.
     pub zone: Option<String>,
+    /// The backup from which a core that bootstraps a cluster restores it.
+    pub restore: Option<RestoreSource>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RestoreSource {
+    pub url: BucketUrl,
+    pub until_ms: Option<i64>,
+}
+
+impl RestoreSource {
+    /// Prepares the data folder for the restore, and returns the CA of the old cluster.
+    async fn prepare(
+        &self,
+        config: &Config,
+        files: &dyn Files,
+    ) -> Result<Option<CertificateAuthority>> {
+        let (source, own) =
+            (backup::open(&self.url, &config.backup)?, backup::configured(&config.backup)?);
+        if own.is_none() {
+            warn!(
+                "backup.url is not set, so the restored cluster has no backup, and nothing keeps the old cores from uploading"
+            );
+        }
+        let restore = Restore {
+            source: &source,
+            until_ms: self.until_ms,
+            target: RestoreTarget::Cluster { backup: own.as_ref() },
+        };
+        restore.prepare(files).await.with_context(|| format!("cannot restore {}", self.url))
+    }
 }
 
 impl Joining {
@@ -32,7 +69,7 @@ impl Joining {
     pub(super) async fn register(
         &self,
         role: Role,
-        hosts: &[String],
+        config: &Config,
         files: &dyn Files,
     ) -> Result<()> {
         if is_registered(files).await? {
@@ -41,9 +78,19 @@ impl Joining {
         let wanted_name = self.wanted_name()?;
         if self.init {
             let zone = self.zone.clone().unwrap_or_default();
-            return Ok(
-                bootstrap(files, wanted_name, zone, hosts.to_vec(), SystemClock.now_ms()).await?
-            );
+            let ca = match &self.restore {
+                Some(restore) => restore.prepare(config, files).await?,
+                None => None,
+            };
+            return Ok(bootstrap(
+                files,
+                wanted_name,
+                zone,
+                config.listen.names.clone(),
+                ca,
+                SystemClock.now_ms(),
+            )
+            .await?);
         }
         let options =
             JoinOptions { role, cores: self.join.clone(), token: self.token(role)?, wanted_name };
@@ -54,7 +101,7 @@ impl Joining {
         if self.join.is_empty() {
             bail!(match role {
                 Role::Core =>
-                    "this core belongs to no cluster yet: bootstrap a new one with --init, or join one with the command that 'tributary ctl core token' prints",
+                    "this core belongs to no cluster yet: bootstrap a new one with --init, restore one with --restore, or join one with the command that 'tributary ctl core token' prints",
                 Role::Edge =>
                     "this edge belongs to no cluster yet: start it with the command that 'tributary ctl edge token' prints",
             });

@@ -14,7 +14,7 @@ mod system;
 
 pub(crate) use data_folder::DataFolder;
 pub(crate) use disk_space::DiskSpace;
-pub use joining::Joining;
+pub use joining::{Joining, RestoreSource};
 pub use options::Options;
 pub(crate) use protection::Protection;
 pub(crate) use running::Process;

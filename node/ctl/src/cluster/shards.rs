@@ -4,15 +4,27 @@ use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
 use tributary_proto::admin::json::{given, name, shards_to_json};
-use tributary_proto::admin::{ReplicaStatus, ShardStatus, SkipEntryRequest};
+use tributary_proto::admin::{RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest};
 
+use super::status::ranges;
 use crate::client::{AdminArgs, Output, print_json};
+use crate::progress::follow;
 use crate::table::{age, table};
 
 #[derive(Subcommand)]
 pub enum ShardCommand {
     /// Lists all shards, with their leaders and replicas
     List {
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Rebuilds shards that have lost most of their replicas, from a surviving replica or the backup, and from the edges
+    Rebuild {
+        /// The default is all shards that have no majority
+        shards: Vec<u32>,
+        /// Also rebuilds a shard that works, or one that will be empty because neither a replica nor a backup has it
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -29,6 +41,9 @@ pub enum ShardCommand {
 pub(crate) async fn run(command: ShardCommand) -> Result<()> {
     match command {
         ShardCommand::List { admin } => list(admin).await,
+        ShardCommand::Rebuild { shards, force, admin } => {
+            rebuild(RebuildShardsRequest { shards, force }, admin).await
+        }
         ShardCommand::Skip { shard, entry, admin } => {
             let request = SkipEntryRequest { shard, index: entry };
             admin.call(async |core| core.skip_entry(request).await).await?;
@@ -41,6 +56,30 @@ pub(crate) async fn run(command: ShardCommand) -> Result<()> {
             Ok(())
         }
     }
+}
+
+async fn rebuild(request: RebuildShardsRequest, admin: AdminArgs) -> Result<()> {
+    let cores = admin.call(async |core| core.rebuild_shards(request).await).await?.cores;
+    follow(&admin, |status| {
+        let is_left = |shard: &&ShardStatus| {
+            cores.contains_key(&shard.shard) && (shard.leader.is_empty() || shard.is_being_rebuilt)
+        };
+        let left = status.shards.iter().filter(is_left).count();
+        (left > 0).then(|| format!("shards left: {left} of {}", cores.len()))
+    })
+    .await?;
+    let shards = Vec::from_iter(cores.into_keys());
+    match admin.output {
+        Output::Json => print_json(&json!({ "rebuilt": shards })),
+        Output::Table if shards.is_empty() => {
+            println!("Every shard has a majority, so none was rebuilt.")
+        }
+        Output::Table => println!(
+            "These shards accept writes again: {}. Remove the cores that are lost with 'tributary ctl node remove', and check with 'tributary ctl status --wait'.",
+            ranges(&shards)
+        ),
+    }
+    Ok(())
 }
 
 async fn list(admin: AdminArgs) -> Result<()> {

@@ -43,6 +43,7 @@ pub(crate) fn print_status(status: &StatusAnswer, output: Output) {
         "rules     evaluated by {}",
         given(&status.evaluator).map_or("no core yet", |node| name(status, node))
     );
+    println!("backup    {}", crate::backup::summary(status.backup.as_ref()));
     println!(
         "shards    {open} of {} open\ndata      latest complete time window: {}\n",
         status.shards.len(),
@@ -96,7 +97,7 @@ fn print_shortages(status: &StatusAnswer) {
 }
 
 /// Writes ascending numbers as in `0-3, 7`.
-fn ranges(numbers: &[u32]) -> String {
+pub(super) fn ranges(numbers: &[u32]) -> String {
     let range = |run: &[u32]| match run {
         [first, .., last] => format!("{first}-{last}"),
         single => single[0].to_string(),

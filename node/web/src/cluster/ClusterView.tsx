@@ -1,4 +1,4 @@
-import { plural } from "../core/format";
+import { ago, plural } from "../core/format";
 import { useLoad } from "../core/load";
 import { Card, Problem } from "../ui/Card";
 import { Copyable } from "../ui/Copy";
@@ -29,11 +29,33 @@ export function ClusterView() {
         <EdgeGraphs />
       </Card>
       <Cores {...state} />
+      <Backup {...state} />
       <div class="cluster-pair">
         <LargestServices isOperator />
         <Targets targets={state.targets} />
       </div>
     </>
+  );
+}
+
+function Backup({ backup, shards }: ClusterState) {
+  if (!backup) {
+    return (
+      <Card title="Backup">
+        <p class="muted">This cluster has no backup. Set backup.url in the configuration of all cores.</p>
+      </Card>
+    );
+  }
+  const { url, complete_ms: complete, pending_shards: pending, verified_ms: verified } = backup;
+  return (
+    <Card title="Backup" note={url}>
+      <p>
+        {complete === null
+          ? `${pending} of ${plural(shards.length, "shard")} are still to be uploaded.`
+          : `It has all that was stored ${ago(complete)}, and the edges keep what came later.`}{" "}
+        {verified === null ? "It has not been verified yet." : `It was last verified ${ago(verified)}.`}
+      </p>
+    </Card>
   );
 }
 

@@ -1,0 +1,33 @@
+//! Opens the buckets that the configuration and the command line name.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use tributary_backup::{Bucket, EncryptionKey};
+use tributary_bucket::BucketUrl;
+use tributary_client::read_secret;
+use tributary_config::Backup;
+
+const KEY_VARIABLE: &str = "TRIBUTARY_BACKUP_KEY";
+
+/// The bucket to which the core uploads, if it has one.
+pub(crate) fn configured(config: &Backup) -> Result<Option<Bucket>> {
+    config.url.parse().ok().map(|url| open(&url, config)).transpose()
+}
+
+/// Opens any bucket with the encryption key and the credentials of the configuration.
+pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
+    let secret = read_secret(given(&config.key_file), KEY_VARIABLE)?.with_context(|| {
+        format!(
+            "a backup needs an encryption key, in backup.key_file or in {KEY_VARIABLE}. For a new backup, make one with \
+             'openssl rand -hex 32', and keep a copy away from the cluster"
+        )
+    })?;
+    let store =
+        url.open(given(&config.credentials_file)).with_context(|| format!("cannot open {url}"))?;
+    Ok(Bucket::new(url.to_string(), store, EncryptionKey::new(&secret)?))
+}
+
+fn given(file: &str) -> Option<&Path> {
+    (!file.is_empty()).then(|| Path::new(file))
+}
