@@ -429,6 +429,40 @@ groups:
           description: "Recorded series have gaps, and short faults may cause no alert."
           runbook: docs/guides/operations.md#tributaryruleevaluationsmissed
 
+  - name: tributary-backup
+    interval: 15s
+    rules:
+      - alert: TributaryBackupLagging
+        expr: min(last_over_time(tributary_backup_lag_seconds[1m])) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup lags by {{ $value | humanizeDuration }}."
+          description: "The edges keep what the backup lacks, as long as their outboxes have room."
+          runbook: docs/guides/operations.md#tributarybackuplagging
+
+      - alert: TributaryBackupFailing
+        expr: sum by (instance) (increase(tributary_backup_failures_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to use the bucket of the backup."
+          description: "Tables, the log or the cluster metadata are not uploaded, or a shard is not rebuilt."
+          runbook: docs/guides/operations.md#tributarybackupfailing
+
+      - alert: TributaryBackupUnverified
+        expr: |
+          max(last_over_time(tributary_backup_verification_problems[1m])) > 0
+            or min(last_over_time(tributary_backup_unverified_seconds[1m])) > 9 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup is damaged, or was not verified for more than nine days."
+          description: "Some times may not be restorable."
+          runbook: docs/guides/operations.md#tributarybackupunverified
+
   - name: tributary-notifications
     interval: 15s
     rules:

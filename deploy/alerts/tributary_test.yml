@@ -219,3 +219,19 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: "{}", value: 1 }
+
+  - name: a backup lags only if no core knows of a later upload
+    interval: 15s
+    input_series:
+      - series: 'tributary_backup_lag_seconds{instance="core-1:8888"}'
+        values: 0+15x100
+      - series: 'tributary_backup_lag_seconds{instance="core-2:8888"}'
+        values: 10x40 10+15x60
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryBackupLagging", alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryBackupLagging", alertstate="firing"})
+        eval_time: 22m
+        exp_samples:
+          - { labels: '{severity="warning"}', value: 1 }
