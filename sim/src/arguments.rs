@@ -34,6 +34,9 @@ pub(crate) struct Arguments {
     /// Prints every event of that seed
     #[arg(long, requires = "seed")]
     pub(crate) print: bool,
+    /// Switches these faults on in every seed
+    #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
+    with: Vec<Fault>,
     /// Switches these faults off
     #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
     without: Vec<Fault>,
@@ -53,6 +56,7 @@ impl Arguments {
         Job {
             seed,
             variant: self.variant,
+            with: self.with.clone(),
             without: self.without.clone(),
             script: self.script.clone(),
             bug: self.bug,

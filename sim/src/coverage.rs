@@ -39,6 +39,10 @@ pub const RARE_PATHS: &[&str] = &[
     "the results of rules could not be stored",
     "windows could not be flushed",
     "all data of an earlier process is in the outbox",
+    "the shards are restored from the backup",
+    "from the replica that has survived",
+    "gets the messages again",
+    "the backup goes on with new tables",
 ];
 
 /// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the log of the nodes too.

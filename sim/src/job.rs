@@ -14,6 +14,7 @@ use tributary_sim::{Fault, InjectedBug, Plan, Run, SCRIPTS};
 pub(crate) struct Job {
     pub(crate) seed: u64,
     pub(crate) variant: u64,
+    pub(crate) with: Vec<Fault>,
     pub(crate) without: Vec<Fault>,
     pub(crate) script: Option<String>,
     pub(crate) bug: Option<InjectedBug>,
@@ -29,9 +30,10 @@ pub(crate) struct Outcome {
 impl Job {
     pub(crate) fn plan(&self) -> Plan {
         let mut plan = Plan::draw(self.seed);
+        plan.faults.extend(self.with.iter().map(|fault| (*fault, 2)));
         plan.faults.retain(|fault, _| !self.without.contains(fault));
         plan.bug = self.bug;
-        plan
+        plan.reconciled()
     }
 
     pub(crate) fn run_here(&self, print: bool) -> bool {
@@ -79,6 +81,7 @@ impl fmt::Display for Job {
         write!(f, "--seed {}", self.seed)?;
         let flags = [
             ("variant", (self.variant > 0).then(|| self.variant.to_string())),
+            ("with", self.with.iter().map(name).reduce(|all, next| all + "," + &next)),
             ("without", self.without.iter().map(name).reduce(|all, next| all + "," + &next)),
             ("script", self.script.clone()),
             ("bug", self.bug.as_ref().map(name)),

@@ -16,6 +16,7 @@
 
 #![cfg(madsim)]
 
+mod bucket;
 mod bug;
 mod clients;
 mod clock;

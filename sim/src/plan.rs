@@ -48,6 +48,12 @@ pub enum Fault {
     ShortCertificates,
     /// Recording and alerting rules are evaluated every two seconds
     Rules,
+    /// The cores upload backups to a bucket that fails
+    BucketOutages,
+    /// A shard loses two or all of its replicas, and is rebuilt
+    ShardLosses,
+    /// All cores are lost for good, and others restore the cluster
+    Disasters,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +75,8 @@ pub struct Plan {
     /// How long an edge recognises a repeated request.
     pub(crate) dedup_window: Duration,
     pub(crate) replace_after_s: u64,
+    /// The time between two uploads of the log. With zero, there is no backup unless a fault needs one.
+    pub(crate) backup_every_s: u64,
 }
 
 impl Plan {
@@ -79,12 +87,13 @@ impl Plan {
         // With all faults on, little would work, and so little could go wrong.
         let share = pick(&[1, 2, 2, 3]);
         let faults = Fault::value_variants().iter().filter_map(|fault| {
-            // Damage excuses missing spans, so it has to be rare.
-            let draw = if *fault == Fault::JournalDamage {
-                pick(&[0, 3, 3, 3, 3, 3])
-            } else {
-                pick(&[0, 1, 2, 3])
-            };
+            // Damage excuses missing spans, and a restore switches other checks off, so these have to be rare.
+            let draw =
+                if [Fault::JournalDamage, Fault::ShardLosses, Fault::Disasters].contains(fault) {
+                    pick(&[0, 3, 3, 3, 3, 3])
+                } else {
+                    pick(&[0, 1, 2, 3])
+                };
             (draw < share).then(|| (*fault, pick(&[1, 2, 4])))
         });
         Plan {
@@ -99,6 +108,7 @@ impl Plan {
             entries_kept: pick(&[0, 3, 20, 10_000]),
             dedup_window: Duration::from_secs(pick(&[45, 600])),
             replace_after_s: pick(&[0, 10, 15]),
+            backup_every_s: pick(&[0, 0, 1, 3, 10]),
         }
     }
 
@@ -116,7 +126,28 @@ impl Plan {
             entries_kept: 1000,
             dedup_window: Duration::ZERO,
             replace_after_s: 0,
+            backup_every_s: 0,
         }
+    }
+
+    /// Makes the plan consistent, once its faults are chosen.
+    #[must_use]
+    pub fn reconciled(mut self) -> Self {
+        if self.backup_every_s == 0 && (self.has(Fault::BucketOutages) || self.restores()) {
+            self.backup_every_s = 10;
+        }
+        if self.has(Fault::Disasters) {
+            // These rely on the last changes of the cluster metadata, which a disaster may lose.
+            let lost =
+                [Fault::Resizing, Fault::Losses, Fault::Tenants, Fault::Tokens, Fault::Upgrades];
+            self.faults.retain(|fault, _| !lost.contains(fault));
+        }
+        self
+    }
+
+    /// Whether shards go back to an earlier state, which the edges then have to bring up to date.
+    pub(crate) fn restores(&self) -> bool {
+        self.has(Fault::Disasters) || self.has(Fault::ShardLosses)
     }
 
     pub(crate) fn has(&self, fault: Fault) -> bool {

@@ -14,6 +14,7 @@ use tributary_identity::{
     Role,
 };
 use tributary_link::CongestionControl;
+use tributary_link::pki::CertificateAuthority;
 use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_proto::{Clock, SystemClock};
 
@@ -39,6 +40,7 @@ impl AdminPorts {
         role: Role,
         name: &str,
         token: Option<JoinToken>,
+        ca: Option<CertificateAuthority>,
         disk: &SimDisk,
     ) -> Result<Arc<NodeIdentity>, CredentialsError> {
         match token {
@@ -54,6 +56,7 @@ impl AdminPorts {
                     name.into(),
                     name.into(),
                     Vec::new(),
+                    ca,
                     SystemClock.now_ms(),
                 )
                 .await?

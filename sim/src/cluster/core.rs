@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
+use tributary_backup::{Restore, RestoreTarget};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, LinkPort, Options};
 use tributary_identity::{JoinToken, Role};
 use tributary_journal::DataDir;
@@ -43,6 +44,8 @@ pub(crate) struct CoreConfig {
     pub(crate) is_in_use: bool,
     /// Without a token, a new core bootstraps a cluster.
     pub(crate) token: Option<JoinToken>,
+    /// Whether that cluster is the one in the bucket.
+    pub(crate) restores: bool,
     pub(crate) address: SocketAddr,
     pub(crate) peers: Vec<String>,
     pub(crate) levels: Levels,
@@ -56,6 +59,7 @@ impl CoreNode {
         let config = Mutex::new(CoreConfig {
             is_in_use: false,
             token: None,
+            restores: false,
             address,
             peers: Vec::new(),
             levels: Levels::SUPPORTED,
@@ -131,8 +135,20 @@ impl CoreSetup {
     ) -> Result<Core, CoreError> {
         let (surroundings, config) = (self.surroundings.clone(), lock(&self.config).clone());
         let admin = AdminPorts { surroundings: surroundings.clone(), caller: machine.ip };
+        let (backup, mut ca) = (surroundings.backup(), None);
+        if let Some(source) = backup.as_ref().filter(|_| config.restores && config.token.is_none())
+            && !tributary_identity::is_registered(&disk).await?
+        {
+            ca = Restore {
+                source,
+                until_ms: None,
+                target: RestoreTarget::Cluster { backup: Some(source) },
+            }
+            .prepare(&disk)
+            .await?;
+        }
         let identity =
-            admin.identity(Role::Core, &machine.name, config.token.clone(), &disk).await?;
+            admin.identity(Role::Core, &machine.name, config.token.clone(), ca, &disk).await?;
         let endpoint = network::endpoint(
             &surroundings.network,
             config.address,
@@ -151,8 +167,11 @@ impl CoreSetup {
         });
         let usual =
             Environment::new(disk, Arc::new(self.clock.clone()), Arc::new(observed.delivered));
-        Box::pin(Core::start(Environment { identity: Some(identity), link, ..usual }, options))
-            .await
+        Box::pin(Core::start(
+            Environment { identity: Some(identity), link, backup, ..usual },
+            options,
+        ))
+        .await
     }
 
     fn options(
@@ -180,6 +199,7 @@ impl CoreSetup {
         if plan.has(Fault::ShortCertificates) {
             settings.certificate_lifetime = Duration::seconds(20);
         }
+        options.backup.every = std::time::Duration::from_secs(plan.backup_every_s);
         options.store.head_bytes = usize::from(plan.shards) * plan.head_bytes;
         options.store.log.segment_bytes = plan.log_segment_bytes;
         options.rules.own_alerts =

@@ -16,7 +16,7 @@ use super::surroundings::Surroundings;
 use crate::clock::now_ms;
 use crate::lock;
 use crate::plan::Plan;
-use crate::random::any_of;
+use crate::random::{any_of, between};
 use crate::trace::Trace;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ impl Cores {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        any_of(self.all.iter().filter(|core| lock(&core.machine.life).is_some()))?
+        any_of(self.in_use().filter(|core| lock(&core.machine.life).is_some()))?
             .machine
             .call(work)
             .await
@@ -96,6 +96,24 @@ impl Cores {
         lock(&core.setup.config).is_in_use = true;
         self.update_peers();
         core.machine.come_up();
+    }
+
+    /// Has a core restore the cluster from the bucket, and others join it. They get new addresses, and no other core is used any more.
+    pub(crate) async fn restore(&self, cores: &[CoreNode]) {
+        for core in &self.all {
+            lock(&core.setup.config).is_in_use = false;
+        }
+        for (position, core) in cores.iter().enumerate() {
+            let token = if position == 0 {
+                None
+            } else {
+                Some(self.token_for(&core.machine.name, true).await)
+            };
+            let _reserved = core.machine.reserved.lock().await;
+            lock(&core.setup.config).restores = true;
+            lock(&core.setup.config).address.set_port(between(7000..8000) as u16);
+            self.install(core, token).await;
+        }
     }
 
     /// Lists the present addresses in the configuration of all cores.

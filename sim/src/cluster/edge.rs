@@ -91,7 +91,7 @@ impl EdgeSetup {
         disk.lie_at_start().await?;
         let admin = AdminPorts { surroundings: self.surroundings.clone(), caller: machine.ip };
         let identity =
-            admin.identity(Role::Edge, self.region, Some(self.token.clone()), &disk).await?;
+            admin.identity(Role::Edge, self.region, Some(self.token.clone()), None, &disk).await?;
         let addresses =
             |cores: &[CoreAddress]| cores.iter().map(|core| core.link.clone()).collect();
         let endpoint =

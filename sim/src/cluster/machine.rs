@@ -13,6 +13,7 @@ use tributary_core::CoreError;
 use tributary_proto::Shutdown;
 use tributary_raft::MembershipError;
 
+use crate::bucket::UNREACHABLE;
 use crate::disk::SimDisk;
 use crate::lock;
 use crate::random::{between, one_in, one_of};
@@ -172,6 +173,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
             let (Ok(Ok(ended)), Ok(false)) = (process.await, exits.has_changed()) else { return };
             let may_recover = ended.as_ref().is_err_and(|error| {
                 machine.disk.was_troubled_since(began)
+                    || format!("{error:#}").contains(UNREACHABLE)
                     || matches!(
                         error.downcast_ref(),
                         Some(CoreError::Membership(MembershipError::Replaced))

@@ -165,7 +165,9 @@ impl ObservedService {
         let ProducerMessage::Batch(batch) = message else { return };
         let producer = ProducerId { boot: BootId(thread_rng().r#gen()), ..batch.producer };
         let again = DeltaBatch { producer, seq: Seq(1), ..batch.clone() };
-        for message in [ProducerMessage::Batch(again), ProducerMessage::Close { producer }] {
+        for message in
+            [ProducerMessage::Batch(again), ProducerMessage::Close { producer, after: Seq(1) }]
+        {
             if let Some(core) = self.machine.life() {
                 let _ = core.cluster.store.propose(shard, message).await;
             }

@@ -2,19 +2,22 @@
 
 use std::sync::{Arc, Mutex};
 
+use tributary_backup::{Bucket, EncryptionKey};
 use tributary_core::CoreHandle;
 use tributary_proto::link::RequestKind;
 
 use super::machine::Machine;
+use crate::bucket::SimBucket;
 use crate::invariants::Observed;
 use crate::network::Network;
-use crate::plan::{Fault, Plan};
+use crate::plan::Plan;
 use crate::trace::Trace;
 
 pub(crate) struct Surroundings {
     pub(crate) plan: Plan,
     pub(crate) trace: Trace,
     pub(crate) network: Arc<Network>,
+    pub(crate) bucket: Arc<SimBucket>,
     pub(crate) observed: Observed,
     /// The machines for cores. The address of each one's admin port is its name.
     pub(crate) admin_ports: Mutex<Vec<Arc<Machine<CoreHandle>>>>,
@@ -28,11 +31,19 @@ impl Surroundings {
     pub(super) fn new(plan: Plan, trace: Trace) -> Arc<Self> {
         Arc::new(Surroundings {
             network: Network::new(plan.latency),
-            observed: Observed::new(trace.clone(), plan.has(Fault::JournalDamage)),
+            bucket: Arc::default(),
+            observed: Observed::new(trace.clone(), &plan),
             admin_ports: Mutex::default(),
             lost_requests: Mutex::new(|_, _| false),
             plan,
             trace,
         })
+    }
+
+    /// The bucket as a core uses it, if the plan has a backup.
+    pub(super) fn backup(&self) -> Option<Bucket> {
+        let key = || EncryptionKey::new(&"key ".repeat(8)).expect("it is long enough");
+        (self.plan.backup_every_s > 0)
+            .then(|| Bucket::new("memory://".into(), self.bucket.clone(), key()))
     }
 }

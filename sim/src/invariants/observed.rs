@@ -11,6 +11,7 @@ use tributary_store::StoreHandle;
 use super::shards::{closed_stays_closed, never_forked};
 use super::{Delivered, RaftHistory, Violation, protocol_is_kept};
 use crate::oracle::{Tally, tally_of};
+use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 
 #[derive(Clone)]
@@ -18,6 +19,8 @@ pub(crate) struct Observed {
     trace: Trace,
     /// Whether journals are damaged, so that shards may know batches that their edge has lost.
     is_damaged: bool,
+    /// Whether shards are restored, so that they may contradict their earlier answers until the edges have caught them up.
+    restores: bool,
     /// All links of all nodes report here.
     pub(crate) protocol_errors: ProtocolErrors,
     /// The Alertmanager of all cores.
@@ -40,10 +43,11 @@ struct Inner {
 }
 
 impl Observed {
-    pub(crate) fn new(trace: Trace, is_damaged: bool) -> Self {
+    pub(crate) fn new(trace: Trace, plan: &Plan) -> Self {
         Observed {
             trace,
-            is_damaged,
+            is_damaged: plan.has(Fault::JournalDamage),
+            restores: plan.restores(),
             protocol_errors: ProtocolErrors::default(),
             delivered: Delivered::default(),
             raft: RaftHistory::default(),
@@ -92,7 +96,9 @@ impl Observed {
         let checked =
             forked.and_then(|()| closed_stays_closed::check(was_closed, shard, entry, answer));
         let mut inner = self.locked();
-        if let Err(violation) = checked {
+        if let Err(violation) = checked
+            && !self.restores
+        {
             inner.violation.get_or_insert(violation);
         }
         if matches!(answer, Ok(Ack::Applied | Ack::Duplicate)) {
@@ -141,7 +147,9 @@ impl Inner {
         let producer = entry.producer();
         self.known.insert((shard, producer));
         match entry {
-            ProducerMessage::Watermark { .. } | ProducerMessage::Exemplars { .. } => {}
+            ProducerMessage::Watermark { .. }
+            | ProducerMessage::Gap { .. }
+            | ProducerMessage::Exemplars { .. } => {}
             ProducerMessage::Close { .. } => {
                 self.closed.insert((shard, producer));
             }
@@ -166,6 +174,9 @@ fn brief(entry: &ProducerMessage) -> String {
         }
         ProducerMessage::Exemplars { payload, .. } => {
             format!("{producer} exemplars in {} bytes", payload.len())
+        }
+        ProducerMessage::Gap { from, until, .. } => {
+            format!("{producer} gap from {from} to {until}")
         }
         ProducerMessage::Close { .. } => format!("{producer} close"),
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use tributary_proto::Timeline;
 use tributary_proto::link::{
     AnswerKind, AppendEntries, AppendOutcome, EntryId, RequestKind, RequestVote, Vote, VoteAnswer,
 };
@@ -28,9 +29,9 @@ const COMMITS_STAY: &str = "committed entries stay";
 /// The number of a term, and its candidate.
 type Term = (u64, u64);
 
-/// What the members of each Raft group have told each other.
+/// What the members of each Raft group have told each other, in each timeline.
 #[derive(Clone, Default)]
-pub(crate) struct RaftHistory(Arc<Mutex<BTreeMap<u32, Group>>>);
+pub(crate) struct RaftHistory(Arc<Mutex<BTreeMap<(u32, Timeline), Group>>>);
 
 #[derive(Default)]
 struct Group {
@@ -65,20 +66,23 @@ impl RaftHistory {
         bulk: &Bytes,
     ) -> Result<Promise, Violation> {
         let mut groups = self.lock();
-        let number = match request {
+        let key = match request {
             RequestKind::AppendEntries(append) => {
-                groups.entry(append.raft_group).or_default().check_append(append, bulk.clone())?;
-                append.raft_group
+                let key = key(append.raft_group, append.vote);
+                groups.entry(key).or_default().check_append(append, bulk.clone())?;
+                key
             }
-            RequestKind::RequestVote(request) => request.raft_group,
+            RequestKind::RequestVote(request) => key(request.raft_group, request.vote),
             // The sender has deleted or lost its replica, and says so.
             RequestKind::Export(export) if export.has_no_log => {
-                groups.entry(export.raft_group).or_default().promises.remove(&export.node);
-                export.raft_group
+                let timelines =
+                    groups.iter_mut().filter(|((number, _), _)| *number == export.raft_group);
+                timelines.for_each(|(_, group)| _ = group.promises.remove(&export.node));
+                return Ok(Promise::default());
             }
             _ => return Ok(Promise::default()),
         };
-        Ok(*groups.entry(number).or_default().promises.entry(core).or_default())
+        Ok(*groups.entry(key).or_default().promises.entry(core).or_default())
     }
 
     pub(crate) fn on_answer(
@@ -93,8 +97,10 @@ impl RaftHistory {
             (RequestKind::AppendEntries(append), AnswerKind::AppendEntries(answer))
                 if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
             {
-                let (group, term) =
-                    (groups.entry(append.raft_group).or_default(), term_of(append.vote));
+                let (group, term) = (
+                    groups.entry(key(append.raft_group, append.vote)).or_default(),
+                    term_of(append.vote),
+                );
                 if term < before.term {
                     return violated(
                         VOTES_STAY,
@@ -113,8 +119,10 @@ impl RaftHistory {
                 if !answer.is_granted {
                     return Ok(());
                 }
-                let (group, term) =
-                    (groups.entry(request.raft_group).or_default(), term_of(request.vote));
+                let (group, term) = (
+                    groups.entry(key(request.raft_group, request.vote)).or_default(),
+                    term_of(request.vote),
+                );
                 group.granted.insert(term);
                 (group, Promise { term, index: None })
             }
@@ -132,15 +140,15 @@ impl RaftHistory {
 
     /// Requests that change nothing, and whose answers show the vote and the last entry of a member.
     pub(crate) fn probes(&self) -> Vec<RequestKind> {
-        let probe = |raft_group| RequestVote {
+        let probe = |(raft_group, timeline): (u32, Timeline)| RequestVote {
             raft_group,
-            vote: Some(Vote::default()),
+            vote: Some(Vote { term: timeline.first_term(), ..Vote::default() }),
             ..RequestVote::default()
         };
         self.lock().keys().copied().map(probe).map(RequestKind::RequestVote).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Group>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, Timeline), Group>> {
         self.0.lock().expect("nothing panics while it is held")
     }
 }
@@ -234,6 +242,10 @@ fn has_several_voters(content: &EntryContent) -> bool {
 
 fn first_index(append: &AppendEntries) -> u64 {
     append.before.map_or(0, |before| before.index + 1)
+}
+
+fn key(raft_group: u32, vote: Option<Vote>) -> (u32, Timeline) {
+    (raft_group, Timeline::of_term(term_of(vote).0))
 }
 
 fn term_of(vote: Option<Vote>) -> Term {

@@ -59,7 +59,7 @@ impl World {
                         .collect(),
                 )
             };
-            if one_in(20) && !self.plan.has(Fault::CoreDiskErrors) {
+            if one_in(20) && !self.plan.has(Fault::CoreDiskErrors) && !self.plan.restores() {
                 self.check_views(views).await?;
             }
         }
@@ -88,7 +88,15 @@ impl World {
             of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
         invariants::registries_agree(registries, self.promised.take()).await?;
-        if self.plan.has(Fault::Rules) {
+        for core in self.cores.in_use() {
+            if let Some(problem) =
+                core.handle().cluster.node.state().backup.verification.problems.first()
+            {
+                return violated("the backup is intact", problem);
+            }
+        }
+        // A restore repeats the last evaluations, and a rebuild may lose their samples.
+        if self.plan.has(Fault::Rules) && !self.plan.restores() {
             let delivered = self.observed.delivered.clone();
             self.cores
                 .call(|core| {

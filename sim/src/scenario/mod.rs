@@ -3,6 +3,7 @@
 //! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so the faults overlap. When their
 //! time is over, the cluster has to heal by itself, and queries have to answer what the clients have sent.
 
+mod backups;
 mod checks;
 mod machines;
 mod membership;
@@ -65,6 +66,8 @@ async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
     let longest_pause_ms = match fault {
         Fault::Tenants => 6_000,
         Fault::Blackouts => 80_000,
+        // The first one always comes in time.
+        Fault::Disasters => intensity * world.plan.duration.as_millis() as u64 - 1,
         _ => 24_000,
     } / intensity;
     while world.during_faults(pause(1..longest_pause_ms)).await.is_some() {
@@ -91,6 +94,9 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::Tenants => tenants::change(world).await?,
         Fault::Tokens => tokens::race(world).await?,
         Fault::Upgrades => upgrades::roll_out(world).await?,
+        Fault::BucketOutages => backups::fail_bucket(world).await,
+        Fault::ShardLosses => backups::lose_shard(world).await,
+        Fault::Disasters => backups::lose_all_cores(world).await,
         // These last for the whole run.
         Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules => {}
     }

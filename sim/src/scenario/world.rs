@@ -19,6 +19,9 @@ use crate::trace::Trace;
 /// How long the rules run before the first fault, so that the first period of their alert is over.
 const RULES_WARM_UP: Duration = Duration::from_secs(24);
 
+/// A change of the cluster metadata is in a healthy bucket after this time.
+const METADATA_UPLOAD_TIME: Duration = Duration::from_secs(15);
+
 pub(super) struct World {
     pub(super) plan: Plan,
     pub(super) trace: Trace,
@@ -44,6 +47,16 @@ impl World {
             sleep(RULES_WARM_UP).await;
         } else if one_in(2) {
             cores.settle().await;
+        }
+        if plan.has(Fault::Disasters) {
+            // Edges cannot make up for the loss of their own registrations.
+            while edges.iter().any(|edge| edge.machine.life().is_none()) {
+                sleep(METADATA_UPLOAD_TIME).await;
+            }
+            sleep(METADATA_UPLOAD_TIME).await;
+            while cores.all[0].handle().cluster.node.state().backup.metadata_ms == 0 {
+                sleep(METADATA_UPLOAD_TIME).await;
+            }
         }
         let observed = cores.surroundings.observed.clone();
         let clients = Rc::new(Clients::new(trace.clone(), observed.clone(), edges, &plan));

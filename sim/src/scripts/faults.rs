@@ -91,7 +91,12 @@ pub(super) async fn nearly_full_disks_refuse_batches_and_take_everything_else(co
     let refusal = store.propose(ShardId(0), batch(0, 5)).await.expect_err("it is refused");
     assert!(refusal.is_retryable() && refusal.to_string().contains("nearly full"), "{refusal}");
     assert_eq!(
-        store.propose(ShardId(0), ProducerMessage::Close { producer: PRODUCER }).await,
+        store
+            .propose(
+                ShardId(0),
+                ProducerMessage::Close { producer: PRODUCER, after: Default::default() }
+            )
+            .await,
         Ok(Ack::Applied)
     );
 }

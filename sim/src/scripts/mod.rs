@@ -3,6 +3,7 @@
 //! Each begins with a healthy cluster. With the usual number of shards, they have the batches 1 to 3. Raft's safety is checked
 //! meanwhile, as in the scenario.
 
+mod backups;
 mod changes;
 mod copies;
 mod faults;
@@ -39,6 +40,8 @@ macro_rules! scripts {
 }
 
 pub static SCRIPTS: &[Script] = scripts! {
+    backups::a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup { backup_every_s: 10, entries_kept: 0, head_bytes: 0 }
+    backups::old_cores_that_still_run_are_fenced_off_by_a_restore { backup_every_s: 10 }
     changes::one_core_grows_to_four_and_is_drained { cores: 1, entries_kept: 0 }
     changes::a_core_with_a_new_disk_replaces_itself {}
     changes::a_dead_core_is_replaced_and_returns_under_a_new_id { cores: 4, replace_after_s: 10 }

@@ -1,0 +1,94 @@
+//! The bucket of a run: object_store's store in memory, behind a network that is slow and fails.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+
+use crate::random::{between, one_in, pause};
+
+/// The text of each error.
+pub(crate) const UNREACHABLE: &str = "the bucket is unreachable";
+
+#[derive(Debug, Default)]
+pub(crate) struct SimBucket {
+    objects: InMemory,
+    pub(crate) is_failing: AtomicBool,
+}
+
+impl SimBucket {
+    /// One way of a request. Both ways can fail, so an upload may take effect although its sender gets an error.
+    async fn travel(&self) -> Result<()> {
+        pause(1..if one_in(30) { between(2..3_000) } else { 30 }).await;
+        self.check()
+    }
+
+    fn check(&self) -> Result<()> {
+        let fails = self.is_failing.load(Ordering::Relaxed) && !one_in(4);
+        if fails {
+            Err(Error::Generic { store: "simulated", source: UNREACHABLE.into() })
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[async_trait]
+impl ObjectStore for SimBucket {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        content: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.travel().await?;
+        let put = self.objects.put_opts(path, content, options).await;
+        self.travel().await.and(put)
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        let found = self.objects.get_opts(path, options).await;
+        self.travel().await.and(found)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.objects.list(prefix).chain(stream::iter(self.check().err().map(Err))).boxed()
+    }
+
+    fn delete_stream(
+        &self,
+        paths: BoxStream<'static, Result<Path>>,
+    ) -> BoxStream<'static, Result<Path>> {
+        self.objects.delete_stream(paths)
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        path: &Path,
+        options: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        self.objects.put_multipart_opts(path, options).await
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.objects.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.objects.copy_opts(from, to, options).await
+    }
+}
+
+impl fmt::Display for SimBucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the simulated bucket")
+    }
+}

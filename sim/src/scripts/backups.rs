@@ -1,0 +1,63 @@
+//! Backups while members change, and old cores after a restore.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_core::testing::{batch, watermark};
+use tributary_proto::ShardId;
+
+use super::steps::until;
+use crate::clock::now_ms;
+use crate::cluster::{CoreNode, Cores, Exit};
+
+async fn await_backup(core: &CoreNode) {
+    let now_ms = now_ms();
+    until(|| {
+        core.handle()
+            .cluster
+            .backup_status()
+            .is_some_and(|backup| backup.complete_ms > Some(now_ms))
+    })
+    .await;
+}
+
+pub(super) async fn a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup(
+    cores: &Cores,
+) {
+    let [first, _, _, fourth, fifth, _] = &cores.all;
+    await_backup(first).await;
+    cores.send(4..=6).await;
+    tokio::join!(cores.add(fourth), cores.add(fifth));
+    cores.send(7..=9).await;
+    cores.agree_on(9).await;
+    await_backup(first).await;
+    assert_eq!(first.handle().cluster.node.state().backup.gap, None);
+}
+
+pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: &Cores) {
+    let ([old, ..], new) = (&cores.all, &cores.all[3..]);
+    await_backup(old).await;
+    let (old_core, backed_up) =
+        (old.handle(), || old.handle().cluster.node.state().backup.shards[&0].entries);
+    cores.restore(new).await;
+    cores.agree_on(3).await;
+
+    // The old cores still take batches, but never tell an edge that these are in the backup.
+    let before = backed_up();
+    let sent = old
+        .machine
+        .call(|core| async move { core.cluster.store.propose(ShardId(0), batch(0, 4)).await });
+    assert!(matches!(sent.await, Some(Ok(_))));
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!((backed_up(), watermark(&old_core.cluster.store.views()[0])), (before, Some(4000)));
+    assert!(
+        old_core
+            .cluster
+            .backup_problem()
+            .is_some_and(|problem| problem.contains("was restored elsewhere"))
+    );
+
+    cores.all[..3].iter().for_each(|core| core.machine.lose_power());
+    old.is_refused("removed from its cluster").await;
+    assert!(new.iter().all(|core| !matches!(core.machine.exit(), Some(Exit::Failed(_)))));
+}
