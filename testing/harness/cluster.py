@@ -5,6 +5,7 @@ import ssl
 from pathlib import Path
 
 from testing.harness import write_file
+from testing.harness.ports import ADMIN
 from testing.harness.server import Server
 from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
@@ -21,6 +22,7 @@ class Cluster:
     def __init__(self, directory, zones, binary=None, patience=DEADLINE_SECONDS, **config):
         self.directory, self.binary, self.patience = Path(directory), binary, patience
         self.edges, self.key_file = [], None  # `ctl` sends the API key in `key_file`.
+        self.lost, self.first_flags = [], ("--init",)
         self.cores = [
             Node(self, "core", f"core-{number}", dict(config), "--zone", zone) for number, zone in enumerate(zones, 1)
         ]
@@ -29,7 +31,7 @@ class Cluster:
         return self
 
     def __exit__(self, *_):
-        for node in (*self.edges, *self.cores):
+        for node in (*self.edges, *self.cores, *self.lost):
             node.__exit__()
 
     def add_edge(self, name, **edge):
@@ -51,6 +53,28 @@ class Cluster:
             node.spawn()
         for node in nodes:
             node.await_ready(self.patience)
+
+    def restore(self, zones, *flags):
+        """Kills all cores and deletes their disks. Then new ones, on other ports, restore the cluster from its backup."""
+        lost, config = self.cores, self.cores[0].config
+        for core in self.running():
+            core.process.kill()
+        for core in lost:
+            core.kill()
+            shutil.rmtree(core.data, ignore_errors=True)
+        self.lost += lost
+        numbered = enumerate(zones, len(self.lost) + 1)
+        self.cores = [Node(self, "core", f"core-{number}", dict(config), "--zone", zone) for number, zone in numbered]
+        self.first_flags = "--restore", config["backup"]["url"], *flags
+        self.cores[0].start(self.patience)
+
+    def point_edges_at(self, core):
+        """Restarts the edges with the address of a core of the restored cluster."""
+        for edge in self.edges:
+            if edge.is_running():
+                edge.stop()
+            edge.flags = "--join", f"localhost:{core.port(ADMIN)}"
+        self.start(*self.edges)
 
     def running(self):
         return [core for core in self.cores if core.is_running()]
@@ -94,7 +118,7 @@ class Node(Server):
         if self.data.exists():
             return super().command()
         if not self.cluster.running():
-            return [*super().command(), "--init", "--name", self.name, *self.token_flags]
+            return [*super().command(), *self.cluster.first_flags, "--name", self.name, *self.token_flags]
         core = next(core for core in self.cluster.running() if core.is_ready)
         answer = core.ctl(self.role, "token", "--name", self.name, *self.token_flags)
         token_file = write_file(self.directory, "token", answer["token"])

@@ -1,0 +1,110 @@
+"""Places for a backup. Each is a context manager whose `config` is the section `backup` of a core."""
+
+import contextlib
+import os
+import shutil
+import socket
+from pathlib import Path
+
+from testing.harness import ports, processes, tools, write_file
+from testing.harness.waiting import eventually
+
+KEY = "an encryption key that only tests use"
+BUCKET = "metrics"
+
+
+class Bucket(contextlib.ExitStack):
+    def __init__(self, directory):
+        super().__init__()
+        self.directory, self.port = Path(directory, "bucket"), ports.free_port()
+        self.endpoint = f"http://127.0.0.1:{self.port}"
+
+    def configure(self, url, **credentials):
+        lines = "".join(f"{name}={value}\n" for name, value in credentials.items())
+        self.url, key_file = url, write_file(self.directory, "backup.key", KEY)
+        self.config = {"url": url, "key_file": key_file, "credentials_file": write_file(self.directory, "env", lines)}
+
+    def serve(self, *command, **options):
+        """Starts a server, and waits until it listens."""
+        running = processes.background([str(word) for word in command], self.directory / "server.log", **options)
+        self.process = self.enter_context(running)
+        eventually(self._listens)
+
+    def _listens(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+
+class Folder(Bucket):
+    def __enter__(self):
+        self.configure(f"file://{self.directory}/objects")
+        return self
+
+
+class Minio(Bucket):
+    """With `object_lock`, no object can be changed or removed for a day."""
+
+    USER, PASSWORD = "tributary", "a password that only tests use"
+
+    def __init__(self, directory, object_lock=False):
+        super().__init__(directory)
+        self.object_lock = object_lock
+
+    @staticmethod
+    def programs():
+        """The folder with `minio` and `mc`, if there is a way to get them."""
+        if "MINIO_PREFIX" in os.environ:
+            return Path(os.environ["MINIO_PREFIX"], "bin")
+        if shutil.which("micromamba"):
+            command = ["micromamba", "create", "-y", "-c", "conda-forge", "minio-server", "minio-client", "-p"]
+            return tools.installed("minio", lambda home: tools.run([*command, home / "env"])) / "env/bin"
+        return None
+
+    def __enter__(self):
+        self.start()
+        self.mc("mb", *(["--with-lock"] if self.object_lock else []), f"minio/{BUCKET}")
+        if self.object_lock:
+            self.mc("retention", "set", "--default", "compliance", "1d", f"minio/{BUCKET}")
+        self.mc("admin", "user", "add", "minio", self.USER, self.PASSWORD)
+        self.mc("admin", "policy", "attach", "minio", "readwrite", "--user", self.USER)
+        url = f"s3://{BUCKET}/prod?endpoint={self.endpoint}"
+        self.configure(url, AWS_ACCESS_KEY_ID=self.USER, AWS_SECRET_ACCESS_KEY=self.PASSWORD)
+        return self
+
+    def start(self):
+        root = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "password", "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        address = f"--address=127.0.0.1:{self.port}"
+        self.serve(self.programs() / "minio", "server", self.directory / "objects", address, env=os.environ | root)
+        eventually(lambda: self.mc("ls", "minio"))
+
+    def mc(self, *arguments):
+        environment = os.environ | {"MC_HOST_minio": f"http://root:password@127.0.0.1:{self.port}"}
+        command = [self.programs() / "mc", "--config-dir", self.directory / "mc", *arguments]
+        return processes.run(command, env=environment)
+
+
+class Azurite(Bucket):
+    ACCOUNT, SECRET = "tributary", "YSBzZWNyZXQgdGhhdCBvbmx5IHRlc3RzIHVzZQ=="
+
+    def __enter__(self):
+        modules = tools.node_modules("azurite", ["azurite@3.35.0", "@azure/storage-blob@12.28.0"])
+        environment = os.environ | {"AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.SECRET}", "NODE_PATH": str(modules)}
+        flags = "--blobPort", self.port, "--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"
+        self.serve(modules / ".bin/azurite-blob", *flags, env=environment)
+        endpoint = f"{self.endpoint}/{self.ACCOUNT}"
+        create = f"""const {{ ContainerClient, StorageSharedKeyCredential: Key }} = require("@azure/storage-blob");
+            new ContainerClient("{endpoint}/{BUCKET}", new Key("{self.ACCOUNT}", "{self.SECRET}")).create();"""
+        processes.run(["node", "-e", create], env=environment)
+        url = f"az://{BUCKET}/prod?account={self.ACCOUNT}&endpoint={endpoint}"
+        self.configure(url, AZURE_STORAGE_ACCOUNT_KEY=self.SECRET)
+        return self
+
+
+class FakeGcs(Bucket):
+    def __enter__(self):
+        program = tools.go_program("fake-gcs-server", "github.com/fsouza/fake-gcs-server", "1.52.2")
+        (self.directory / "seed" / BUCKET).mkdir(parents=True)
+        flags = "-scheme=http", "-backend=memory", "-host=127.0.0.1", f"-port={self.port}"
+        self.serve(program, *flags, f"-public-host=127.0.0.1:{self.port}", f"-data={self.directory}/seed")
+        self.configure(f"gs://{BUCKET}/prod?endpoint={self.endpoint}", GOOGLE_BEARER_TOKEN="any")
+        return self
