@@ -8,9 +8,10 @@ use tributary_model::codec::hex;
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::{ProducerMessage, Seq, ShardId};
 
+use crate::delete::TimeRange;
 use crate::family::dictionary::SeriesRef;
 use crate::family::{
-    self, CutoffsByTenant, DAY_MS, Damaged, Day, KeyWriter, RetentionCutoffs, all_of,
+    self, CutoffsByTenant, DAY_MS, Damaged, Day, KeyWriter, RetentionCutoffs, TimePartition, all_of,
 };
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::damage::Damage;
@@ -129,6 +130,25 @@ impl View {
     pub fn samples_ingested(&self, tenant: &Tenant) -> u64 {
         let first_ms = self.cutoffs(tenant).month_ms();
         self.ingested.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
+    }
+
+    /// The retained months in which the tenant has data, each with a revision that changes whenever data of that month arrives or is
+    /// deleted: the number of its samples, and the log entry of its last delete. Both are the same on all replicas.
+    pub fn month_revisions(&self, tenant: &Tenant) -> Vec<(TimeRange, (u64, u64))> {
+        let months = self.ingested.range(months_from(tenant, self.cutoffs(tenant).month_ms()));
+        let revisions = months.map(|(&(_, from_ms), &samples)| {
+            let to_ms = TimePartition::Month.end(from_ms);
+            let deletes = self.deletes.iter().filter(|tombstone| {
+                let (of, range) = (&tombstone.delete.tenant, tombstone.delete.range);
+                !tombstone.is_expired_series
+                    && of == tenant
+                    && range.from_ms < to_ms
+                    && from_ms < range.to_ms
+            });
+            let last_delete = deletes.map(|tombstone| tombstone.at).max().unwrap_or(0);
+            (TimeRange { from_ms, to_ms }, (samples, last_delete))
+        });
+        revisions.collect()
     }
 
     /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series have retained data.
