@@ -19,6 +19,7 @@ use tributary_raft::{
 };
 use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};
+use tributary_table::{TableMetrics, TableService};
 
 use crate::environment::{Environment, Executor};
 use crate::error::CoreError;
@@ -33,6 +34,7 @@ pub struct Core {
     files: Arc<dyn Files>,
     clock: Arc<dyn Clock>,
     edge_options: tributary_edge::Options,
+    table_options: Option<tributary_table::Options>,
     /// What the evaluator of rules needs, until it is started.
     evaluation: Option<(Arc<dyn Notifier>, Executor)>,
 }
@@ -50,6 +52,7 @@ pub struct CoreHandle {
     pub rule_metrics: Arc<RuleMetrics>,
     pub scrub: ScrubHandle,
     pub backups: Arc<Backups>,
+    pub table_metrics: Arc<TableMetrics>,
 }
 
 /// The stages stop in the order of the fields, since each sends through the later ones.
@@ -155,6 +158,7 @@ impl Core {
             rule_metrics: Arc::default(),
             scrub,
             backups,
+            table_metrics: Arc::default(),
         };
         Ok(Core {
             handle,
@@ -162,6 +166,7 @@ impl Core {
             files,
             clock,
             edge_options,
+            table_options: options.table,
             evaluation: Some((notifier, rule_executor)),
         })
     }
@@ -234,6 +239,11 @@ impl Core {
             executor(Box::pin(evaluator.run(shutdown)))
         });
         services.spawn_endless("the backup", backups.run());
+        if let Some(options) = self.table_options.take() {
+            let metrics = self.handle.table_metrics.clone();
+            let table = TableService { cluster: cluster.clone(), options, metrics };
+            services.spawn("the table for analysts", |shutdown| table.run(shutdown));
+        }
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
     }
 

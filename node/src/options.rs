@@ -134,6 +134,22 @@ pub(crate) fn series(config: &Config) -> span_series::Options {
     }
 }
 
+/// Opens the bucket of the table for analysts, if one is configured.
+pub(crate) fn table(
+    table: &tributary_config::Table,
+) -> anyhow::Result<Option<tributary_table::Options>> {
+    if table.url.is_empty() {
+        return Ok(None);
+    }
+    let url: tributary_bucket::BucketUrl = table.url.parse().map_err(anyhow::Error::msg)?;
+    let credentials = (!table.credentials_file.is_empty()).then(|| table.credentials_file.as_ref());
+    Ok(Some(tributary_table::Options {
+        bucket: url.open(credentials)?,
+        is_folder: table.url.starts_with("file:"),
+        every: table.every.get(),
+    }))
+}
+
 pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }

@@ -86,7 +86,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     );
     assert_eq!(
         parse_error("logs: {}\n"),
-        "line 1: logs: there is no such field; the file has names, listen, edge, receivers, store, query, rules, web_ui, link, cluster, log"
+        "line 1: logs: there is no such field; the file has names, listen, edge, receivers, store, query, rules, table, web_ui, link, cluster, log"
     );
 }
 
@@ -146,6 +146,7 @@ fn error_for_malformed_yaml_has_the_line() {
 fn error_for_an_invalid_value_says_what_is_accepted() {
     for (text, path, accepted) in [
         ("edge: { window: 7s }", "edge.window: 7s", "divides a day"),
+        ("table: { url: /mnt/table }", "table.url: /mnt/table", "file:///folder"),
         ("edge: { window: 2m }", "edge.window: 2m", "from 1s to 1m"),
         ("edge: { window: 0s }", "edge.window: 0s", "from 1s"),
         ("edge: { window: 1171875us }", "edge.window: 1171875us", "divides a day"),

@@ -44,6 +44,7 @@ pub use sections::receivers::{Cors, Receivers};
 pub use sections::retention::{Retention, TenantRetention};
 pub use sections::rules::{Alertmanager, Rules};
 pub use sections::store::{Scrub, Store};
+pub use sections::table::Table;
 pub use sections::web_ui::WebUi;
 use serde::de::DeserializeOwned;
 pub use settings::change_setting;
@@ -71,6 +72,8 @@ section! {
         pub query: Query = Query::default(),
         /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
         pub rules: Rules = Rules::default(),
+        /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the same section.
+        pub table: Table = Table::default(),
         /// The web UI.
         pub web_ui: WebUi = WebUi::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
@@ -127,6 +130,7 @@ impl Config {
         checks.section("backup", |checks| self.backup.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("rules", |checks| self.rules.check(checks));
+        checks.section("table", |checks| self.table.check(checks));
         checks.section("web_ui", |checks| self.web_ui.check(checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));

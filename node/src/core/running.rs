@@ -128,6 +128,7 @@ async fn start_core(
         series: options::series(config),
         rules,
         backup: options::backup(&config.backup),
+        table: options::table(&config.table).context("cannot open the bucket of table.url")?,
     };
     match Box::pin(Core::start(environment, options)).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
@@ -179,6 +180,8 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         ]
         .concat()
     });
+    let table_metrics = core.table_metrics.clone();
+    process.registry.add(&[], move || table_metrics.collect());
     let store = core.cluster.store.clone();
     process.health.watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);

@@ -12,4 +12,5 @@ pub(crate) mod receivers;
 pub(crate) mod retention;
 pub(crate) mod rules;
 pub(crate) mod store;
+pub(crate) mod table;
 pub(crate) mod web_ui;

@@ -1,0 +1,41 @@
+//! The record in the bucket of what the files of one tenant and shard hold.
+
+use std::collections::BTreeMap;
+
+use object_store::path::Path;
+use object_store::{Error, ObjectStore, ObjectStoreExt, Result};
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::day::DayCounts;
+
+/// Readers of the table do not need the manifest. Without it, the files of all retained days are written again.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The revision of each month whose files were all up to date, by the month's start in milliseconds.
+    pub(crate) months: BTreeMap<i64, (u64, u64)>,
+    /// The counts from which each day's file was written, by the day's start in milliseconds.
+    pub(crate) days: BTreeMap<i64, DayCounts>,
+}
+
+impl Manifest {
+    pub(crate) async fn load(bucket: &dyn ObjectStore, path: &Path) -> Result<Self> {
+        let bytes = match bucket.get(path).await {
+            Err(Error::NotFound { .. }) => return Ok(Manifest::default()),
+            found => found?.bytes().await?,
+        };
+        Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+            warn!(%path, %error, "a manifest of the table is damaged, so its files are written again");
+            Manifest::default()
+        }))
+    }
+
+    pub(crate) async fn save(&self, bucket: &dyn ObjectStore, path: &Path) -> Result<()> {
+        let json = serde_json::to_vec(self).expect("numbers can be encoded");
+        bucket.put(path, json.into()).await.map(drop)
+    }
+
+    pub(crate) fn forget_days_before(&mut self, time_ms: i64) {
+        self.days = self.days.split_off(&time_ms);
+    }
+}

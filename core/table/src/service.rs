@@ -1,0 +1,60 @@
+//! Updates the files of the shards that this core leads, one shard at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+use tributary_proto::{ShardId, Shutdown};
+use tributary_raft::Cluster;
+
+use crate::error::TableError;
+use crate::metrics::TableMetrics;
+use crate::options::Options;
+use crate::shard_table::ShardTable;
+
+/// The longest pause before the service repeats a failed update, or notices that the core leads another shard.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+pub struct TableService {
+    pub cluster: Cluster,
+    pub options: Options,
+    pub metrics: Arc<TableMetrics>,
+}
+
+impl TableService {
+    pub async fn run(self, shutdown: Shutdown) {
+        tokio::select! {
+            () = Box::pin(self.update_forever()) => {}
+            () = shutdown.requested() => {}
+        }
+    }
+
+    async fn update_forever(&self) {
+        let TableService { cluster, options, metrics } = self;
+        let mut due = vec![Instant::now(); cluster.store.shards().into()];
+        loop {
+            let mut failures = Vec::new();
+            for (shard, due) in (0..cluster.store.shards()).map(ShardId).zip(&mut due) {
+                let began = Instant::now();
+                if began < *due {
+                    continue;
+                }
+                match (ShardTable { cluster, options, metrics, shard }).update().await {
+                    Ok(()) => {
+                        *due = began + options.every;
+                        metrics.shard_updates.add(1);
+                    }
+                    Err(TableError::NotLeader) => {}
+                    Err(error) => failures.push((shard, error)),
+                }
+            }
+            metrics.failing_shards.set(failures.len() as u64);
+            if let Some((shard, error)) = failures.first() {
+                let failing_shards = failures.len();
+                warn!(failing_shards, shard = shard.0, %error, "cannot update the table; trying again within a minute");
+            }
+            sleep(options.every.min(MAX_PAUSE)).await;
+        }
+    }
+}

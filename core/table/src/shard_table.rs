@@ -1,0 +1,117 @@
+//! The part of the table that one shard writes: finds the days that have changed, and replaces their files.
+
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
+use tributary_model::Tenant;
+use tributary_proto::{DAY_MS, ShardId, off_runtime};
+use tributary_raft::Cluster;
+use tributary_store::{TimeRange, View, date};
+
+use crate::day::{Day, DayCounts};
+use crate::encoder::Encoder;
+use crate::error::TableError;
+use crate::manifest::Manifest;
+use crate::metrics::TableMetrics;
+use crate::options::Options;
+use crate::upload::Upload;
+
+/// The number of groups whose rows are built together. A busy group's day takes about 1 MiB.
+const GROUPS_PER_PAGE: usize = 8;
+
+pub(crate) struct ShardTable<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) options: &'a Options,
+    pub(crate) metrics: &'a TableMetrics,
+    pub(crate) shard: ShardId,
+}
+
+impl ShardTable<'_> {
+    pub(crate) async fn update(&self) -> Result<(), TableError> {
+        let tenants = {
+            let view = self.view()?;
+            let has_groups = |tenant: &Tenant| view.layouts(tenant).next().is_some();
+            Vec::from_iter(view.tenants().into_iter().filter(has_groups))
+        };
+        for tenant in tenants {
+            self.update_tenant(&tenant).await?;
+        }
+        Ok(())
+    }
+
+    /// The manifest is saved after the files, so it never claims more than they hold.
+    async fn update_tenant(&self, tenant: &Tenant) -> Result<(), TableError> {
+        let bucket = &*self.options.bucket;
+        let path = Path::from(format!("_manifests/{tenant}/shard-{:02}.json", self.shard.0));
+        let mut manifest = Manifest::load(bucket, &path).await?;
+        let months = self.view()?.month_revisions(tenant);
+        for (TimeRange { from_ms, to_ms }, revision) in months {
+            if manifest.months.insert(from_ms, revision) == Some(revision) {
+                continue;
+            }
+            for start_ms in (from_ms..to_ms).step_by(DAY_MS as usize) {
+                self.update_day(tenant, start_ms, &mut manifest).await?;
+            }
+            manifest.forget_days_before(self.view()?.cutoffs(tenant).minutes_ms);
+            manifest.save(bucket, &path).await?;
+        }
+        Ok(())
+    }
+
+    async fn update_day(
+        &self,
+        tenant: &Tenant,
+        start_ms: i64,
+        manifest: &mut Manifest,
+    ) -> Result<(), TableError> {
+        // Each day gets a new view, so that none keeps old data in memory and on disk for long.
+        let Some(day) = Day::open(self.view()?, tenant, start_ms).await? else { return Ok(()) };
+        let counts = day.counts().await?;
+        if counts == DayCounts::default() || manifest.days.insert(start_ms, counts) == Some(counts)
+        {
+            return Ok(());
+        }
+        let path =
+            format!("tenant={tenant}/day={}/shard-{:02}.parquet", date(start_ms), self.shard.0);
+        if counts.visible > 0 {
+            return self.write(&day, path.into()).await;
+        }
+        match self.options.bucket.delete(&path.into()).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn write(&self, day: &Day<'_>, path: Path) -> Result<(), TableError> {
+        let mut upload = Upload::new(self.options, path);
+        let written = async {
+            let mut encoder = Encoder::new()?;
+            for groups in day.groups.chunks(GROUPS_PER_PAGE) {
+                let rows = day.rows(groups).await?;
+                upload.write(off_runtime(|| encoder.add(rows))?).await?;
+            }
+            upload.write(off_runtime(|| encoder.finish())?).await?;
+            // A new leader may have written a newer file in the meantime.
+            self.check_leadership()?;
+            self.metrics.bytes_written.add(upload.finish().await?);
+            self.metrics.files_written.add(1);
+            Ok(())
+        };
+        let written = written.await;
+        if written.is_err() {
+            upload.abort().await;
+        }
+        written
+    }
+
+    fn view(&self) -> Result<View, TableError> {
+        self.check_leadership()?;
+        let mut views = self.cluster.store.views().into_iter();
+        views.find(|view| view.shard() == self.shard).ok_or(TableError::NotLeader)
+    }
+
+    fn check_leadership(&self) -> Result<(), TableError> {
+        let Cluster { groups, node, .. } = self.cluster;
+        let leads = groups.leader(self.shard) == Some(node.id) && groups.is_current(self.shard);
+        leads.then_some(()).ok_or(TableError::NotLeader)
+    }
+}
