@@ -180,7 +180,13 @@ export type Labels = Record<string, string>;
  */
 export type PeerKind = "service" | "database" | "queue" | "model" | "host";
 
-export type ClusterSummary = { cluster: string, version: string, level: number, node: string, evaluator: string | null, well: boolean, warnings: Array<string>, cores: Array<CoreSummary>, shards: Array<ShardSummary>, };
+export type BackupSummary = { url: string,
+/**
+ * The backup has all that the shards had stored at this time.
+ */
+complete_ms: number | null, pending_shards: number, verified_ms: number | null, };
+
+export type ClusterSummary = { cluster: string, version: string, level: number, node: string, evaluator: string | null, well: boolean, warnings: Array<string>, cores: Array<CoreSummary>, shards: Array<ShardSummary>, backup: BackupSummary | null, };
 
 export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_state: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, };
 
