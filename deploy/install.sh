@@ -308,7 +308,7 @@ install_first() {
     check_release || die "$problem"
     is_enrolled() { "$new/bin/tributary" installer --data $data name >/dev/null 2>&1; }
     if is_enrolled; then
-        arguments=''
+        case $founding in --restore*) arguments=$founding ;; *) arguments='' ;; esac
     elif [ -n "$founding" ] && [ "$role" = core ]; then
         arguments="$founding$until$new_node"
     elif [ -n "$join" ] && [ -s "$work/token" ]; then

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
-use tributary_backup::{Backups, Bucket};
+use tributary_backup::{BackupError, Backups, Bucket};
 use tributary_control::{Control, ControlError, RetentionTask};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
@@ -107,7 +107,11 @@ impl Core {
                 .await?;
         let ca = identity.as_deref().map(NodeIdentity::issuer);
         let backups = Backups::new(cluster.clone(), backup, options.backup, ca.clone());
-        Box::pin(backups.finish_restore(restore_from.as_ref())).await?;
+        match Box::pin(backups.finish_restore(restore_from.as_ref())).await {
+            // The other shards work, and the cluster status keeps reporting this one.
+            Err(BackupError::NoTables { .. }) => {}
+            restored => restored?,
+        }
         let (scrubber, scrub) =
             Scrubber::new(cluster.store.clone(), files.clone(), options.scrub_every, clock.clone());
         stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));

@@ -241,6 +241,7 @@ impl Senders {
                 closed: self.closed.clone(),
                 latest,
                 timeline: Default::default(),
+                in_step: None,
                 marks: Default::default(),
             };
             (latest_in, tokio::spawn(sender.run(shutdown.clone())))

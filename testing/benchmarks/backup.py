@@ -1,6 +1,6 @@
 """What a backup costs: latency while MinIO fails, and the size of the bucket and its requests.
 
-outages  Two cores with an edge each get the same spans and queries. One has a backup, whose bucket fails in several ways.
+outages  Two cores with an edge each get the same spans and queries. One has a backup, whose bucket keeps failing.
 cost     One core gets the history of 1,000 groups day by day, with a backup after each. Then three cores get them live.
 """
 
@@ -60,12 +60,16 @@ def outages(options, directory, running):
                 times[side].append(written - began)
                 times[2 + side].append(time.monotonic() - written)
             time.sleep(0.2)
-        requests, queries = ([1000 * statistics.quantiles(one, n=100)[98] for one in pair] for pair in (times[:2], times[2:]))
+        requests, queries = (
+            [1000 * statistics.quantiles(one, n=100)[98] for one in pair] for pair in (times[:2], times[2:])
+        )
         batches = [p99_of_acks(cluster.edges[0], before) for cluster, before in zip(sides, acks)]
         lag = sides[0].cores[0].counters("tributary_backup_lag_seconds")
         print_row(phase, *(f"{ours:.1f} / {other:.1f}" for ours, other in (requests, batches, queries)), lag)
 
-    print_head("MinIO", *(f"p99 of {what} with / without a backup, ms" for what in ("OTLP", "batches", "queries")), "lag, s")
+    print_head(
+        "MinIO", *(f"p99 of {what} with / without a backup, ms" for what in ("OTLP", "batches", "queries")), "lag, s"
+    )
     measure("is healthy", options.seconds)
     for phase, fault in FAULTS.items():
         with fault(bucket):
@@ -81,7 +85,7 @@ def outages(options, directory, running):
 
 
 def p99_of_acks(edge, before):
-    """The upper bound of the bucket that holds the p99 of the time until a shard has stored a batch, in milliseconds."""
+    """An upper bound of the p99 of the time until a shard has stored a batch, in milliseconds."""
     after = edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
     added = {float(bound): count - before[bound] for bound, count in after.items()}
     return 1000 * min(bound for bound, count in added.items() if count >= 0.99 * max(added.values()))
@@ -143,7 +147,9 @@ def cost(options, directory, running):
     print_row("the log of eight days, MiB", 8 * log / MIB, 8 * log / GB * GB_MONTH)
     for method, count in requests.items():
         print_row(f"{method} requests a day", count, 30 * count * PRICES[method])
-    print_row("all, MiB", size / MIB, size / GB * GB_MONTH + sum(30 * requests[method] * PRICES[method] for method in PRICES))
+    print_row(
+        "all, MiB", size / MIB, size / GB * GB_MONTH + sum(30 * requests[method] * PRICES[method] for method in PRICES)
+    )
 
 
 def measure_tables(shape, directory):
@@ -176,7 +182,9 @@ def measure_log(shape, seconds, directory):
 
         def used():
             by_core = [core.counters_by("tributary_backup_requests_total", "method") for core in cluster.cores]
-            return size_of(bucket.directory / "objects/log")[0], {method: sum(one[method] for one in by_core) for method in PRICES}
+            return size_of(bucket.directory / "objects/log")[0], {
+                method: sum(one[method] for one in by_core) for method in PRICES
+            }
 
         window = history.Shape(shape.services, shape.groups, history.WINDOW, shape.spans)
         for number in range(-2, seconds // history.WINDOW):
@@ -186,7 +194,9 @@ def measure_log(shape, seconds, directory):
                 assert otlp.post(edges[number % 2], body, otlp.PROTOBUF).status == 200
             time.sleep(history.WINDOW)
         (bytes_after, after), days = used(), (time.monotonic() - began) / DAY
-        return (bytes_after - bytes_before) / days, {method: (after[method] - before[method]) / days for method in PRICES}
+        return (bytes_after - bytes_before) / days, {
+            method: (after[method] - before[method]) / days for method in PRICES
+        }
 
 
 def size_of(folder):

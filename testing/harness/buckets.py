@@ -72,7 +72,12 @@ class Minio(Bucket):
         return self
 
     def start(self):
-        root = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "password", "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        root = {
+            "MINIO_ROOT_USER": "root",
+            "MINIO_ROOT_PASSWORD": "password",
+            "MINIO_BROWSER": "off",
+            "MINIO_UPDATE": "off",
+        }
         address = f"--address=127.0.0.1:{self.port}"
         self.serve(self.programs() / "minio", "server", self.directory / "objects", address, env=os.environ | root)
         eventually(lambda: self.mc("ls", "minio"))

@@ -55,7 +55,7 @@ class Cluster:
             node.await_ready(self.patience)
 
     def restore(self, zones, *flags):
-        """Kills all cores and deletes their disks. Then new ones, on other ports, restore the cluster from its backup."""
+        """Kills all cores and deletes their disks. Then new ones, on other ports, restore the cluster."""
         lost, config = self.cores, self.cores[0].config
         for core in self.running():
             core.process.kill()

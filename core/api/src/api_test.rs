@@ -390,7 +390,7 @@ async fn scrub_answers_once_all_rows_were_read() {
 async fn pages_of_other_origins_cannot_use_the_admin_api() {
     let world = World::start().await;
     let before = world.rig.store.metrics().checkpoints.get();
-    for path in ["checkpoint", "export", "release?name=x"] {
+    for path in ["checkpoint", "scrub", "delete_series?match[]=up"] {
         let head = "Host: localhost\r\nOrigin: http://evil.example\r\nConnection: close";
         let request = format!(
             "POST /api/v1/admin/tsdb/{path} HTTP/1.1\r\n{head}\r\nContent-Length: 0\r\n\r\n"

@@ -41,6 +41,8 @@ pub enum BackupError {
     OtherFormat { url: String, found: u32, needed: u32 },
     #[error("{core} has another backup URL: give all cores the same one")]
     OtherUrl { core: String },
+    #[error("other cores find another backup at {url}: a folder has to be the same on all cores")]
+    NotShared { url: String },
     #[error(
         "this cluster was restored elsewhere from {url}, and the new cores upload there now: switch this core off, or give this cluster another URL"
     )]
@@ -61,7 +63,7 @@ pub enum BackupError {
     #[error("the object {object} is damaged or missing")]
     Damaged { object: String },
     #[error(
-        "the backup has no intact tables of shard {shard}: see 'When the backup is damaged' in docs/guides/backup.md"
+        "the backup has no intact tables of shard {shard}. If a restore from another URL was interrupted, start the core with --restore again. Otherwise see 'When the backup is damaged' in docs/guides/backup.md"
     )]
     NoTables { shard: u16 },
 }

@@ -284,3 +284,37 @@ async fn expired_objects_are_deleted_and_each_listed_time_can_still_be_restored(
     // The tables of the sixth day are from before that day's batch.
     assert_eq!(site.restore(node, Some(periods[0].from_ms)).await.spans().await, [5; 4]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_lost_after_a_clock_that_was_ahead_is_set_back() {
+    let site = Site::new();
+    let node = site.start(MemoryDisk::new()).await;
+    for (seq, days) in [(1, 0), (2, 1), (3, 0), (4, 0)] {
+        site.clock.set_ahead(Duration::from_millis(days * DAY_MS as u64));
+        node.send([seq]).await;
+        let applied = || node.handle().cluster.store.views().into_iter().map(|view| view.entries());
+        until(|| applied().eq(node.state().backup.shards.values().map(|shard| shard.entries)))
+            .await;
+    }
+    assert_eq!(site.restore(node, None).await.spans().await, [4; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_without_tables_waits_for_the_operator_and_the_others_are_restored() {
+    let site = Site::new();
+    let node = site.start(MemoryDisk::new()).await;
+    node.send(1..=2).await;
+    node.await_backup().await;
+    node.await_backup().await;
+    for manifest in site.names("manifests/00001").await {
+        site.objects.delete(&manifest).await.unwrap();
+    }
+
+    let node = site.restore(node, None).await;
+    let cluster = &node.handle().cluster;
+    until(|| cluster.backup_problem().is_some_and(|text| text.contains("tables of shard 1"))).await;
+    assert!(node.state().membership.rebuilds.keys().eq([&1]));
+    cluster.rebuild(&[1], true).await.unwrap();
+    until(|| cluster.groups.is_current(ShardId(1))).await;
+    assert_eq!(node.spans().await, [2, 0, 2, 2]);
+}

@@ -101,7 +101,7 @@ impl Outbox {
         messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
         metrics: &EdgeMetrics,
     ) -> Result<(), StreamError> {
-        if self.bytes() > self.evict_above_bytes {
+        if self.should_evict() {
             self.evict(metrics).await?;
         }
         while !messages.is_empty() {
@@ -241,6 +241,16 @@ impl Outbox {
         self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
     }
 
+    /// While the cores are down, most messages wait. The few kept ones may be the only copy then, and would free little space.
+    fn should_evict(&self) -> bool {
+        let waiting = || {
+            self.shards()
+                .map(|shard| self.waiting(shard))
+                .map(|waiting| waiting.end.0 - waiting.start.0)
+        };
+        self.bytes() > self.evict_above_bytes && 4 * self.kept_messages() >= waiting().sum()
+    }
+
     /// Removes all kept messages. The shards have them, so they would only be missed after the loss of all replicas.
     async fn evict(&self, metrics: &EdgeMetrics) -> Result<(), StreamError> {
         let messages = self.kept_messages();
@@ -302,5 +312,28 @@ mod tests {
             Vec::from_iter(stored.iter().map(|(_, record)| decode_message(record).unwrap()));
         assert_eq!(stored, [message(1, DeltaSet::default().encode()), message(2, vec![7])]);
         assert_eq!(metrics.batches_dropped.get(), 1);
+    }
+
+    #[tokio::test]
+    async fn kept_messages_are_evicted_only_if_they_fill_much_of_the_outbox() {
+        let opened = Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20).await;
+        let (service, mut outbox) = opened.unwrap();
+        let (_runs, stops) = Shutdown::channel();
+        tokio::spawn(service.run(stops));
+        outbox.evict_above_bytes = 0;
+        let (producer, shard) =
+            (ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) }, ShardId(0));
+        let metrics = EdgeMetrics::default();
+        let append = async |count| {
+            let message = ProducerMessage::Batch(batch(producer, shard, Seq(1), 5, vec![7]));
+            outbox.append(&mut [(shard, vec![message; count])].into(), &metrics).await.unwrap();
+        };
+        append(20).await;
+        for (acked, kept) in [(2, 2), (10, 0)] {
+            outbox.acked(shard, Index(acked), Timeline::default()).await.unwrap();
+            append(1).await;
+            assert_eq!(outbox.kept_messages(), kept);
+        }
+        assert_eq!(metrics.outbox_evicted_messages.get(), 10);
     }
 }

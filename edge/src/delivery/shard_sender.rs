@@ -62,6 +62,8 @@ pub(crate) struct ShardSender {
     pub(crate) latest: watch::Receiver<Latest>,
     /// The timeline of the shard's latest answer.
     pub(crate) timeline: Timeline,
+    /// The producer of the last new batch that the shard has applied, and the shard's timeline then.
+    pub(crate) in_step: Option<(ProducerId, Timeline)>,
     pub(crate) marks: BackupMarks,
 }
 
@@ -282,6 +284,9 @@ impl ShardSender {
             let is_logged = Instant::now() < log_next;
             let rejection = match answer {
                 Ok(Ack::Applied | Ack::Duplicate) => {
+                    if is_batch && delivery == Delivery::First && answer == Ok(Ack::Applied) {
+                        self.in_step = Some((producer, timeline));
+                    }
                     self.metrics.batches_acked.add(is_batch.into());
                     self.metrics.ack_seconds.0.observe_seconds(began.elapsed());
                     return Ok(());
@@ -358,7 +363,8 @@ impl ShardSender {
     fn may_have_lost(&self, message: &ProducerMessage) -> bool {
         self.outbox.is_damaged
             || self.damaged.contains(&message.producer())
-            || self.timeline != Timeline::default()
+            || (self.timeline != Timeline::default()
+                && self.in_step != Some((message.producer(), self.timeline)))
             || matches!(message, ProducerMessage::Close { .. })
     }
 

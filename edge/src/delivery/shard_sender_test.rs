@@ -83,6 +83,7 @@ async fn run(
         closed: closed.clone(),
         latest: receiver,
         timeline: Timeline::default(),
+        in_step: None,
         marks: BackupMarks::default(),
     };
     let (stop, stopped) = Shutdown::channel();

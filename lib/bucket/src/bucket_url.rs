@@ -32,7 +32,9 @@ impl FromStr for BucketUrl {
         };
         let is_valid = url.username().is_empty()
             && url.password().is_none()
-            && url.query_pairs().all(|(name, _)| parameters.contains(&&*name));
+            && url
+                .query_pairs()
+                .all(|(name, value)| parameters.contains(&&*name) && !value.contains('@'));
         is_valid.then_some(BucketUrl(url)).ok_or(Self::ACCEPTED)
     }
 }
@@ -64,6 +66,7 @@ mod tests {
             "s3:///prod",
             "https://metrics.example",
             "s3://id:secret@metrics",
+            "s3://metrics?endpoint=https://id:secret@minio",
             "s3://metrics?secret_access_key=secret",
         ] {
             assert!(invalid.parse::<BucketUrl>().is_err(), "{invalid}");

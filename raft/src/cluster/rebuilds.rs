@@ -36,7 +36,13 @@ impl Cluster {
         }
         let mut cores = BTreeMap::new();
         for (shard, (timeline, core)) in orders {
-            self.change(MetadataCommand::BeginRebuild { shard, timeline, core }).await?;
+            self.change(MetadataCommand::BeginRebuild {
+                shard,
+                timeline,
+                core,
+                may_be_empty: force,
+            })
+            .await?;
             cores.insert(shard.into(), state.membership.name(core));
         }
         Ok(cores)

@@ -99,7 +99,10 @@ impl ClusterMetadata {
 
     /// The metadata without what changes all the time, and what a restore does not need.
     pub fn for_backup(&self) -> Self {
-        ClusterMetadata { placements: BTreeMap::new(), backup: Arc::default(), ..self.clone() }
+        // A restore has to know which shards should have tables.
+        let shards = self.backup.shards.keys().map(|shard| (*shard, Default::default())).collect();
+        let backup = Arc::new(BackupState { shards, ..BackupState::default() });
+        ClusterMetadata { placements: BTreeMap::new(), backup, ..self.clone() }
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

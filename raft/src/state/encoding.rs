@@ -43,7 +43,7 @@ stored_struct!(Membership {
     timelines,
     rebuilds
 });
-stored_struct!(Rebuild { core, until_ms });
+stored_struct!(Rebuild { core, until_ms, may_be_empty });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
 stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars });
 stored_struct!(SkippedEntry { shard, index, hash });
@@ -98,7 +98,7 @@ stored_enum!(MetadataCommand in metadata_command {
     RevokeToken { fingerprint },
     EndRegistration { key, now_ms },
     PutRuleFiles { files },
-    BeginRebuild { shard, timeline, core },
+    BeginRebuild { shard, timeline, core, may_be_empty },
     FinishRebuilds { timelines },
     ChangeBackup { id, change },
 } wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry);

@@ -142,7 +142,7 @@ fn additions() -> Vec<MetadataCommand> {
         ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
         PutRuleFiles { files: [("file".into(), Some("text".into()))].into() },
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
-        BeginRebuild { shard: 1, timeline, core: 1 },
+        BeginRebuild { shard: 1, timeline, core: 1, may_be_empty: true },
         backup(BackupChange::BeginBackup { now_ms: 1 }),
         backup(BackupChange::MetadataUploaded { now_ms: 2 }),
         backup(BackupChange::TablesUploaded { shard: 1, tables: tables(3), skips_log: false }),

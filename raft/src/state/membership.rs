@@ -47,6 +47,8 @@ pub struct Rebuild {
     pub core: u64,
     /// The time up to which the backup is restored, unless all of it is.
     pub until_ms: Option<i64>,
+    /// Whether the shard begins empty if neither a replica nor the backup has it. Otherwise it waits for the operator.
+    pub may_be_empty: bool,
 }
 
 /// An entry of a shard's log, by its [`EntryId`].

@@ -98,6 +98,7 @@ pub enum MetadataCommand {
         shard: u16,
         timeline: Timeline,
         core: u64,
+        may_be_empty: bool,
     },
     /// Says that the first replicas of these timelines are complete.
     FinishRebuilds {
@@ -189,8 +190,8 @@ impl ClusterMetadata {
             MetadataCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout).apply(change)?;
             }
-            MetadataCommand::BeginRebuild { shard, timeline, core } => {
-                self.begin_rebuild(shard, timeline, core)
+            MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty } => {
+                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, may_be_empty })
             }
             MetadataCommand::FinishRebuilds { timelines } => {
                 for (shard, timeline) in timelines {
@@ -206,11 +207,12 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    fn begin_rebuild(&mut self, shard: u16, timeline: Timeline, core: u64) {
+    fn begin_rebuild(&mut self, shard: u16, timeline: Timeline, rebuild: Rebuild) {
         if timeline > self.membership.timeline_of(shard) {
             self.membership.timelines.insert(shard, timeline);
-            self.membership.rebuilds.insert(shard, Rebuild { core, until_ms: None });
-            let placement = Placement { timeline, voters: [core].into(), ..Placement::default() };
+            self.membership.rebuilds.insert(shard, rebuild);
+            let placement =
+                Placement { timeline, voters: [rebuild.core].into(), ..Placement::default() };
             self.placements.insert(ShardId(shard).into(), placement);
         }
     }

@@ -52,7 +52,7 @@ def test_every_acknowledged_span_is_there_after_the_loss_of_all_cores(tmp_path, 
                 cluster.point_edges_at(first)
                 cluster.start(*cluster.cores[1:])
                 cluster.settle()
-                print(f"round {number}: the first answer after {answered:.1f} s, healthy after {time.time() - lost_at:.1f} s")
+                print(f"the first answer after {answered:.1f} s, healthy after {time.time() - lost_at:.1f} s")
                 eventually(lambda since=lost_at: int(alerts.named("Tick")[-1]["labels"]["period"]) * 20 > since)
 
             assert not any(edge.counters("batches_lost_total") for edge in edges)

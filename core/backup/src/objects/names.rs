@@ -30,9 +30,10 @@ pub(crate) struct LogName {
 pub(crate) struct ManifestName {
     pub(crate) shard: ShardId,
     pub(crate) timeline: Timeline,
+    /// It orders the manifests of one timeline, whatever the clocks did.
+    pub(crate) entries: u64,
     /// All entries in the tables were committed at this time.
     pub(crate) time_ms: i64,
-    pub(crate) entries: u64,
     /// No log object from before this time has later entries of the shard.
     pub(crate) log_from_ms: i64,
 }

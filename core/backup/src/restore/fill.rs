@@ -36,7 +36,7 @@ pub(crate) struct Target {
     pub(crate) timeline: Timeline,
 }
 
-/// Returns how far each replica has come. It leaves the replicas of shards alone that have no tables in the bucket.
+/// Returns how far each replica has come. It leaves the replicas of shards alone that have no intact tables in the bucket.
 pub(crate) async fn fill(
     bucket: &Bucket,
     targets: &[Target],
@@ -120,7 +120,7 @@ async fn import_newest(
             Err(error) => return Err(error),
         }
     }
-    Err(BackupError::NoTables { shard: replica.shard.0 })
+    Ok(None)
 }
 
 fn import(bucket: &Bucket, part: Part) -> Import {

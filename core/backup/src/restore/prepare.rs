@@ -53,6 +53,13 @@ impl Restore<'_> {
             cluster = metadata.membership.cluster,
             generation, "this core restores a cluster from {}", source.url
         );
+        if matches!(target, RestoreTarget::Cluster { backup } if backup.is_none_or(|backup| backup.url != source.url))
+        {
+            warn!(
+                "backup.url is not {}, so old cores that still run go on uploading there, and their edges drop what they have kept",
+                source.url
+            );
+        }
         let is_copy = matches!(target, RestoreTarget::Copy);
         RestoredState { metadata, rule_states, generation, until_ms, is_copy }.save(files).await?;
         Ok(ca)

@@ -25,30 +25,36 @@ pub(crate) fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Tim
     own.map(|(shard, _)| (*shard, membership.timeline_of(*shard))).collect()
 }
 
-/// Rebuilds all shards for which this core has an order. It ends early if one of them goes to another core.
+/// Rebuilds all shards for which this core has an order. It ends early if one of them goes to another core. A shard
+/// without tables does not hold up the others.
 pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Result<()> {
     // A core that has restarted may see an order that it has carried out already.
     let state = cluster.latest_metadata().await?;
-    let timelines = orders_of(cluster.node.id, &state.membership);
+    let mut timelines = orders_of(cluster.node.id, &state.membership);
     let is_superseded = |now: &Membership| {
         timelines.iter().any(|(shard, timeline)| now.timeline_of(*shard) > *timeline)
     };
     if timelines.is_empty() {
         return Ok(());
     }
-    tokio::select! {
+    let without_tables = tokio::select! {
         sealed = Box::pin(fill_and_seal(cluster, bucket, &state, &timelines)) => sealed?,
         () = cluster.node.await_membership(is_superseded) => return Ok(()),
+    };
+    timelines.retain(|shard, _| !without_tables.contains(shard));
+    if !timelines.is_empty() {
+        cluster.change(MetadataCommand::FinishRebuilds { timelines }).await?;
     }
-    Ok(cluster.change(MetadataCommand::FinishRebuilds { timelines }).await?)
+    without_tables.first().map_or(Ok(()), |shard| Err(BackupError::NoTables { shard: *shard }))
 }
 
+/// Returns the shards that it has not sealed, because they must not be empty and have no intact tables.
 async fn fill_and_seal(
     cluster: &Cluster,
     bucket: Option<&Bucket>,
     state: &ClusterMetadata,
     timelines: &BTreeMap<u16, Timeline>,
-) -> Result<()> {
+) -> Result<Vec<u16>> {
     let mut lost = Vec::new();
     for (shard, timeline) in timelines {
         let parked = cluster.groups.parked(ShardId(*shard)).await;
@@ -78,6 +84,10 @@ async fn fill_and_seal(
         Some(bucket) => Box::pin(fill(bucket, &targets, until_ms.unwrap_or(i64::MAX))).await?,
         None => BTreeMap::new(),
     };
+    let (lost, without_tables): (Vec<_>, Vec<_>) = lost.into_iter().partition(|(parked, _)| {
+        let shard = parked.replica.shard;
+        tails.contains_key(&shard) || state.membership.rebuilds[&shard.0].may_be_empty
+    });
     let seals = lost.iter().map(|(parked, timeline)| {
         seal(parked, *timeline, tails.get(&parked.replica.shard), state, until_ms)
     });
@@ -89,7 +99,7 @@ async fn fill_and_seal(
             rfc3339::format(time_ms)
         );
     }
-    Ok(())
+    Ok(without_tables.iter().map(|(parked, _)| parked.replica.shard.0).collect())
 }
 
 /// Seals a replica that was filled up to `tail`, or empties one of which the bucket has nothing.
@@ -103,11 +113,6 @@ async fn seal(
     let shard = parked.replica.shard.0;
     let mut awaited = Vec::new();
     match tail {
-        None if state.membership.backup_url().is_some()
-            && state.backup.shards.contains_key(&shard) =>
-        {
-            return Err(BackupError::NoTables { shard });
-        }
         None => {
             warn!(
                 shard,

@@ -48,7 +48,17 @@ impl LogUploads {
                 uploader.connect().await?
             }
         };
-        let time_ms = uploader.cluster.now_ms();
+        // After a clock was set back, the name still has to come after those of earlier entries.
+        let latest_ms = uploader
+            .cluster
+            .node
+            .state()
+            .backup
+            .shards
+            .values()
+            .map(|shard| shard.complete_ms)
+            .max();
+        let time_ms = uploader.now_ms().max(latest_ms.unwrap_or_default());
         let backlogs = self.backlogs(uploader);
         let (mut runs, mut shards, mut stranded) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
         for Backlog { shard, log, first, rounds } in &backlogs {

@@ -43,14 +43,14 @@ impl MetadataUploads {
         let Uploader { cluster, bucket, ca, .. } = uploader;
         let state = cluster.node.state();
         if self.metadata == Some(state.for_backup())
-            && day_of(state.backup.metadata_ms) >= day_of(cluster.now_ms())
+            && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
         {
             return Ok(());
         }
         let id = uploader.connect().await?;
         let metadata = cluster.latest_metadata().await?.for_backup();
         // The name has to come after that of the last upload, even if that core's clock was ahead.
-        let time_ms = cluster.now_ms().max(cluster.node.state().backup.metadata_ms + 1);
+        let time_ms = uploader.now_ms().max(cluster.node.state().backup.metadata_ms + 1);
         let name =
             StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
         bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
@@ -63,7 +63,7 @@ impl MetadataUploads {
     /// rules would not evaluate the timestamps again whose samples are lost.
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
         let (cluster, state) = (&uploader.cluster, uploader.cluster.node.state());
-        let time_ms = cluster.now_ms();
+        let time_ms = uploader.now_ms();
         let (rules, taken_ms) =
             self.next_rules.get_or_insert_with(|| (cluster.node.rule_states(), time_ms)).clone();
         let every_ms = (RULES_EVERY * uploader.options.every).as_millis() as i64;

@@ -65,7 +65,7 @@ fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
         None => log.leads,
         Some(_) if is_stranded(uploader, shard) => true,
         Some(ShardBackup { tables_ms, tables_core: last, tables_round, .. }) => {
-            let is_old = day_of(tables_ms) < day_of(cluster.now_ms())
+            let is_old = day_of(tables_ms) != day_of(uploader.now_ms())
                 || tables_round < state.backup.tables_round;
             let has_url =
                 state.membership.cores.get(&last).is_some_and(|core| !core.backup_url.is_empty());
@@ -93,9 +93,9 @@ async fn upload(
         tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
     };
     let (backup, skips_log, began_ms) =
-        (cluster.node.state().backup.clone(), is_stranded(uploader, shard), cluster.now_ms());
+        (cluster.node.state().backup.clone(), is_stranded(uploader, shard), uploader.now_ms());
     let manifest = cluster.store.export(export, &[shard]).await?;
-    let (part, time_ms) = (&manifest.parts[0], cluster.now_ms());
+    let (part, time_ms) = (&manifest.parts[0], uploader.now_ms());
     if Timeline::of_term(part.leader.term) != timeline {
         return Ok(());
     }
@@ -103,7 +103,9 @@ async fn upload(
         cluster.store.check(shard).await?;
     }
     upload_files(uploader, &stored, &manifest, export).await?;
-    let log_from_ms = (began_ms - MAX_CLOCK_OFFSET_MS).max(0);
+    // No later log object gets a time before the recorded one, even if this clock is ahead.
+    let recorded_ms = backup.of(shard.0, timeline).map_or(began_ms, |known| known.complete_ms);
+    let log_from_ms = (began_ms.min(recorded_ms) - MAX_CLOCK_OFFSET_MS).max(0);
     let name = ManifestName { shard, timeline, time_ms, entries: part.entries, log_from_ms };
     bucket.create(name, manifest.text().into()).await?;
     let tables = ShardBackup {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use tracing::warn;
 use tributary_link::pki::CertificateAuthority;
 use tributary_proto::ShardId;
 use tributary_raft::{BackupChange, Cluster, MetadataCommand};
@@ -11,6 +12,9 @@ use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;
 use crate::objects::retention::Retention;
 use crate::options::Options;
+
+/// How far a core's clock may be ahead of the others before it is not believed, in milliseconds.
+const MAX_LEAD_MS: i64 = 60_000;
 
 pub(crate) struct Uploader {
     pub(crate) cluster: Cluster,
@@ -36,9 +40,34 @@ impl Uploader {
         let id = self.bucket.claim(&membership.cluster).await?;
         self.bucket.check_generation(membership.generation).await?;
         if node.state().backup.id != id {
-            self.record(id, BackupChange::BeginBackup { now_ms: self.cluster.now_ms() }).await?;
+            self.begin(id).await?;
         }
         Ok(id)
+    }
+
+    /// Forgets the progress of an earlier backup. Only one core does so, since each may see another folder at the same URL.
+    async fn begin(&self, id: u64) -> Result<()> {
+        let url = self.bucket.url.clone();
+        match self.cluster.latest_metadata().await?.backup.id {
+            known if known == id => return Ok(()),
+            0 => {}
+            _ if self.cluster.groups.leads_metadata() => {
+                warn!(
+                    "{url} does not hold the backup that this cluster has made so far, so all is uploaded anew"
+                );
+            }
+            _ => return Err(BackupError::NotShared { url }),
+        }
+        self.record(id, BackupChange::BeginBackup { now_ms: self.now_ms() }).await
+    }
+
+    /// The time for the names of objects. One core whose clock is far ahead must not put its objects after later ones.
+    pub(crate) fn now_ms(&self) -> i64 {
+        let own_ms = self.cluster.now_ms();
+        self.cluster
+            .node
+            .agreed_now_ms()
+            .map_or(own_ms, |agreed_ms| own_ms.min(agreed_ms + MAX_LEAD_MS))
     }
 
     /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so it checks the bucket once more.

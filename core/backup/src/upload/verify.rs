@@ -14,7 +14,8 @@ use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
 use crate::objects::log_tail::LogTail;
 use crate::objects::names::{
-    LOG, LogName, MANIFESTS, METADATA, ManifestName, RULES, StateName, TABLES, TableName, of_shard,
+    LOG, LogName, MANIFESTS, METADATA, ManifestName, ObjectName, RULES, StateName, TABLES,
+    TableName, of_shard,
 };
 use crate::objects::retention::{Retention, by_shard, day_of};
 
@@ -127,10 +128,8 @@ impl Verifier<'_> {
     async fn verify_tables(&mut self, manifests: &[ManifestName]) -> Result<()> {
         let (bucket, mut seen) = (&self.uploader.bucket, BTreeSet::new());
         for manifest in manifests {
-            // The core that uploads the shard may delete an expired manifest and its files meanwhile.
-            let Some(part) =
-                self.check_unless_pruned(bucket.manifest(*manifest).await, manifest).await?
-            else {
+            let read = bucket.manifest(*manifest).await;
+            let Some(part) = self.check_or_delete(read, *manifest, manifest).await? else {
                 continue;
             };
             for file in part.files {
@@ -138,10 +137,7 @@ impl Verifier<'_> {
                 if !seen.insert(name) {
                     continue;
                 }
-                if self.check_unless_pruned(bucket.table(name).await, manifest).await?.is_none() {
-                    // The next upload writes the file again, if the replica still has it.
-                    let _ = bucket.delete(vec![name]).await;
-                }
+                self.check_or_delete(bucket.table(name).await, name, manifest).await?;
                 self.advance(file.bytes).await?;
             }
         }
@@ -192,16 +188,21 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    async fn check_unless_pruned<T>(
+    /// Deletes a damaged manifest or table, so that the next upload writes it again if the replica still has it.
+    async fn check_or_delete<T>(
         &mut self,
         read: Result<T>,
+        name: impl ObjectName,
         manifest: &ManifestName,
     ) -> Result<Option<T>> {
-        let folder = of_shard(MANIFESTS, manifest.shard);
-        if read.is_err() && !self.uploader.bucket.names(&folder).await?.contains(manifest) {
-            return Ok(None);
+        let Err(error @ BackupError::Damaged { .. }) = read else { return read.map(Some) };
+        let bucket = &self.uploader.bucket;
+        // The core that uploads the shard may have deleted an expired manifest and its files meanwhile.
+        if bucket.names(&of_shard(MANIFESTS, manifest.shard)).await?.contains(manifest) {
+            self.note_problem(format!("{error}, so {manifest} cannot be restored"));
+            let _ = bucket.delete(vec![name]).await;
         }
-        self.check(read)
+        Ok(None)
     }
 
     /// Takes note of a damaged object. Any other error ends the verification.

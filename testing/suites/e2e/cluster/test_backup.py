@@ -1,4 +1,4 @@
-"""One cluster with a backup in a folder loses replicas, then data, and then all its cores. The tests build on each other."""
+"""A cluster with a backup loses replicas, then data, and then all its cores. The tests build on each other."""
 
 import shutil
 
@@ -16,7 +16,10 @@ SPANS = 40
 
 @pytest.fixture(scope="module")
 def cluster(directory):
-    with Folder(directory) as bucket, Cluster(directory, "abc", **quick(backup=bucket.config | {"every": "1s"})) as cluster:
+    with (
+        Folder(directory) as bucket,
+        Cluster(directory, "abc", **quick(backup=bucket.config | {"every": "1s"})) as cluster,
+    ):
         cluster.add_edge("eu")
         cluster.start()
         cluster.settle()
@@ -67,7 +70,12 @@ def test_a_delete_is_undone_in_a_copy_and_in_the_cluster(cluster, tmp_path):
 
     with Server(tmp_path, config=quick()) as copy:
         flags = "--data", copy.data, "--config", write_file(tmp_path, "restore.yaml", config)
-        assert "earliest" in tributary("restore", config["backup"]["url"], *flags, "--until", "2001-01-01T00:00:00Z", fails=True).stderr
+        assert (
+            "earliest"
+            in tributary(
+                "restore", config["backup"]["url"], *flags, "--until", "2001-01-01T00:00:00Z", fails=True
+            ).stderr
+        )
         tributary("restore", config["backup"]["url"], *flags, "--until", until)
         copy.start()
         await_services(copy, "deleted")
