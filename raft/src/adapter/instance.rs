@@ -41,15 +41,19 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// Starts openraft. The replica fails if its log is damaged.
+    /// Starts openraft. The replica fails if its log, its vote or its members are damaged, so that it is copied.
     pub(crate) async fn start(
         node: &Arc<RaftNode>,
         replica: LocalReplica,
         opened: ReplicaState,
         activity: Arc<Activity>,
     ) -> Result<Arc<Self>, String> {
-        let log = match RaftLog::open(node, replica.clone(), opened, activity.clone()).await {
-            Ok(log) => log,
+        let read = async {
+            let log = RaftLog::open(node, replica.clone(), opened, activity.clone()).await?;
+            Ok::<_, StreamError>((log.members()?, log.vote()?, log))
+        };
+        let (members, vote, log) = match read.await {
+            Ok(read) => read,
             Err(error) => {
                 if !error.is_retryable()
                     && !matches!(error, StreamError::Stopped | StreamError::Purged { .. })
@@ -59,14 +63,11 @@ impl Instance {
                 return Err(error.to_string());
             }
         };
-        let members = log.members().map_err(|error| error.to_string())?;
         // A leader that has lost the end of its log must not lead on in its term: it would give the lost indexes to other
         // entries. So it has to win an election first, unless it is the sole member.
         let has_others = members.nodes().count() > 1 || log.index().has_membership();
-        let restored_vote = log
-            .vote()
-            .map_err(|error| error.to_string())?
-            .filter(|vote| vote.committed && vote.leader_id.node_id == node.id && !has_others);
+        let restored_vote =
+            vote.filter(|vote| vote.committed && vote.leader_id.node_id == node.id && !has_others);
         let config = Arc::new(config(restored_vote.is_some()));
         let (stop_machine, shutdown) = Shutdown::channel();
         let network = Network { id: replica.id(), node: node.clone(), activity: activity.clone() };

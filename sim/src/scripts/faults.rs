@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_core::testing::{PRODUCER, SHARDS, batch, batch_of};
 use tributary_journal::disk::memory::{Fault, Operation};
+use tributary_journal::log::streams::{MetadataKey, StreamId};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
@@ -58,6 +59,25 @@ pub(super) async fn flipped_bits_cost_no_replica(cores: &Cores) {
     second.start().await;
     cores.send(41..=41).await;
     cores.agree_on(41).await;
+}
+
+pub(super) async fn a_replica_whose_vote_or_members_are_damaged_is_copied(cores: &Cores) {
+    let [_, second, ..] = &cores.all;
+    let damage = second.machine.call(|core| async move {
+        let replica = core.cluster.groups.replica(ShardId(0));
+        let shard = replica.state.borrow().expect("it is open").stream;
+        let (metadata, vote, members) = (StreamId(0xffff), MetadataKey(0), MetadataKey(1));
+        for (stream, key) in [(shard, vote), (metadata, members)] {
+            replica.log.put_metadata(stream, key, vec![0xff].into()).await.expect("it is written");
+        }
+    });
+    damage.await;
+    cores.surroundings.observed.raft.forget(second.id());
+    second.machine.lose_power();
+    second.start().await;
+    cores.send(4..=4).await;
+    cores.agree_on(4).await;
+    assert_eq!(second.metric("tributary_raft_copies_total"), 1.0);
 }
 
 pub(super) async fn a_core_that_was_partitioned_deposes_no_leader(cores: &Cores) {

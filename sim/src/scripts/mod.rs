@@ -61,6 +61,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
     faults::an_isolated_leader_neither_answers_queries_nor_applies_its_entries {}
     faults::flipped_bits_cost_no_replica {}
+    faults::a_replica_whose_vote_or_members_are_damaged_is_copied {}
     faults::a_core_that_was_partitioned_deposes_no_leader {}
     faults::a_leadership_transfer_that_is_lost_ends_in_an_election {}
     faults::nearly_full_disks_refuse_batches_and_take_everything_else {}
