@@ -183,7 +183,9 @@ proptest! {
                 compare(&source, &history, steps, range_s).await?;
                 compare(&split, &history, steps, range_s).await?;
                 // Both ways have values for the same series at the same times.
-                let query = format!("histogram_quantile(0.9, sum by (le, span_name) (rate({BUCKETS}[{range_s}s]))) > bool 1e99");
+                // A series with windows of two widths ends up to a window later in the classic way, but has only NaN there.
+                let without_nan = if history.bursts.iter().any(|burst| burst.layout == 2) { ">= 0" } else { "" };
+                let query = format!("(histogram_quantile(0.9, sum by (le, span_name) (rate({BUCKETS}[{range_s}s]))) {without_nan}) > bool 1e99");
                 let question = Question { query, steps };
                 let [fine, classic] = [ask(&source, &question).await, ask(&general, &question).await];
                 prop_assert_eq!(fine.value, classic.value);
