@@ -43,7 +43,7 @@ impl Site {
         Bucket::new(
             "memory://".into(),
             self.objects.clone(),
-            EncryptionKey::new(&secret.repeat(32)).unwrap(),
+            EncryptionKey::new(&secret.repeat(32)).expect("it is long enough"),
         )
     }
 
@@ -60,7 +60,7 @@ impl Site {
         let core =
             Box::pin(Core::start(Environment { backup: Some(self.bucket("a")), ..usual }, options))
                 .await
-                .unwrap();
+                .expect("the core starts");
         Node { backups: tokio::spawn(core.handle().backups.clone().run()), core }
     }
 
@@ -75,8 +75,9 @@ impl Site {
 
     async fn restore(&self, old: Node, until_ms: Option<i64>) -> Node {
         old.backups.abort();
-        old.core.stop().await.unwrap();
-        self.start(self.prepare(&self.bucket("a"), until_ms).await.unwrap()).await
+        old.core.stop().await.expect("the core stops");
+        self.start(self.prepare(&self.bucket("a"), until_ms).await.expect("the backup is sound"))
+            .await
     }
 
     async fn names(&self, folder: &str) -> Vec<Path> {
@@ -85,7 +86,7 @@ impl Site {
             .map_ok(|object| object.location)
             .try_collect()
             .await
-            .unwrap()
+            .expect("the bucket is in memory")
     }
 }
 
@@ -126,7 +127,7 @@ impl Node {
     async fn spans(&self) -> Vec<u64> {
         let mut spans = Vec::new();
         for view in self.handle().cluster.store.views() {
-            let content = view.content().await.unwrap();
+            let content = view.content().await.expect("the shard is readable");
             let groups = content
                 .tenants
                 .values()
@@ -140,8 +141,14 @@ impl Node {
     }
 
     async fn verify(&self) -> Vec<String> {
-        let round = self.handle().backups.verify().await.unwrap();
-        let last = || self.handle().cluster.backup_status().unwrap().verification.unwrap();
+        let round = self.handle().backups.verify().await.expect("the verification begins");
+        let last = || {
+            self.handle()
+                .cluster
+                .backup_status()
+                .and_then(|status| status.verification)
+                .expect("it has begun")
+        };
         until(|| matches!(last(), VerificationStatus { round: found, is_finished: true, .. } if found == round)).await;
         last().problems
     }

@@ -233,7 +233,7 @@ impl Outbox {
     }
 
     /// The size of the waiting and the kept messages, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn live_bytes(&self) -> u64 {
         self.streams.reader().usage().live_bytes
     }
 
@@ -248,7 +248,7 @@ impl Outbox {
                 .map(|shard| self.waiting(shard))
                 .map(|waiting| waiting.end.0 - waiting.start.0)
         };
-        self.bytes() > self.evict_above_bytes && 4 * self.kept_messages() >= waiting().sum()
+        self.live_bytes() > self.evict_above_bytes && 4 * self.kept_messages() >= waiting().sum()
     }
 
     /// Removes all kept messages. The shards have them, so they would only be missed after the loss of all replicas.

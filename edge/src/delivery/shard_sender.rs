@@ -215,7 +215,7 @@ impl ShardSender {
                     return vec![(index, None)];
                 }
                 Err(error) => {
-                    warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry")
+                    warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry");
                 }
             }
             back_off(&mut pause).await;

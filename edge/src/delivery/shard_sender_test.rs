@@ -237,7 +237,7 @@ async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() 
     };
     let send_watermark = async |watermark_ms| {
         sender.latest.send_modify(|latest| {
-            latest.watermark = Some(Watermark { after: Seq(2), watermark_ms })
+            latest.watermark = Some(Watermark { after: Seq(2), watermark_ms });
         });
         tokio::time::sleep(Duration::from_secs(1)).await;
         messages(std::mem::take(&mut *sender.shards.proposed.lock().unwrap()))

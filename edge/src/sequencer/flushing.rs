@@ -204,7 +204,7 @@ impl Sequencer {
         let messages = waiting.sum();
         self.metrics.outbox_messages.set(messages);
         self.metrics.outbox_kept_messages.set(self.outbox.kept_messages());
-        self.metrics.outbox_bytes.set(if messages == 0 { 0 } else { self.outbox.bytes() });
+        self.metrics.outbox_bytes.set(if messages == 0 { 0 } else { self.outbox.live_bytes() });
     }
 }
 

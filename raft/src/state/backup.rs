@@ -140,7 +140,7 @@ impl BackupState {
                 }
             }
             BackupChange::RequestTables { round } => {
-                self.tables_round = self.tables_round.max(round)
+                self.tables_round = self.tables_round.max(round);
             }
             BackupChange::RequestVerification { round } => {
                 self.verification_round = self.verification_round.max(round);
@@ -165,7 +165,7 @@ impl BackupState {
             }
             // The log goes on without a gap, so that each moment can be restored.
             Some(known) => {
-                (tables.entries, tables.complete_ms) = (known.entries, known.complete_ms)
+                (tables.entries, tables.complete_ms) = (known.entries, known.complete_ms);
             }
             None => {}
         }

@@ -191,7 +191,7 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut self.rollout).apply(change)?;
             }
             MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty } => {
-                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, may_be_empty })
+                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, may_be_empty });
             }
             MetadataCommand::FinishRebuilds { timelines } => {
                 for (shard, timeline) in timelines {

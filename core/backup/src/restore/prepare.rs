@@ -99,7 +99,7 @@ impl Restore<'_> {
                 .and_then(|content| decode(&content).ok_or_else(|| BackupError::damaged(name)))
             {
                 Err(error @ BackupError::Damaged { .. }) => {
-                    warn!("{error}, so an earlier one is restored")
+                    warn!("{error}, so an earlier one is restored");
                 }
                 read => return read.map(Some),
             }

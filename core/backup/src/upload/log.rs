@@ -83,7 +83,7 @@ impl LogUploads {
         }
         *uploader.stranded.lock().expect("nothing panics while it is held") = stranded;
         if !runs.is_empty() {
-            let bytes = runs.iter().flat_map(|run| &run.records).map(|record| record.len()).sum();
+            let bytes = runs.iter().flat_map(|run| &run.records).map(bytes::Bytes::len).sum();
             let object = off_runtime_if_large(bytes, || log_object::encode(&runs));
             uploader.bucket.create(LogName { time_ms, random: rand::random() }, object).await?;
         }

@@ -72,7 +72,7 @@ async fn rebuild(request: RebuildShardsRequest, admin: AdminArgs) -> Result<()> 
     match admin.output {
         Output::Json => print_json(&json!({ "rebuilt": shards })),
         Output::Table if shards.is_empty() => {
-            println!("Every shard has a majority, so none was rebuilt.")
+            println!("Every shard has a majority, so none was rebuilt.");
         }
         Output::Table => println!(
             "These shards accept writes again: {}. Remove the cores that are lost with 'tributary ctl node remove', and check with 'tributary ctl status --wait'.",
