@@ -43,7 +43,8 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     // The new cores ask their own cluster first, since the old one does not know their tokens.
     lock(&cores.surroundings.admin_ports).rotate_left(3);
     cores.restore(new).await;
-    cores.agree_on(3).await;
+    cores.send(4..=4).await;
+    cores.agree_on(4).await;
 
     // The old cores still take batches, but never tell an edge that these are in the backup.
     let before = backed_up();
