@@ -1,9 +1,13 @@
 """Places for a backup. Each is a context manager whose `config` is the section `backup` of a core."""
 
 import contextlib
+import http.client
+import http.server
+import json
 import os
 import shutil
 import socket
+import threading
 from pathlib import Path
 
 from testing.harness import ports, processes, tools, write_file
@@ -107,9 +111,35 @@ class Azurite(Bucket):
 
 class FakeGcs(Bucket):
     def __enter__(self):
-        program = tools.go_program("fake-gcs-server", "github.com/fsouza/fake-gcs-server", "1.52.2")
+        program = tools.go_program("fake-gcs-server", "github.com/fsouza/fake-gcs-server", "1.56.1")
         (self.directory / "seed" / BUCKET).mkdir(parents=True)
         flags = "-scheme=http", "-backend=memory", "-host=127.0.0.1", f"-port={self.port}"
         self.serve(program, *flags, f"-public-host=127.0.0.1:{self.port}", f"-data={self.directory}/seed")
-        self.configure(f"gs://{BUCKET}/prod?endpoint={self.endpoint}", GOOGLE_BEARER_TOKEN="any")
+        proxy = self.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), _XmlUploads))
+        proxy.upstream_port = self.port
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.callback(proxy.shutdown)
+        self.configure(f"gs://{BUCKET}/prod?endpoint=http://127.0.0.1:{proxy.server_port}", GOOGLE_BEARER_TOKEN="any")
         return self
+
+
+class _XmlUploads(http.server.BaseHTTPRequestHandler):
+    """A proxy for fake-gcs-server, which takes uploads by Google's XML API only at signed URLs, and sends no ETag."""
+
+    def forward(self):
+        body, is_upload = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.command == "PUT"
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.server.upstream_port)) as upstream:
+            headers = {name: value for name, value in self.headers.items() if name.lower() != "host"}
+            upstream.request(self.command, self.path + ("?X-Goog-Algorithm=none" if is_upload else ""), body, headers)
+            response = upstream.getresponse()
+            content = response.read()
+        self.send_response_only(response.status)
+        for name, value in response.getheaders():
+            if name != "Transfer-Encoding":
+                self.send_header(name, value)
+        if is_upload and response.status == 200:
+            self.send_header("ETag", json.loads(content)["etag"])
+        self.end_headers()
+        self.wfile.write(content)
+
+    do_GET = do_HEAD = do_PUT = do_DELETE = forward
