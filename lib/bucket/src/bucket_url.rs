@@ -11,7 +11,8 @@ pub struct BucketUrl(pub(crate) Url);
 impl BucketUrl {
     /// The description of a valid URL, for error messages.
     pub const ACCEPTED: &str = "a URL such as s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///folder, \
-                                with no other parameters than endpoint, region (S3) and account (Azure)";
+                                with no other parameters than endpoint (which begins with https:// or http://), region (S3) \
+                                and account (Azure)";
 
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         self.0.query_pairs().find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
@@ -32,11 +33,24 @@ impl FromStr for BucketUrl {
         };
         let is_valid = url.username().is_empty()
             && url.password().is_none()
-            && url
-                .query_pairs()
-                .all(|(name, value)| parameters.contains(&&*name) && !value.contains('@'));
+            && url.query_pairs().all(|(name, value)| {
+                let is_valid = if name == "endpoint" { is_endpoint } else { is_name };
+                parameters.contains(&&*name) && is_valid(&value)
+            });
         is_valid.then_some(BucketUrl(url)).ok_or(Self::ACCEPTED)
     }
+}
+
+/// `object_store` panics at its first request if an endpoint, or a name that becomes part of one, is malformed.
+pub(crate) fn is_endpoint(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]".contains(c);
+    (text.starts_with("https://") || text.starts_with("http://"))
+        && text.chars().all(is_allowed)
+        && Url::parse(text).is_ok()
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }
 
 impl fmt::Display for BucketUrl {
@@ -68,6 +82,9 @@ mod tests {
             "s3://id:secret@metrics",
             "s3://metrics?endpoint=https://id:secret@minio",
             "s3://metrics?secret_access_key=secret",
+            "s3://metrics?endpoint=127.0.0.1:9000",
+            "s3://metrics?endpoint=minio:9000",
+            "s3://metrics?region=eu west",
         ] {
             assert!(invalid.parse::<BucketUrl>().is_err(), "{invalid}");
         }

@@ -13,7 +13,7 @@ use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
 
-use crate::bucket_url::BucketUrl;
+use crate::bucket_url::{BucketUrl, is_endpoint};
 use crate::error::OpenError;
 
 /// How long one request may take. An object of 64 MiB then needs 2 Mbit/s.
@@ -22,6 +22,9 @@ const REQUEST_TIMEOUT: &str = "5m";
 /// How long a failed request is repeated. The callers try again later, and report the error meanwhile.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RETRIES: usize = 4;
+
+const ENDPOINT_VARIABLES: [&str; 4] =
+    ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AZURE_STORAGE_ENDPOINT"];
 
 /// Gives a builder the variables that it knows, and the settings that all clouds share.
 macro_rules! configured {
@@ -54,6 +57,7 @@ impl BucketUrl {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bucket = format!("{}://{host}", url.scheme());
         let variables = self.variables(credentials_file)?;
+        check_endpoints(&variables)?;
         let store: Box<dyn ObjectStore> = match url.scheme() {
             // AWS demands a checksum for a bucket with object lock.
             "s3" => Box::new(
@@ -83,6 +87,18 @@ impl BucketUrl {
         set("account_name", self.parameter("account"));
         Ok(variables)
     }
+}
+
+fn check_endpoints(variables: &[(String, String)]) -> Result<(), OpenError> {
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    for (name, value) in environment.chain(variables.iter().cloned()) {
+        let name = name.to_uppercase();
+        if ENDPOINT_VARIABLES.contains(&&*name) && !is_endpoint(&value) {
+            return Err(OpenError::MalformedEndpoint { name });
+        }
+    }
+    Ok(())
 }
 
 fn open_folder(path: &Path) -> Result<Arc<dyn ObjectStore>, OpenError> {
@@ -119,6 +135,14 @@ mod tests {
         let url: BucketUrl = format!("file://{}/a b/c", root.path().display()).parse().unwrap();
         url.open(None).unwrap().put(&"log/1".into(), "entries".into()).await.unwrap();
         assert_eq!(std::fs::read(root.path().join("a b/c/log/1")).unwrap(), b"entries");
+    }
+
+    #[test]
+    fn an_endpoint_without_a_scheme_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "AWS_ENDPOINT=127.0.0.1:9000\n").unwrap();
+        let url: BucketUrl = "s3://metrics".parse().unwrap();
+        assert!(matches!(url.open(Some(file.path())), Err(OpenError::MalformedEndpoint { .. })));
     }
 
     #[test]
