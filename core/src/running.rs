@@ -331,7 +331,7 @@ async fn finish_bootstrap(
         files.replace(OPERATOR_KEY_FILE, format!("{key}\n").into()).await?;
         Box::pin(control.api_keys.put_first_operator_key(Fingerprint::of(key))).await?;
         info!(
-            "this core has bootstrapped a cluster, whose operator key is in the file {OPERATOR_KEY_FILE} of the data folder"
+            "this core has bootstrapped or restored a cluster, and its new operator key is in the file {OPERATOR_KEY_FILE} of the data folder"
         );
         identity.finish_bootstrap().await?;
     }

@@ -19,8 +19,8 @@ pub(crate) fn configured(config: &Backup) -> Result<Option<Bucket>> {
 pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
     let secret = read_secret(given(&config.key_file), KEY_VARIABLE)?.with_context(|| {
         format!(
-            "a backup needs an encryption key, in backup.key_file or in {KEY_VARIABLE}. For a new backup, make one with \
-             'openssl rand -hex 32', and keep a copy away from the cluster"
+            "a backup needs an encryption key, in backup.key_file or in {KEY_VARIABLE}. A restore needs the key with \
+             which the backup was made. For a new backup, make one with 'openssl rand -hex 32', and keep a copy away from the cluster"
         )
     })?;
     let store =

@@ -16,6 +16,7 @@ use tributary_memory::{CountingAllocator, tune_for_limit};
 use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, local, logs, process, restore};
+use tributary_proto::{Clock, SystemClock};
 use tributary_raft::MembershipError;
 
 #[global_allocator]
@@ -241,8 +242,12 @@ async fn restore(from: RestoreSource, config: Option<PathBuf>, data: PathBuf) ->
 }
 
 fn parse_time(text: &str) -> Result<i64, &'static str> {
-    rfc3339::parse(text)
-        .ok_or("a date and a time with its zone are expected, such as 2026-03-01T12:00:00Z")
+    let time_ms = rfc3339::parse(text)
+        .ok_or("a date and a time with its zone are expected, such as 2026-03-01T12:00:00Z")?;
+    if time_ms > SystemClock.now_ms() {
+        return Err("this time is in the future: check its date and its zone");
+    }
+    Ok(time_ms)
 }
 
 /// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such builds to check that the

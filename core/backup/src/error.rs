@@ -10,7 +10,9 @@ pub(crate) type Result<T> = std::result::Result<T, BackupError>;
 
 #[derive(Debug, Error)]
 pub enum BackupError {
-    #[error("{0}")]
+    #[error(
+        "a request to the bucket has failed: check that the bucket exists, and its URL and credentials. {0}"
+    )]
     Bucket(object_store::Error),
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -24,7 +26,7 @@ pub enum BackupError {
     #[error("this core has no backup URL: set backup.url in the configuration of all cores")]
     NotConfigured,
     #[error(
-        "the encryption key must have at least {least} characters: make one with 'openssl rand -hex 32'"
+        "the encryption key must have at least {least} characters: give the key itself and not its path, or for a new backup make one with 'openssl rand -hex 32'"
     )]
     ShortKey { least: usize },
     #[error(

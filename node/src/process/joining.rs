@@ -73,6 +73,11 @@ impl Joining {
         files: &dyn Files,
     ) -> Result<()> {
         if is_registered(files).await? {
+            if self.restore.is_some() {
+                warn!(
+                    "the data folder already belongs to a cluster, so --restore begins no new restore: for one, use an empty folder"
+                );
+            }
             return Ok(());
         }
         let wanted_name = self.wanted_name()?;
