@@ -165,7 +165,8 @@ def measure_tables(shape, directory):
                 total += count
                 if total / one_day + 0.002 >= day + 1:
                     day += 1
-                    eventually(lambda: not core.counters("edge_open_deltas|edge_outbox_messages"), 600)
+                    # The core's own probes always have a few open windows.
+                    eventually(lambda: core.counters("edge_open_deltas|edge_outbox_messages") < shape.groups, 120)
                     core.run_ctl("backup", "create", timeout=None)
                     stored, files = size_of(bucket.directory / "objects/tables")
                     print_row(day, size_of(core.data / "shards")[0] / MIB, stored / MIB, files)

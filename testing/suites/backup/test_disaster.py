@@ -15,7 +15,7 @@ from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.waiting import eventually
 
 # The alert has another label set in every period of 20 seconds, so each of these is a new notification.
-TICK = {"alert": "Tick", "expr": 'count_values("period", vector(floor(time() / 20)))'}
+TICK = {"alert": "Tick", "expr": 'count_values("period", floor(vector(time() / 20)))'}
 
 
 @pytest.mark.timeout(3600)
