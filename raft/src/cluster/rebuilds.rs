@@ -3,14 +3,21 @@
 use std::collections::BTreeMap;
 
 use tributary_proto::ShardId;
-use tributary_proto::admin::StatusAnswer;
+use tributary_proto::admin::{ShardStatus, StatusAnswer};
+use tributary_ring::REPLICAS;
 
 use crate::cluster::handle::Cluster;
 use crate::replication::raft_groups::ChangeError;
 use crate::state::cluster_metadata::ClusterMetadata;
-use crate::state::membership::id_text;
+use crate::state::membership::{Membership, id_text};
 use crate::state::metadata_command::MetadataCommand;
 use crate::state::refusal::Refusal;
+
+/// A shard has no leader for a moment at every election, so a majority of healthy replicas counts too.
+pub(super) fn has_majority(shard: &ShardStatus, membership: &Membership) -> bool {
+    let healthy = shard.replicas.iter().filter(|replica| replica.failure.is_empty()).count();
+    !shard.leader.is_empty() || 2 * healthy > membership.cores.len().min(REPLICAS)
+}
 
 impl Cluster {
     /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name of the core that rebuilds each.
@@ -21,8 +28,8 @@ impl Cluster {
         force: bool,
     ) -> Result<BTreeMap<u32, String>, ChangeError> {
         let (state, status) = (self.latest_metadata().await?, self.status().await);
-        let lost =
-            status.shards.iter().filter(|shard| shard.leader.is_empty()).map(|shard| shard.shard);
+        let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state.membership));
+        let lost = lost.map(|shard| shard.shard);
         let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };
         let mut orders = BTreeMap::new();
         for number in shards {
@@ -57,7 +64,7 @@ impl Cluster {
         force: bool,
     ) -> Result<u64, Refusal> {
         let of_shard = &status.shards[usize::from(shard.0)];
-        if !force && !of_shard.leader.is_empty() {
+        if !force && has_majority(of_shard, &state.membership) {
             return Err(Refusal::ShardWorks(shard.0));
         }
         let survivors = of_shard.replicas.iter().filter(|replica| replica.failure.is_empty());

@@ -1,8 +1,8 @@
 //! What an operator should attend to. Each warning says what to do.
 
 use tributary_proto::admin::{CoreStatus, ShardStatus};
-use tributary_ring::REPLICAS;
 
+use super::rebuilds::has_majority;
 use crate::node::raft_node::RaftNode;
 use crate::state::membership::{Membership, id_text};
 use crate::state::settings::Settings;
@@ -22,9 +22,7 @@ pub(super) fn warnings(
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
     }
     let is_lost = |shard: &&ShardStatus| {
-        let healthy = shard.replicas.iter().filter(|replica| replica.failure.is_empty()).count();
-        shard.leader.is_empty()
-            && 2 * healthy <= membership.cores.len().min(REPLICAS)
+        !has_majority(shard, &membership)
             && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
             && !shard.is_being_rebuilt
     };

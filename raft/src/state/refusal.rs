@@ -89,7 +89,7 @@ pub enum Refusal {
     )]
     NotStopped { shard: u16, index: u64 },
     #[error(
-        "shard {0} has a leader that a majority follows, so it needs no rebuild: use --force to rebuild it anyway"
+        "shard {0} has a majority of healthy replicas, so it needs no rebuild: use --force to rebuild it anyway"
     )]
     ShardWorks(u16),
     #[error(
