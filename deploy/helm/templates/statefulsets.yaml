@@ -1,0 +1,92 @@
+{{- range $role := include "tributary.roles" . | fromJsonArray }}
+{{- $values := get $.Values $role }}
+{{- $isCore := eq $role "core" }}
+{{- $selector := include "tributary.selector" (list $ $role) }}
+{{- $config := include "tributary.config" (list $ $role) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "tributary.metadata" (list $ $role $role) | nindent 2 }}
+data:
+  config.yaml: | {{- $config | nindent 4 }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "tributary.metadata" (list $ $role $role) | nindent 2 }}
+spec:
+  {{- if and (not (kindIs "invalid" $values.replicas)) (or $isCore (not $values.autoscaling.enabled)) }}
+  replicas: {{ $values.replicas }}
+  {{- end }}
+  serviceName: {{ include "tributary.name" $ }}-{{ $role }}-pods
+  {{- /* After an outage, no core becomes ready until a majority of them runs. */}}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (fromYaml $selector) $values.podLabels | toYaml | nindent 8 }}
+      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      terminationGracePeriodSeconds: {{ $isCore | ternary $values.terminationGracePeriodSeconds (add $values.shutdownTimeoutSeconds 30) }}
+      topologySpreadConstraints:
+        {{- range $key, $action := dict "topology.kubernetes.io/zone" $values.zoneSpread "kubernetes.io/hostname" "ScheduleAnyway" }}
+        - topologyKey: {{ $key }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ $action }}
+          labelSelector:
+            matchLabels: {{- $selector | nindent 14 }}
+        {{- end }}
+      {{- include "tributary.pod" (list $ $role list) | nindent 6 }}
+          args:
+            {{- include "tributary.arguments" (list $ $role) | nindent 12 }}
+            - --listen=0.0.0.0
+            {{- if $isCore }}
+            - --advertise=$(POD_IP)
+            {{- with $.Values.restore.url }}
+            - {{ printf "--restore=%s" . | quote }}
+            {{- with $.Values.restore.until }}
+            - --until={{ . }}
+            {{- end }}
+            {{- else }}
+            - --init
+            {{- end }}
+            {{- end }}
+          ports:
+            - { name: otlp-grpc, containerPort: 4317 }
+            - { name: otlp-http, containerPort: 4318 }
+            - { name: metrics, containerPort: 8888 }
+            - { name: health, containerPort: 13133 }
+            {{- if $isCore }}
+            - { name: api, containerPort: 9090 }
+            - { name: link, containerPort: 7443, protocol: UDP }
+            - { name: admin, containerPort: 7444 }
+            {{- end }}
+          livenessProbe:
+            httpGet: { path: /health/live, port: health }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /health/ready, port: health }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ $values.storage.size }} }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "tributary.metadata" (list $ $role $role) | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $selector | nindent 6 }}
+{{- end }}
