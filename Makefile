@@ -4,6 +4,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
+ARCH ?= $(shell uname -m)
 ARGS ?=
 BIN ?= /usr/local/bin
 CARGO_FLAGS ?=
@@ -46,9 +47,12 @@ install: build ## install the release binary: BIN=/usr/local/bin
 	    if [ -n "$${ROCKSDB_LIB_DIR:-}" ]; then \
 	        install -D -m 644 "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(BIN)/../lib/tributary/librocksdb.so"; fi
 
-dist: ## build the archive of a release, its container image and their SHA-256 sums: DIST=./dist
-	@.ci/setup; .ci/setup python; $(WITH_ENV); binary=$$(deploy/dist/compile); \
-	    deploy/dist/pack "$$binary" "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(DIST)"
+dist: ## build the archives, symbols and container images of a release: ARCH="x86_64 aarch64" DIST=./dist
+	@ROCKSDB=source .ci/setup; .ci/setup python
+	@command -v llvm-objcopy >/dev/null || .ci/setup packages llvm
+	@ls /usr/{x86_64,aarch64}-linux-gnu/lib/libc.so.6 >/dev/null 2>&1 || .ci/setup packages libc6-amd64-cross libc6-arm64-cross
+	@binaries=(); for architecture in $(ARCH); do binary=$$(deploy/dist/compile "$$architecture"); binaries+=("$$binary"); done; \
+	    deploy/dist/pack "$${binaries[@]}" "$(DIST)"
 
 test: test-binaries ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
 	@$(WITH_ENV); if cargo nextest --version >/dev/null 2>&1; then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \

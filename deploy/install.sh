@@ -112,7 +112,11 @@ read_value() {
 }
 
 check_machine() {
-    [ "$(uname -sm)" = "Linux x86_64" ] || die "the release is for Linux on x86-64, and this machine is $(uname -sm)"
+    platform=$(uname -sm)
+    case $platform in
+        'Linux x86_64' | 'Linux aarch64') ;;
+        *) die "the releases are for Linux on x86_64 and aarch64, and this machine is $platform" ;;
+    esac
     glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || die "the release needs glibc, which this system does not have: use the container image"
     printf '2.28\n%s\n' "${glibc#glibc }" | sort -V -C ||
         die "the release needs glibc 2.28 or newer, and this system has ${glibc#glibc }: upgrade it, or use the container image"
@@ -203,6 +207,19 @@ find_archive() {
     found=$(hash_of "$archive")
     [ "$found" = "${sha256:-$found}" ] || die "the archive has the SHA-256 $found, and not $sha256: it is damaged or was changed"
     sha256=$found
+    check_architecture
+}
+
+# The only folder of an archive is named tributary-VERSION-ARCHITECTURE.
+check_architecture() {
+    packed=$(tar -tzf "$archive" 2>/dev/null | head -n 1 | cut -d / -f 1)
+    case ${packed##*-} in
+        "${platform#* }") ;;
+        x86_64 | aarch64)
+            die "the archive is for ${packed##*-}, and this machine is $platform. Copy ${packed%-*}-${platform#* }.tar.gz to this machine," \
+                "and run its install.sh without --sha256. A core serves only the archive of its own architecture"
+            ;;
+    esac
 }
 
 download() {
@@ -234,7 +251,6 @@ check_release() {
     # shellcheck disable=SC2086 # lists of arguments
     problem=$(cd "$work" && "$new/bin/tributary" "$role" --config config.yaml --fit-memory $TRIBUTARY_LISTEN $TRIBUTARY_HOSTS --print-config 2>&1 >/dev/null) &&
         return
-    case $problem in *libstdc++*) problem="$problem: install the package libstdc++6, or libstdc++" ;; esac
     problem=${problem#tributary: }
     problem=${problem:-the program crashes at its start}
     return 1

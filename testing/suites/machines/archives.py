@@ -30,6 +30,7 @@ class Archives:
         if not folder.exists():
             binary.write_bytes(content)
             library = self.release / "lib/tributary/librocksdb.so"
-            processes.run([ROOT / "deploy/dist/pack", "--without-image", binary, library, folder], timeout=None)
+            options = ["--without-image", "--keep-symbols", *(["--rocksdb", library] if library.exists() else [])]
+            processes.run([ROOT / "deploy/dist/pack", *options, binary, folder], timeout=None)
         [archive] = folder.glob("*.tar.gz")
         return archive

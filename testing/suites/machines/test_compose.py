@@ -30,7 +30,7 @@ def test_the_cluster_the_demo_and_the_single_edge(site, archives, podman_compose
         command = [podman_compose, "--podman-path", podman, f"--podman-run-args={LIMITS}", *words]
         run(command, cwd=folder, env=os.environ | environment)
 
-    run([podman, "load", "--input", *archives.dist.glob("*.image.tar")])
+    run([podman, "load", "--input", *archives.dist.glob("*-x86_64.image.tar")])
     site.callback(run, [podman, "rm", "--all", "--force", "--time", "0"])
     cores, edges = [Client(offset) for offset in (0, 1, 2)], [Client(offset) for offset in (0, 10)]
     compose("up", "--detach", *SERVICES)

@@ -96,7 +96,8 @@ def test_the_install_command_names_each_obstacle(core):
         assert_refused(words)
         core.sh(f"cp /root/kept {path}")
     for program, script, words in [
-        ("uname", "echo Linux aarch64", "this machine is Linux aarch64"),
+        ("uname", "echo Linux riscv64", "this machine is Linux riscv64"),
+        ("uname", "echo Linux aarch64", "the archive is for x86_64, and this machine is Linux aarch64"),
         ("getconf", "echo glibc 2.17", "this system has 2.17"),
         ("date", 'case $1 in -d) /bin/date "$@" ;; *) /bin/date -d "1 hour" "$@" ;; esac', "differ by 3"),
     ]:
