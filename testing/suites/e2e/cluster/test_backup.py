@@ -48,7 +48,7 @@ def test_a_shard_that_has_lost_replicas_is_rebuilt(cluster, replicas):
         for folder in core.data.glob("shards/00001*/"):
             shutil.rmtree(folder)
     cluster.start(*hit)
-    eventually(lambda: all(core["is_up"] for core in first.ctl("status")["cores"]))
+    eventually(lambda: not any(core["problem"] for core in first.ctl("status")["cores"]))
     eventually(lambda: "1 of 2 shards have no majority" in first.ctl_text("status"))
     assert first.ctl("shard", "rebuild")["rebuilt"] == [1]
     cluster.settle()
