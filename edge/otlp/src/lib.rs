@@ -15,6 +15,7 @@ mod config;
 mod group_table;
 pub mod items;
 mod json;
+pub mod pod;
 mod request_deltas;
 mod text;
 mod walker;

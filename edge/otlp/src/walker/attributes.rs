@@ -5,7 +5,18 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 
 /// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent: its older names, and those of
 /// widespread instrumentation.
-const FALLBACKS: [(&str, &[&str]); 8] = [
+const FALLBACKS: [(&str, &[&str]); 9] = [
+    (
+        crate::pod::WORKLOAD,
+        &[
+            "k8s.deployment.name",
+            "k8s.statefulset.name",
+            "k8s.daemonset.name",
+            "k8s.cronjob.name",
+            "k8s.job.name",
+            "k8s.replicaset.name",
+        ],
+    ),
     ("deployment.environment.name", &["deployment.environment"]),
     ("gen_ai.provider.name", &["gen_ai.system"]),
     ("gen_ai.request.model", &["gen_ai.response.model"]),

@@ -2,6 +2,7 @@
 //! that it adds to.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use tributary_model::{
@@ -19,10 +20,11 @@ use super::resources::{Resource, SERVICE_NAME};
 use super::text_limit::TextLimit;
 use super::{Broken, span};
 use crate::config::Config;
+use crate::pod::{FindPod, POD_NAME, POD_UID, Pod, PodKey};
 use crate::text::text;
 
 /// The first of these resource attributes names the instance.
-const INSTANCE_ATTRIBUTES: [&str; 3] = ["k8s.pod.name", "service.instance.id", HOST];
+const INSTANCE_ATTRIBUTES: [&str; 3] = [POD_NAME, "service.instance.id", HOST];
 const HOST: &str = "host.name";
 
 #[derive(Debug)]
@@ -45,6 +47,8 @@ pub(super) struct Grouping {
     service: usize,
     /// The keys of [`INSTANCE_ATTRIBUTES`], or none if instances are not counted.
     instance: Vec<usize>,
+    /// The keys of a pod's id, IP address and name.
+    pod: [usize; 3],
     sums: Vec<Sum>,
     /// The attribute that has the sampling rate.
     pub(super) rate: Option<Attribute>,
@@ -124,6 +128,7 @@ impl Grouping {
                 .filter(|_| config.instances)
                 .map(|name| keys.index(name))
                 .collect(),
+            pod: [POD_UID, "k8s.pod.ip", POD_NAME].map(|name| keys.index(name)),
             resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             names: keys.names,
             grouping_keys,
@@ -142,6 +147,18 @@ impl Grouping {
             service_weights: config.sampling.services.iter().filter_map(weight).collect(),
             external: config.external.clone(),
         }
+    }
+
+    /// The pod that a resource names, or else the sender of the request. A Collector that passes on the spans of other pods is
+    /// not their pod.
+    pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
+        let [uid, ip, name] = self.pod.map(|key| resource.get(key).map(|(text, _)| text));
+        let key = match (uid, ip.and_then(|ip| ip.parse().ok())) {
+            (Some(uid), _) => return find(PodKey::Uid(uid)),
+            (None, Some(ip)) => PodKey::Ip(ip),
+            (None, None) => PodKey::Sender,
+        };
+        find(key).filter(|pod| name.is_none_or(|name| name == pod.name))
     }
 
     /// Whether the value of a key is added or is a rate.

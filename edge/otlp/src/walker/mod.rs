@@ -51,6 +51,7 @@ use walk::{Walk, WalkerCache};
 
 use crate::config::Config;
 use crate::group_table::GroupTable;
+use crate::pod::FindPod;
 use crate::request_deltas::RequestDeltas;
 
 /// Reads one request at a time. An edge has several walkers.
@@ -86,6 +87,18 @@ impl Walker {
         tenant: &Tenant,
         arrival_ns: u64,
     ) -> Result<Walked, WalkError> {
+        self.walk_with_pods(bytes, encoding, tenant, arrival_ns, None)
+    }
+
+    /// Also completes each resource with the attributes of its pod.
+    pub fn walk_with_pods(
+        &mut self,
+        bytes: &[u8],
+        encoding: Encoding,
+        tenant: &Tenant,
+        arrival_ns: u64,
+        pods: Option<FindPod<'_>>,
+    ) -> Result<Walked, WalkError> {
         let generation = self.groups.generation();
         self.cache.begin(&generation);
         let known_before = self.cache.known.len();
@@ -98,8 +111,8 @@ impl Walker {
             arrival_ns,
         );
         let done = match encoding {
-            Encoding::Protobuf => walk.protobuf(bytes),
-            Encoding::Json => walk.json(bytes),
+            Encoding::Protobuf => walk.protobuf(bytes, pods),
+            Encoding::Json => walk.json(bytes, pods),
         };
         match done {
             Ok(()) => Ok(walk.finish(&self.groups, generation)),

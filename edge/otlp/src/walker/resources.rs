@@ -6,12 +6,13 @@ use opentelemetry_proto::tonic::common::v1::AnyValue;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::text_limit::TextLimit;
+use crate::pod::{POD_NAME, POD_UID, Pod};
 use crate::text::text;
 
 /// The attributes that the groups of a resource's spans take from it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resource {
-    /// Those that it has, in the order of their keys.
+    /// Those that it has.
     attributes: Vec<ResourceAttribute>,
 }
 
@@ -31,6 +32,21 @@ impl Resource {
             Some(ResourceAttribute { key, text, is_shortened: limit.any_shortened })
         };
         Resource { attributes: values.iter().enumerate().filter_map(attribute).collect() }
+    }
+
+    /// Adds those attributes of a pod that the resource lacks. `names` are those of the keys that are read.
+    pub(super) fn with_pod(mut self, pod: &Pod, names: &[String]) -> Self {
+        let others = pod.attributes.iter().map(|(name, text)| (*name, text));
+        for (name, text) in [(POD_NAME, &pod.name), (POD_UID, &pod.uid)].into_iter().chain(others) {
+            if let Some(key) = names.iter().position(|known| known == name)
+                && self.get(key).is_none()
+            {
+                let mut limit = TextLimit::default();
+                let (text, is_shortened) = (limit.shorten(text.clone()), limit.any_shortened);
+                self.attributes.push(ResourceAttribute { key, text, is_shortened });
+            }
+        }
+        self
     }
 
     /// The text of an attribute, and whether it was shortened.
@@ -85,6 +101,17 @@ impl Resources {
         let cached = &self.cached;
         self.by_bytes.insert_unique(hash, at, |&at| cached[at as usize].hash);
         at
+    }
+
+    /// Finds or adds the resource `at` with the attributes of a pod.
+    pub(super) fn with_pod(&mut self, at: u32, pod: &Pod, names: &[String]) -> u32 {
+        // No tenant has this number, and `at` belongs to one tenant.
+        const NO_TENANT: u32 = u32::MAX;
+        let key = [&at.to_le_bytes(), pod.uid.as_bytes()].concat();
+        self.find(NO_TENANT, &key).unwrap_or_else(|| {
+            let resource = self.get(at).clone().with_pod(pod, names);
+            self.add(NO_TENANT, &key, resource)
+        })
     }
 
     pub(super) fn get(&self, at: u32) -> &Resource {

@@ -23,15 +23,25 @@ use super::resources::Resource;
 use super::slow_path::SpanView;
 use super::walk::Walk;
 use crate::json::json_text;
+use crate::pod::FindPod;
 
 impl Walk<'_> {
-    pub(super) fn json(&mut self, bytes: &[u8]) -> Result<(), Broken> {
+    pub(super) fn json(&mut self, bytes: &[u8], pods: Option<FindPod<'_>>) -> Result<(), Broken> {
         let text = json_text(bytes)?;
         let grouping = self.grouping;
         let keys = [&grouping.span_keys, &grouping.resource_keys];
-        let reader = JsonTraceReader::new(text, keys, &grouping.names, |resource, span, values| {
-            self.json_span(text, resource, span, values)
-        });
+        let complete =
+            |resource: Resource| match pods.and_then(|find| grouping.pod_of(&resource, find)) {
+                Some(pod) => resource.with_pod(&pod, &grouping.names),
+                None => resource,
+            };
+        let reader = JsonTraceReader::new(
+            text,
+            keys,
+            &grouping.names,
+            &complete,
+            |resource, span, values| self.json_span(text, resource, span, values),
+        );
         reader.read()
     }
 

@@ -23,6 +23,8 @@ pub(super) struct JsonTraceReader<'de, F> {
     span_keys: &'de AttributeKeys,
     resource_keys: &'de AttributeKeys,
     names: &'de [String],
+    /// Adds the attributes of a resource's pod.
+    complete: &'de dyn Fn(Resource) -> Resource,
     take: F,
     /// The attribute values of the current span.
     values: Vec<AttributeValue<'de>>,
@@ -58,10 +60,20 @@ where
         text: &'de str,
         [span_keys, resource_keys]: [&'de AttributeKeys; 2],
         names: &'de [String],
+        complete: &'de dyn Fn(Resource) -> Resource,
         take: F,
     ) -> Self {
         let values = vec![None; span_keys.len()];
-        JsonTraceReader { text, span_keys, resource_keys, names, take, values, stopped_by: None }
+        JsonTraceReader {
+            text,
+            span_keys,
+            resource_keys,
+            names,
+            complete,
+            take,
+            values,
+            stopped_by: None,
+        }
     }
 
     pub(super) fn read(mut self) -> Result<(), Broken> {
@@ -94,7 +106,8 @@ where
 
     fn resource<E: Error>(&mut self, values: &[AttributeValue<'de>]) -> Result<Resource, E> {
         let names = self.names;
-        self.stop(decoded(self.text, values, |at| &names[at])).map(|values| Resource::of(&values))
+        self.stop(decoded(self.text, values, |at| &names[at]))
+            .map(|values| (self.complete)(Resource::of(&values)))
     }
 }
 

@@ -5,4 +5,5 @@ mod families;
 mod legal_encodings;
 mod legal_json;
 pub(super) mod oracle;
+mod pods;
 mod processing;

@@ -57,7 +57,17 @@ impl TestWalker {
         encoding: Encoding,
         tenant: &Tenant,
     ) -> Result<Folded, WalkError> {
-        let walked = self.walker.walk(bytes, encoding, tenant, NOW)?;
+        self.fold_with_pods(bytes, encoding, tenant, None)
+    }
+
+    pub(crate) fn fold_with_pods(
+        &mut self,
+        bytes: &[u8],
+        encoding: Encoding,
+        tenant: &Tenant,
+        pods: Option<crate::pod::FindPod<'_>>,
+    ) -> Result<Folded, WalkError> {
+        let walked = self.walker.walk_with_pods(bytes, encoding, tenant, NOW, pods)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
         let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);

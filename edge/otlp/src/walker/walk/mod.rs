@@ -25,6 +25,7 @@ use super::span::{self, RawSpan};
 use super::{Broken, Walked, slow_path};
 use crate::config::Config;
 use crate::group_table::{Generation, GroupIndex, GroupTable, PastGeneration};
+use crate::pod::FindPod;
 use crate::request_deltas::RequestDeltas;
 use crate::wire::{each_message, each_message_range};
 
@@ -118,10 +119,20 @@ impl<'a> Walk<'a> {
 }
 
 impl Walk<'_> {
-    pub(super) fn protobuf(&mut self, bytes: &[u8]) -> Result<(), Broken> {
+    pub(super) fn protobuf(
+        &mut self,
+        bytes: &[u8],
+        pods: Option<FindPod<'_>>,
+    ) -> Result<(), Broken> {
         let mut values = FoundValues::default();
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
-            let resource = self.resource(&bytes[range.clone()])?;
+            let mut resource = self.resource(&bytes[range.clone()])?;
+            let resources = &mut self.cache.resources;
+            if let Some(pod) =
+                pods.and_then(|find| self.grouping.pod_of(resources.get(resource), find))
+            {
+                resource = resources.with_pod(resource, &pod, &self.grouping.names);
+            }
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
                 each_message_range(bytes, range, SCOPE_SPANS_SPANS, |range| {
                     if bytes.len() - range.end < WINDOW_BYTES {

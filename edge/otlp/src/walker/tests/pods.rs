@@ -1,0 +1,57 @@
+//! Which pod's attributes a resource gets.
+
+use std::sync::Arc;
+
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use prost::Message;
+
+use super::counting::{attribute, request, span};
+use super::oracle::{NOW, TestWalker};
+use crate::pod::{NAMESPACE, POD_NAME, POD_UID, Pod, PodKey, WORKLOAD};
+use crate::walker::{Config, Encoding, Tenant};
+
+/// Each key finds a pod that is named after it, as are its namespace and its Deployment.
+fn find(key: PodKey<'_>) -> Option<Arc<Pod>> {
+    let name = match key {
+        PodKey::Uid("gone") => return None,
+        PodKey::Uid(_) => "by-id",
+        PodKey::Ip(_) => "by-ip",
+        PodKey::Sender => "sender",
+    };
+    let attributes = [NAMESPACE, "k8s.deployment.name"].map(|key| (key, name.to_owned())).into();
+    Some(Arc::new(Pod { uid: name.into(), name: name.into(), attributes }))
+}
+
+#[test]
+fn a_resource_gets_what_it_lacks_from_the_pod_that_it_names_or_else_from_the_sender() {
+    let dimensions = vec![NAMESPACE.into(), WORKLOAD.into()];
+    let mut walker = TestWalker::new(&Config { dimensions, instances: false, ..Config::default() });
+    for (own, expected) in [
+        (None, [Some("sender"); 2]),
+        (Some((POD_UID, "7")), [Some("by-id"); 2]),
+        (Some((POD_UID, "gone")), [None; 2]),
+        (Some(("k8s.pod.ip", "10.0.0.1")), [Some("by-ip"); 2]),
+        (Some((POD_NAME, "behind-a-collector")), [None; 2]),
+        (Some((NAMESPACE, "own")), [Some("own"), Some("sender")]),
+    ] {
+        let mut request = request(vec![span("a", NOW - 1, NOW)]);
+        let resource = request.resource_spans[0].resource.as_mut().unwrap();
+        let text = |(key, text): (&str, &str)| attribute(key, Value::StringValue(text.into()));
+        resource.attributes.extend(own.map(text));
+        let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
+        let json = (serde_json::to_vec(&request).unwrap(), Encoding::Json);
+        // The same bytes from another sender must not find the first one's pod in the cache.
+        for (bytes, encoding) in [&protobuf, &json, &protobuf] {
+            let mut labels = |pods| {
+                let folded = walker.fold_with_pods(bytes, *encoding, &Tenant::default(), pods);
+                let (_, mut tenant) = folded.unwrap().content.tenants.pop_first().unwrap();
+                let (_, content) =
+                    tenant.layouts.pop_first().unwrap().1.groups.pop_first().unwrap();
+                content.group.dimensions
+            };
+            let found = labels(Some(&find));
+            assert_eq!([found.get(NAMESPACE), found.get(WORKLOAD)], expected, "{own:?}");
+            assert_eq!(labels(Some(&|_| None)).get(WORKLOAD), None);
+        }
+    }
+}
