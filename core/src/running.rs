@@ -146,8 +146,12 @@ impl Core {
             let reader = Reader { series: series.clone(), executor: query_executor };
             linked.serve(CoreService::new(cluster.clone(), Arc::new(reader)));
             series = series.with_others(ShardReads::new(cluster.clone()));
-            let member =
-                EdgeMember { name: links.identity.name().clone(), region: String::new(), levels };
+            let member = EdgeMember {
+                name: links.identity.name().clone(),
+                region: String::new(),
+                levels,
+                signed_off_ms: None,
+            };
             stages.services.spawn_finite(
                 "the registration of the built-in edge",
                 register_edge(cluster.clone(), edge.id().to_string(), member),

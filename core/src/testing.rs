@@ -52,6 +52,7 @@ pub fn join_edge(id: usize, name: &str) -> MetadataCommand {
         name: name.parse().expect("a valid name"),
         region: String::new(),
         levels: Levels::SUPPORTED,
+        signed_off_ms: None,
     };
     MetadataCommand::JoinEdge { id: id.to_string(), member }
 }

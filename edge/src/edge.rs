@@ -63,6 +63,8 @@ struct Senders {
     current: Option<ProducerId>,
     damaged: Arc<BTreeSet<ProducerId>>,
     closed: Arc<Notify>,
+    /// If the edge leaves, this is told when the shards have all messages. The senders then wait for the backup.
+    all_sent: Option<oneshot::Sender<()>>,
 }
 
 impl Edge {
@@ -115,6 +117,7 @@ impl Edge {
             queue_bytes,
             journal_limit_bytes,
             memory_limits,
+            pods: options.pods,
         };
         Ok((opened, handle))
     }
@@ -132,6 +135,13 @@ impl Edge {
             totals_requests: mpsc::channel(MAX_WAITING).1,
         };
         Self::start(options, None, 0, files, clock, shards, inputs).await
+    }
+
+    /// Makes a draining edge run on until the backup has its data. The receiver learns when the shards have it.
+    pub(crate) fn run_until_backed_up(&mut self) -> oneshot::Receiver<()> {
+        let (all_sent, receiver) = oneshot::channel();
+        self.senders.all_sent = Some(all_sent);
+        receiver
     }
 
     /// The edge's metrics, for an edge that was opened without a handle.
@@ -212,6 +222,7 @@ impl Edge {
             current,
             damaged: Arc::new(damaged),
             closed: Arc::default(),
+            all_sent: None,
         };
         let unstored = replayed.unstored;
         let recovered =
@@ -249,9 +260,16 @@ impl Senders {
         let (channels, running): (_, Vec<_>) = (0..shards).map(create).unzip();
         // The sequencer has only ended by now if a shutdown was requested.
         let _ = connect.send(channels);
-        for ended in join_all(running).await {
-            // A sender that panicked must end the edge: its shard would receive no more data.
-            ended.expect("a shard sender does not panic");
+        // A sender that panicked must end the edge: its shard would receive no more data.
+        let ended = join_all(running).await.into_iter();
+        let finished: Option<Vec<_>> =
+            ended.map(|ended| ended.expect("a shard sender does not panic")).collect();
+        if let Some((finished, all_sent)) = finished.zip(self.all_sent) {
+            let _ = all_sent.send(());
+            tokio::select! {
+                () = shutdown.requested() => {}
+                _ = join_all(finished.into_iter().map(ShardSender::await_backup)) => {}
+            }
         }
     }
 }

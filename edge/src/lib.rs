@@ -16,11 +16,13 @@
 //!
 //! - [`Edge`] opens the journal and runs. Its [`EdgeHandle`] is the [`Consumer`](tributary_receivers::Consumer) that counts spans.
 //! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
+//! - [`leave`] sends all that a stopped edge still has, and signs it off.
 //! - [`TotalsHandle`] returns the totals since the start, for a Prometheus server that scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 
 mod dedup;
 mod delivery;
+mod departure;
 mod edge;
 mod edge_id;
 mod error;
@@ -37,10 +39,12 @@ mod totals;
 
 pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
 pub use delivery::remote_shards::{RemoteShards, Removed};
+pub use departure::{LeaveError, leave};
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
 pub use input::answer::TraceAnswer;
 pub use input::ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
+pub use input::pods::{PodTable, Pods};
 pub use metrics::EdgeMetrics;
 pub use options::Options;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};

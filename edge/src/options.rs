@@ -7,6 +7,8 @@ use tributary_access::Access;
 use tributary_otlp::Config;
 use tributary_receivers::MemoryLimits;
 
+use crate::input::pods::Pods;
+
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The edge's folder on its disk.
@@ -39,6 +41,8 @@ pub struct Options {
     /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed early.
     pub dedup_bytes: usize,
     pub memory_limits: MemoryLimits,
+    /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.
+    pub pods: Option<Arc<Pods>>,
 }
 
 impl Default for Options {
@@ -59,6 +63,7 @@ impl Default for Options {
             dedup_window: Duration::from_secs(600),
             dedup_bytes: 64 << 20,
             memory_limits: MemoryLimits::default(),
+            pods: None,
         }
     }
 }

@@ -75,6 +75,17 @@ impl ApiKeys {
             .await
     }
 
+    /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as it is.
+    pub async fn put(&self, fingerprint: Fingerprint, info: KeyInfo) -> Result<(), ControlError> {
+        let key = read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)?;
+        let known = self.cluster.node.access.tenant_registry().keys.get(&fingerprint).cloned();
+        if known.is_none_or(|known| (&known.name, &known.role) != (&key.name, &key.role)) {
+            let change = RegistryChange::PutKey { fingerprint, key, replace: true };
+            change_registry(&self.cluster, change).await?;
+        }
+        Ok(())
+    }
+
     pub async fn revoke(&self, name: &str) -> Result<RegistryChanged, ControlError> {
         let fingerprint = self.cluster.latest_metadata().await?.tenant_registry.key_named(name);
         let fingerprint = fingerprint.ok_or_else(|| ControlError::UnknownKey(name.into()))?;

@@ -91,7 +91,10 @@ impl EdgeRegistry {
                 region: member.region.clone(),
                 id: id.clone(),
                 complete_to_ms: complete_to_ms(id),
-                is_lagging: report.registry_version < state.tenant_registry.version,
+                signed_off_ms: member.signed_off_ms,
+                is_connected: report.is_connected && member.is_awaited(),
+                is_lagging: report.registry_version < state.tenant_registry.version
+                    && member.is_awaited(),
                 ..report
             }
         };

@@ -5,21 +5,24 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use tributary_access::Fingerprint;
+use tributary_access::{Fingerprint, new_key};
 use tributary_identity::issue_credentials;
 use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
 use tributary_proto::admin::{
     JoinRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
-use tributary_raft::{Applicant, Cluster, JoinRefusal, MetadataCommand, Refusal};
+use tributary_raft::{Applicant, Cluster, JoinRefusal, MetadataCommand, Refusal, Token};
 
 use crate::api_keys::ApiKeys;
+use crate::edge_registry::EdgeRegistry;
 use crate::error::ControlError;
 
 /// A name leaves room for the suffix that makes it unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two entries that callers without a known token or key cause.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+/// How long the token of a node lives for which its platform has vouched.
+const VOUCHED_TOKEN_MS: i64 = 60_000;
 const REMOVED: ControlError = ControlError::Refused(Refusal::Join(JoinRefusal::Removed));
 
 pub struct Registrations {
@@ -53,6 +56,44 @@ impl Registrations {
             now_ms,
         })
         .await?;
+        self.credentials(&key, is_core)
+    }
+
+    /// Registers a node for which its platform has vouched, as Kubernetes does for a pod. The platform runs only one node of a name
+    /// at a time, so an earlier one has lost its data folder, and is replaced.
+    pub async fn join_vouched(
+        &self,
+        request: JoinRequest,
+        name: PeerName,
+        location: String,
+        hosts: Vec<String>,
+    ) -> Result<NodeCredentials, ControlError> {
+        let key = PublicKey::proven(&request.proof.unwrap_or_default(), "Join", &request.secret)?;
+        let (is_core, wanted_name) = (name.is_core(), name.short().to_owned());
+        PeerName::check_short(&wanted_name).map_err(ControlError::invalid)?;
+        let (state, now_ms) = (self.cluster.latest_metadata().await?, self.cluster.now_ms());
+        if state.registrations.of_key(&key.fingerprint().to_string()).is_some() {
+            return self.credentials(&key, is_core);
+        }
+        if state.edges.values().any(|edge| edge.name == name && edge.is_awaited()) {
+            warn!(%name, "an edge that had not signed off is back with an empty data folder: the counts that it had not sent are lost");
+            EdgeRegistry::of(self.cluster.clone()).remove(&name.to_string(), true).await?;
+        }
+        info!(%name, "a node is joining the cluster");
+        let fingerprint = Fingerprint::of(new_key());
+        let token = Token {
+            is_for_cores: is_core,
+            name: Some(wanted_name.clone()),
+            location,
+            hosts,
+            uses_left: 1,
+            expires_ms: now_ms + VOUCHED_TOKEN_MS,
+        };
+        let key_text = key.fingerprint().to_string();
+        let applicant =
+            Applicant { token: fingerprint, key: key_text, is_core, wanted_name, now_ms };
+        self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now_ms }).await?;
+        self.cluster.change(MetadataCommand::Join(applicant)).await?;
         self.credentials(&key, is_core)
     }
 

@@ -25,6 +25,7 @@ pub(crate) async fn change_registry(
     loop {
         let status = cluster.status().await;
         let edges = EdgeRegistry::of(cluster.clone()).list_from(&status).into_iter();
+        let edges = edges.filter(|edge| edge.signed_off_ms.is_none());
         let edges = edges.map(|edge| (edge.name, edge.registry_version, edge.is_connected));
         let cores = status.cores.iter().map(|core| {
             (PeerName::Core(core.name.clone()).to_string(), core.registry_version, core.is_up)

@@ -1,5 +1,6 @@
 //! The interface between the receivers and whatever uses their requests.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,11 @@ use crate::metrics::ReceiverMetrics;
 ///
 /// A consumer counts the errors that it returns, with [`ReceiverMetrics::count_error`].
 pub trait Consumer: Send + Sync + 'static {
+    /// Prepares for the requests of a new connection, which wait meanwhile.
+    fn connect(&self, _sender: IpAddr) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Checks whether there is room for another request of this tenant. It is called before the body is read.
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
 
@@ -36,6 +42,8 @@ pub struct ExportRequest {
     pub encoding: Encoding,
     /// The decompressed message. It counts against the receivers' memory for bodies until its last clone is dropped.
     pub body: Bytes,
+    /// The address at the other end of the connection.
+    pub sender: Option<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -142,15 +142,12 @@ impl RemoteShards {
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
         loop {
+            registries.mark_unchanged();
             let hello = Hello {
-                version: LINK_VERSION,
-                region: self.region.clone(),
-                edge: edge.0.to_vec().into(),
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
-                levels: Some(self.levels),
-                registry_version: registries.borrow_and_update().version,
                 tenants: self.access.current_use(),
+                ..self.hello(edge)
             };
             let found = self.join(hello.clone()).await;
             let known = *self.joined_cluster.borrow();
@@ -177,6 +174,22 @@ impl RemoteShards {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
                 _ = registries.changed() => {}
             }
+        }
+    }
+
+    /// Tells the cluster that the edge has sent all its data, and ends. No report may follow.
+    pub(crate) async fn sign_off(&self, edge: EdgeId) {
+        self.join(Hello { is_signing_off: true, ..self.hello(edge) }).await;
+    }
+
+    fn hello(&self, edge: EdgeId) -> Hello {
+        Hello {
+            version: LINK_VERSION,
+            region: self.region.clone(),
+            edge: edge.0.to_vec().into(),
+            levels: Some(self.levels),
+            registry_version: self.access.tenant_registry().version,
+            ..Hello::default()
         }
     }
 

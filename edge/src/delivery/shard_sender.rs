@@ -83,15 +83,34 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this time.
 const UNLOGGED: Duration = Duration::from_secs(5);
+const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
 /// How often to log that the shard has not acknowledged a message.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 impl ShardSender {
-    /// Runs until a shutdown is requested, or until the sequencer has ended and all messages are sent.
-    pub(crate) async fn run(mut self, shutdown: Shutdown) {
+    /// Runs until a shutdown is requested, or until the sequencer has ended and all messages are sent. Then it returns the sender.
+    pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Self> {
         tokio::select! {
-            () = shutdown.requested() => {}
-            () = self.serve() => {}
+            biased;
+            () = shutdown.requested() => None,
+            () = self.serve() => Some(self),
+        }
+    }
+
+    /// Waits until the backup has all kept messages. Only the shard's answers tell, so the last message is sent again and again.
+    pub(crate) async fn await_backup(mut self) {
+        while let Range { start, end } = self.outbox.kept(self.shard)
+            && start < end
+        {
+            let last = self.read(Index(end.0 - 1)).await.pop().and_then(|(_, record)| record);
+            let Some(message) = last.and_then(|record| self.decode(&record)) else { return };
+            if self.deliver(&message, Delivery::Repeated).await.is_err() {
+                while let Err(TimelineChanged) = self.send_kept_messages().await {}
+            }
+            self.purge_backed_up().await;
+            if !self.outbox.kept(self.shard).is_empty() {
+                tokio::time::sleep(ASK_FOR_BACKUP_EVERY).await;
+            }
         }
     }
 

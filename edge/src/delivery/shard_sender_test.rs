@@ -48,7 +48,7 @@ struct Running {
     closed: Arc<Notify>,
     latest: watch::Sender<Latest>,
     stop: watch::Sender<bool>,
-    sender: JoinHandle<()>,
+    sender: JoinHandle<Option<ShardSender>>,
     _outbox_runs: watch::Sender<bool>,
 }
 

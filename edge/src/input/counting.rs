@@ -1,7 +1,9 @@
 //! The edge as a consumer of OTLP requests: it counts spans, and rejects metrics and logs.
 
+use std::net::IpAddr;
+
 use futures::FutureExt;
-use futures::future::ready;
+use futures::future::{BoxFuture, ready};
 use tributary_model::{Duration, Tenant};
 use tributary_otlp::items;
 use tributary_proto::Counter;
@@ -13,15 +15,23 @@ use crate::input::answer::TraceAnswer;
 use crate::input::ingest::{EdgeHandle, TraceRequest};
 
 impl Consumer for EdgeHandle {
+    fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(pods) = &self.pods {
+                pods.await_sender(sender).await;
+            }
+        })
+    }
+
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
         self.admit_spans(tenant)
     }
 
     fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        let ExportRequest { signal, tenant, encoding, body } = request;
+        let ExportRequest { signal, tenant, encoding, body, sender } = request;
         let (items, counter, name, reason) = match signal {
             Signal::Traces => {
-                let begun = self.begin(TraceRequest { tenant, encoding, body });
+                let begun = self.begin(TraceRequest { tenant, encoding, body }, sender);
                 return async { Ok(self.partial_success(&self.answer(begun).await?)) }.boxed();
             }
             Signal::Metrics => (

@@ -1,5 +1,6 @@
 //! The functions that receivers call: they count a request, and respond once its record is on disk.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use tributary_access::{OverLimit, Volume};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
+use tributary_otlp::pod::{FindPod, PodKey};
 use tributary_otlp::{Config, RequestDeltas, WalkError, Walked};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits};
@@ -19,6 +21,7 @@ use crate::dedup::{
     Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
 };
 use crate::input::answer::TraceAnswer;
+use crate::input::pods::Pods;
 use crate::input::tenants::{EdgeTenant, Tenants};
 use crate::journal::record::{Record, RequestHeader};
 use crate::metrics::{EdgeMetrics, RequestCounts};
@@ -58,6 +61,7 @@ pub struct EdgeHandle {
     pub(crate) queue_bytes: usize,
     pub(crate) journal_limit_bytes: u64,
     pub(crate) memory_limits: MemoryLimits,
+    pub(crate) pods: Option<Arc<Pods>>,
 }
 
 /// A record that waits for the journal.
@@ -144,15 +148,15 @@ impl EdgeHandle {
 
     /// Counts a request. Once it has begun it is completed, even if the caller drops the future.
     pub async fn ingest(&self, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
-        let stage = self.begin(request);
+        let stage = self.begin(request, None);
         self.answer(stage).await
     }
 
     /// Does all work that needs the request's body, and then frees the body. It never waits between the registration of
     /// the request and the journal's queue.
-    pub(crate) fn begin(&self, request: TraceRequest) -> IngestStage {
+    pub(crate) fn begin(&self, request: TraceRequest, from: Option<IpAddr>) -> IngestStage {
         self.metrics.requests_received.add(1);
-        self.try_begin(request).unwrap_or_else(IngestStage::Rejected)
+        self.try_begin(request, from).unwrap_or_else(IngestStage::Rejected)
     }
 
     /// Waits for the response to a request.
@@ -210,7 +214,11 @@ impl EdgeHandle {
         wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
     }
 
-    fn try_begin(&self, request: TraceRequest) -> Result<IngestStage, IngestError> {
+    fn try_begin(
+        &self,
+        request: TraceRequest,
+        from: Option<IpAddr>,
+    ) -> Result<IngestStage, IngestError> {
         let uptime = self.running.now();
         let fingerprint = fingerprint(&request.tenant, &request.body);
         match self.dedup.register(fingerprint, uptime) {
@@ -220,11 +228,13 @@ impl EdgeHandle {
             }
             Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
                 let walked =
-                    walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns())?;
+                    walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns(), None)?;
                 Ok(IngestStage::Answered(TraceAnswer::of(&walked)))
             }
             Registration::InFlight(first) => Ok(IngestStage::Duplicate(first)),
-            Registration::New(registered) => self.queue(request, fingerprint, uptime, registered),
+            Registration::New(registered) => {
+                self.queue(request, from, fingerprint, uptime, registered)
+            }
         }
     }
 
@@ -232,19 +242,23 @@ impl EdgeHandle {
     fn queue(
         &self,
         request: TraceRequest,
+        from: Option<IpAddr>,
         fingerprint: Fingerprint,
         uptime: Uptime,
         registered: RegistrationGuard,
     ) -> Result<IngestStage, IngestError> {
         let arrival_ns = self.clock.now_ns();
         let sender = self.tenants.get(&request.tenant);
-        let walked = match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns)) {
-            Ok(walked) => walked,
-            Err(error) => {
-                registered.refuse(error.clone());
-                return Err(error);
-            }
-        };
+        let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, from);
+        let pods = self.pods.is_some().then_some::<FindPod<'_>>(&find_pod);
+        let walked =
+            match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns, pods)) {
+                Ok(walked) => walked,
+                Err(error) => {
+                    registered.refuse(error.clone());
+                    return Err(error);
+                }
+            };
         let TraceRequest { tenant, body, .. } = request;
         drop(body);
         let answer = TraceAnswer::of(&walked);
@@ -334,10 +348,12 @@ fn walk(
     sender: &EdgeTenant,
     request: &TraceRequest,
     arrival_ns: u64,
+    pods: Option<FindPod<'_>>,
 ) -> Result<Walked, IngestError> {
     let TraceRequest { tenant, encoding, body } = request;
-    let walked =
-        sender.walkers.with_walker(|walker| walker.walk(body, *encoding, tenant, arrival_ns));
+    let walked = sender
+        .walkers
+        .with_walker(|walker| walker.walk_with_pods(body, *encoding, tenant, arrival_ns, pods));
     walked.map_err(|error| match error {
         WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
         WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),

@@ -3,5 +3,6 @@
 pub(crate) mod answer;
 pub(crate) mod counting;
 pub(crate) mod ingest;
+pub(crate) mod pods;
 pub(crate) mod tenants;
 pub(crate) mod walker_pool;

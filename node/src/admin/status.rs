@@ -22,7 +22,7 @@ pub(super) fn backup_answer<T>(result: Result<T, BackupError>) -> Answer<T> {
     })
 }
 
-pub(super) fn status(error: impl Into<ControlError>) -> Status {
+pub(crate) fn status(error: impl Into<ControlError>) -> Status {
     use ControlError::*;
     let error = error.into();
     let code = match &error {

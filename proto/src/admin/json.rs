@@ -77,6 +77,8 @@ pub struct EdgeSummary<'a> {
     region: &'a str,
     id: &'a str,
     connected: bool,
+    /// When the edge has ended after sending all its data.
+    signed_off_ms: Option<i64>,
     core: &'a str,
     complete_to_ms: Option<i64>,
     /// When the edge last reported its backlog.
@@ -180,6 +182,7 @@ pub fn edge_to_json(edge: &EdgeStatus) -> EdgeSummary<'_> {
         region: &edge.region,
         id: &edge.id,
         connected: edge.is_connected,
+        signed_off_ms: edge.signed_off_ms,
         core: &edge.core,
         complete_to_ms: edge.complete_to_ms,
         reported_ms: edge.reported_ms,

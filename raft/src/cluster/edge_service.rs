@@ -71,6 +71,7 @@ impl EdgeService<'_> {
             levels,
             registry_version,
             tenants,
+            is_signing_off,
         } = hello;
         if version != LINK_VERSION {
             return Err(EdgeRefusal::Elsewhere(format!(
@@ -86,7 +87,8 @@ impl EdgeService<'_> {
             .map_err(|_| EdgeRefusal::Rejected("the edge's id is malformed".into()))?;
         let (membership, name, levels) =
             (self.cluster.node.membership(), self.peer.name.clone(), levels.unwrap_or_default());
-        self.join(id, EdgeMember { name, region: region.clone(), levels }).await?;
+        let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
+        self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
         let report =
             EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
         if self.cluster.reports.add(id, report) {
@@ -181,6 +183,7 @@ impl EdgeService<'_> {
                 name,
                 region: String::new(),
                 levels: Levels { oldest: level, newest: level },
+                signed_off_ms: None,
             },
         )
         .await

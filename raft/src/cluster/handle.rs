@@ -169,7 +169,8 @@ impl Cluster {
             return self.answers(id).await || is_heard(&self.status().await, id);
         }
         let (status, state) = (self.status().await, self.node.state());
-        let has_name = |id| state.edges.get(id).is_some_and(|edge| edge.name == *name);
+        let has_name =
+            |id| state.edges.get(id).is_some_and(|edge| edge.name == *name && edge.is_awaited());
         status.edges.iter().any(|edge| edge.is_connected && has_name(&edge.id))
     }
 

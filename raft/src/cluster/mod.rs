@@ -14,6 +14,7 @@ pub(crate) mod handle;
 pub(crate) mod linked_core;
 pub(crate) mod membership_error;
 pub(crate) mod metrics;
+pub(crate) mod readiness;
 pub(crate) mod rebuilds;
 pub(crate) mod shard_reads;
 pub(crate) mod status;

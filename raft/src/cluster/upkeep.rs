@@ -14,7 +14,8 @@ use crate::state::metadata_command::MetadataCommand;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Keeps the core's entry in the membership up to date, replaces dead cores, and counts the groups of tenants. Returns when this core has to end.
+    /// Keeps the core's entry in the membership up to date, replaces dead cores, expires edges, and counts the groups of tenants.
+    /// Returns when this core has to end.
     pub async fn keep_up(&self) -> MembershipError {
         let node = &self.node;
         let work = Box::pin(async {
@@ -22,6 +23,7 @@ impl Cluster {
                 self.announce().await;
                 self.look_for_moved_cores().await;
                 self.replace_dead_core().await;
+                self.expire_edges().await;
                 sleep(LOOK_EVERY).await;
             }
         });
@@ -64,6 +66,17 @@ impl Cluster {
                     node.offer_membership(&theirs);
                 }
             }
+        }
+    }
+
+    async fn expire_edges(&self) {
+        let now_ms = self.now_ms();
+        if self.groups.leads_metadata()
+            && self.node.state().edges.values().any(|edge| edge.has_expired(now_ms))
+            && let Err(error) =
+                self.groups.change_state(&MetadataCommand::ExpireEdges { now_ms }).await
+        {
+            debug!(%error, "the edges that have signed off cannot be expired yet");
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tributary_access::TenantRegistry;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
-use tributary_proto::{EdgeId, ShardId, Timeline};
+use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
 use crate::state::backup::BackupState;
 use crate::state::membership::Membership;
@@ -48,9 +48,23 @@ pub struct EdgeMember {
     pub name: PeerName,
     pub region: String,
     pub levels: Levels,
+    /// When the edge has ended after sending all its data. It is `None` again once the edge reports.
+    pub signed_off_ms: Option<i64>,
 }
 
 impl EdgeMember {
+    /// How long an edge stays registered after it has signed off. No certificate lives longer.
+    pub const EXPIRES_AFTER_MS: i64 = 30 * DAY_MS;
+
+    /// Whether the edge may have data that the cores lack.
+    pub fn is_awaited(&self) -> bool {
+        !self.is_core() && self.signed_off_ms.is_none()
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: i64) -> bool {
+        self.signed_off_ms.is_some_and(|at_ms| at_ms + Self::EXPIRES_AFTER_MS <= now_ms)
+    }
+
     /// Cores also have an edge, for their own metrics and for the spans that are sent to them. Queries do not wait for it.
     pub fn is_core(&self) -> bool {
         self.name.is_core()

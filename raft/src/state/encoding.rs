@@ -48,7 +48,7 @@ stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, r
 stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars });
 stored_struct!(SkippedEntry { shard, index, hash });
 stored_struct!(Placement { timeline, entries, voters, learners });
-stored_struct!(EdgeMember { name, region, levels });
+stored_struct!(EdgeMember { name, region, levels, signed_off_ms });
 stored_struct!(Registrations { tokens, nodes, ended });
 stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms });
 stored_struct!(Registration { key, location, hosts });
@@ -86,6 +86,7 @@ stored_enum!(MetadataCommand in metadata_command {
     Barrier {},
     JoinEdge { id, member },
     RemoveEdges { ids },
+    ExpireEdges { now_ms },
     PutCore { id, member },
     DrainCore { id, force },
     JournalSent { id },

@@ -117,7 +117,12 @@ fn additions() -> Vec<MetadataCommand> {
         RemoveCore { id: 4 },
         JoinEdge {
             id: "0a".into(),
-            member: EdgeMember { name: node(), region: "eu".into(), levels: LEVELS },
+            member: EdgeMember {
+                name: node(),
+                region: "eu".into(),
+                levels: LEVELS,
+                signed_off_ms: Some(9),
+            },
         },
         ChangeSettings { from: settings(1), to: settings(2) },
         ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec: Box::new(tenant()) }),
@@ -170,6 +175,7 @@ fn removals() -> Vec<MetadataCommand> {
         Barrier,
         FinishUpgrade,
         RemoveEdges { ids: vec!["0a".into()] },
+        ExpireEdges { now_ms: 9 },
         ReplaceCore { id: 2 },
         RevokeToken { fingerprint },
         ChangeRegistry(RegistryChange::RevokeKey { fingerprint }),

@@ -30,13 +30,17 @@ const MAX_RULE_FILES_BYTES: usize = 16 << 20;
 pub enum MetadataCommand {
     /// Changes nothing. A core that has applied it knows all earlier changes.
     Barrier,
-    /// Adds an edge, or changes the region or the levels of the same edge.
+    /// Adds an edge, or changes the region or the levels of the same edge, or signs it off.
     JoinEdge {
         id: String,
         member: EdgeMember,
     },
     RemoveEdges {
         ids: Vec<String>,
+    },
+    /// Forgets the edges that have signed off long ago. Their keys are not revoked, so they can join again with their data folders.
+    ExpireEdges {
+        now_ms: i64,
     },
     /// Adds a core, or changes its address, zone or build. A new core replaces an earlier one with its name.
     PutCore {
@@ -127,8 +131,12 @@ impl ClusterMetadata {
             MetadataCommand::JoinEdge { id, member } => {
                 self.check_edge(&id, &member)?;
                 self.membership.edges_of_cores.extend(member.is_core().then(|| id.clone()));
+                // An earlier data folder that was sent completely is of no further interest.
+                self.edges
+                    .retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
                 self.edges.insert(id, member);
             }
+            MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
             MetadataCommand::DrainCore { id, .. } if self.membership.is_lost(id) => {
@@ -259,6 +267,15 @@ impl ClusterMetadata {
         }
     }
 
+    fn expire_edges(&mut self, now_ms: i64) {
+        let expired = self.edges.extract_if(.., |_, edge| edge.has_expired(now_ms));
+        for (_, EdgeMember { name, .. }) in Vec::from_iter(expired) {
+            if self.edges.values().all(|other| other.name != name) {
+                Arc::make_mut(&mut self.registrations).nodes.remove(&name);
+            }
+        }
+    }
+
     fn revoke_core(&mut self, key: String) {
         Arc::make_mut(&mut self.registrations).nodes.retain(|_, node| node.key != key);
         self.membership.revoked_keys.insert(key);
@@ -268,7 +285,7 @@ impl ClusterMetadata {
     pub(crate) fn check_edge(
         &self,
         id: &str,
-        EdgeMember { name, region, levels }: &EdgeMember,
+        EdgeMember { name, region, levels, .. }: &EdgeMember,
     ) -> Result<(), Refusal> {
         if region.len() > MAX_REGION_BYTES {
             return Err(Refusal::LongRegion { edge: name.clone(), max_bytes: MAX_REGION_BYTES });
@@ -369,7 +386,7 @@ impl ClusterMetadata {
         let cores =
             self.membership.cores.values().map(|core| (core.name.clone(), newest_level(core)));
         let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
-        let edges = self.edges.values().filter(|edge| !edge.is_core());
+        let edges = self.edges.values().filter(|edge| edge.is_awaited());
         let nodes = cores.chain(edges.map(|edge| (edge.name.to_string(), edge.levels.newest)));
         let outdated: Vec<_> =
             nodes.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();

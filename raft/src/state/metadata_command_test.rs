@@ -106,6 +106,7 @@ fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
             name: "edge/x".parse().unwrap(),
             region: String::new(),
             levels: Levels { oldest, newest },
+            signed_off_ms: None,
         };
         JoinEdge { id: "07".into(), member }
     };
@@ -160,6 +161,31 @@ fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
         ["core/core-1", "edge/host", "edge/host-k2"]
     );
     assert_eq!(state.registrations.nodes[&"edge/host".parse().unwrap()].location, "eu");
+}
+
+#[test]
+fn only_an_edge_that_has_signed_off_expires_and_it_can_join_again() {
+    let (mut state, name) = (cluster("a"), "edge/host".parse().unwrap());
+    let report = |id: &str, signed_off_ms| {
+        let (name, levels) = ("edge/host".parse().unwrap(), Levels { oldest: 1, newest: 1 });
+        let member = EdgeMember { name, region: String::new(), levels, signed_off_ms };
+        JoinEdge { id: id.into(), member }
+    };
+    let expire = |now_ms| ExpireEdges { now_ms: now_ms + EdgeMember::EXPIRES_AFTER_MS };
+    let mut ids_after = |commands: Vec<MetadataCommand>| {
+        commands.into_iter().for_each(|command| state.apply(command).unwrap());
+        let ids = Vec::from_iter(state.edges.keys().cloned()).join(" ");
+        (ids, state.registrations.nodes.contains_key(&name))
+    };
+    let (token, join) =
+        (create_token("t", Token { uses_left: 2, ..Token::default() }), Join(applicant("t", "k")));
+    let restarted = vec![token, join.clone(), report("01", Some(5)), report("01", None), expire(9)];
+    assert_eq!(ids_after(restarted), ("01".into(), true));
+    let new_folder = vec![report("01", Some(5)), report("02", None), report("02", Some(7))];
+    assert_eq!(ids_after(new_folder), ("02".into(), true));
+    assert_eq!(ids_after(vec![expire(6)]), ("02".into(), true));
+    assert_eq!(ids_after(vec![expire(7)]), (String::new(), false));
+    assert_eq!(ids_after(vec![join, report("02", None)]), ("02".into(), true));
 }
 
 #[test]

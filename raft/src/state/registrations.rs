@@ -60,7 +60,7 @@ pub enum JoinRefusal {
     #[error("the name is taken: start the node with an empty data folder")]
     NameTaken,
     #[error(
-        "this node was removed from its cluster: switch it off, or start it with an empty data folder and a new token"
+        "this node was removed from its cluster, or its registration has expired: switch it off, or start it with an empty data folder and a new token"
     )]
     Removed,
 }

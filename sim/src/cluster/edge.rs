@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
-use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards};
+use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
 use tributary_journal::DataDir;
 use tributary_link::Link;
@@ -116,7 +116,9 @@ impl EdgeSetup {
             .await?,
         );
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
-        let (edge, handle) = Edge::open(options, fresh, files, clock, shards.clone()).await?;
+        let (edge, handle) =
+            Edge::open(options.clone(), fresh, files.clone(), clock.clone(), shards.clone())
+                .await?;
         if handle.metrics().journal_records_damaged.get() > 0 {
             observed.tell_damage();
         }
@@ -124,12 +126,19 @@ impl EdgeSetup {
         *lock(&machine.life) = Some(Life { handle: handle.clone(), access, producer, began_ms });
         let (found, joined) =
             (|cores: &[CoreAddress]| link.set_addresses(addresses(cores)), admin.addresses());
-        tokio::select! {
-            () = Box::pin(edge.run(shutdown)) => Ok(()),
+        let ended: anyhow::Result<()> = tokio::select! {
+            () = Box::pin(edge.run(shutdown.clone())) => Ok(()),
             removed = shards.clone().keep_in_touch(handle.id(), handle.metrics().clone()) => Err(removed.into()),
             failed = renew_as_edge(&identity, &admin, &joined, shards.problem(), found) => Ok(failed?),
             () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
+        };
+        ended?;
+        if shutdown.is_requested() {
+            // What it cannot send in time, its next start sends.
+            let patience = Duration::from_millis(between(1..20_000));
+            let _ = Box::pin(leave(options, files, clock, shards, patience)).await;
         }
+        Ok(())
     }
 
     fn options(&self) -> Options {

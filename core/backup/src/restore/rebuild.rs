@@ -130,7 +130,7 @@ async fn seal(
         Some(_) if until_ms.is_some() => {}
         // The edges have all that is missing, and queries wait until they have sent it.
         Some(_) => {
-            let edges = state.edges.iter().filter(|(_, edge)| !edge.is_core());
+            let edges = state.edges.iter().filter(|(_, edge)| edge.is_awaited());
             awaited.extend(edges.filter_map(|(id, _)| id.parse::<EdgeId>().ok()));
         }
     }

@@ -114,13 +114,12 @@ impl Rules {
         self.put_files(checked(tenant, files, false)?).await
     }
 
-    /// The same for the files of a configuration. It also deletes those of an earlier one.
-    pub async fn configure(
-        &self,
-        tenant: &Tenant,
-        files: Vec<FileChange>,
-    ) -> Result<(), RulesError> {
-        let mut changes = checked(tenant, files, true)?;
+    /// The same for the files of a configuration, by tenant. It also deletes those of an earlier one.
+    pub async fn configure(&self, files: Vec<(Tenant, Vec<FileChange>)>) -> Result<(), RulesError> {
+        let mut changes = std::collections::BTreeMap::new();
+        for (tenant, files) in files {
+            changes.extend(checked(&tenant, files, true)?);
+        }
         for (key, file) in &*self.cluster.node.state().rule_files {
             if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
                 changes.entry(key.clone()).or_insert(None);

@@ -1,5 +1,6 @@
 //! Handles OTLP export requests after their bodies have been received, for gRPC and HTTP alike.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +17,10 @@ use crate::consumer::{Consumer, Context, ExportRequest, Signal};
 use crate::memory_limits::LARGE_BYTES;
 use crate::metrics::ReceiverMetrics;
 
+#[derive(Clone)]
 pub(crate) struct ExportHandler {
+    /// The client of the connection that this clone serves.
+    sender: Option<IpAddr>,
     consumer: Arc<dyn Consumer>,
     pub(crate) context: Context,
     keys: KeyPolicy,
@@ -43,7 +47,20 @@ impl ExportHandler {
             context.metrics.clone(),
             context.memory_limits.clone(),
         );
-        ExportHandler { consumer, context, keys, request_bytes: limits.request_bytes, budget }
+        ExportHandler {
+            sender: None,
+            consumer,
+            context,
+            keys,
+            request_bytes: limits.request_bytes,
+            budget,
+        }
+    }
+
+    /// Returns the handler for one connection, once the consumer is prepared for it.
+    pub(crate) async fn connect(&self, sender: IpAddr) -> Self {
+        self.consumer.connect(sender).await;
+        ExportHandler { sender: Some(sender), ..self.clone() }
     }
 
     pub(crate) fn metrics(&self) -> &ReceiverMetrics {
@@ -100,7 +117,13 @@ impl ExportHandler {
             _ => None,
         };
         let consumed = off_runtime_if_large(body.len(), || {
-            self.consumer.consume(ExportRequest { signal, tenant, encoding, body })
+            self.consumer.consume(ExportRequest {
+                signal,
+                tenant,
+                encoding,
+                body,
+                sender: self.sender,
+            })
         });
         drop(processing_permit);
         Ok(ExportResponse { signal, partial: consumed.await? })

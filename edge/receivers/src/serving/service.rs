@@ -1,6 +1,8 @@
 //! The state that the calls of both ports share.
 
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use futures::FutureExt;
 use tributary_link::tcp::TlsPolicy;
@@ -12,11 +14,12 @@ use super::options::{Options, Timeouts};
 use super::reject_reason::RejectReason;
 use crate::metrics::ReceiverMetrics;
 
+#[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) export_handler: ExportHandler,
     pub(crate) tls: TlsPolicy,
     pub(crate) timeouts: Timeouts,
-    pub(crate) cors: Option<CorsRules>,
+    pub(crate) cors: Option<Arc<CorsRules>>,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -38,9 +41,15 @@ impl Service {
             export_handler,
             tls: options.tls.clone(),
             timeouts: options.timeouts,
-            cors: options.cors.as_ref().map(CorsRules::new),
+            cors: options.cors.as_ref().map(CorsRules::new).map(Arc::new),
             shutdown,
         }
+    }
+
+    /// Returns the service for the calls of one connection.
+    pub(crate) async fn connect(&self, sender: IpAddr) -> Arc<Self> {
+        let export_handler = self.export_handler.connect(sender).await;
+        Arc::new(Service { export_handler, ..self.clone() })
     }
 
     pub(crate) fn metrics(&self) -> &ReceiverMetrics {

@@ -76,6 +76,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
         .map(str::to_owned);
     let row = |edge: &EdgeStatus| {
         let state = match (edge.is_connected, edge.reported_ms) {
+            _ if edge.signed_off_ms.is_some() => format!("signed off {}", age(edge.signed_off_ms)),
             (true, _) => format!("connected to {}", edge.core),
             (false, None) => "unreachable".to_owned(),
             (false, reported_ms) => format!("unreachable, last seen {}", age(reported_ms)),

@@ -64,6 +64,7 @@ function ofShards(shards: ShardSummary[]): ClusterProblem[] {
 }
 
 function ofEdge(edge: EdgeSummary): ClusterProblem[] {
+  if (edge.signed_off_ms) return [];
   const { id, region, connected, behind, complete_to_ms: completeTo } = edge;
   const name = `The edge ${edgeName(edge)}${region && ` in ${region}`}`;
   const isLate = completeTo !== null && isBehind(completeTo);

@@ -11,7 +11,10 @@ const completeTo = ({ complete_to_ms: time }: { complete_to_ms: number | null })
   time === null ? "no data yet" : <span class={isBehind(time) ? "bad" : ""}>{ago(time)}</span>;
 
 export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
-  const rank = (edge: EdgeSummary) => (edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0);
+  const rank = (edge: EdgeSummary) =>
+    edge.signed_off_ms ? 2 : edge.connected && !isBehind(edge.complete_to_ms ?? Infinity) ? 1 : 0;
+  const state = ({ connected, signed_off_ms: signedOff }: EdgeSummary) =>
+    signedOff ? `signed off ${ago(signedOff)}` : connected ? badge("good", "connected") : badge("bad", "unreachable");
   return (
     <Table
       label="All edges"
@@ -19,9 +22,9 @@ export function EdgeTable({ edges }: { edges: EdgeSummary[] }) {
       columns={[
         ["Edge", edgeName],
         ["Region", (edge) => edge.region || "–"],
-        ["State", (edge) => (edge.connected ? badge("good", "connected") : badge("bad", "unreachable"))],
+        ["State", state],
         ["Reports to", (edge) => edge.core || "–", "wide-only"],
-        ["Data complete up to", completeTo, "number"],
+        ["Data complete up to", (edge) => (edge.signed_off_ms ? "all sent" : completeTo(edge)), "number"],
         ["Backlog", (edge) => (edge.connected && edge.reported_ms ? bytes(edge.waiting_bytes) : "–"), "number"],
       ]}
     />

@@ -190,7 +190,11 @@ export type ClusterSummary = { cluster: string, version: string, level: number, 
 
 export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_state: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, };
 
-export type EdgeSummary = { name: string, region: string, id: string, connected: boolean, core: string, complete_to_ms: number | null,
+export type EdgeSummary = { name: string, region: string, id: string, connected: boolean,
+/**
+ * When the edge has ended after sending all its data.
+ */
+signed_off_ms: number | null, core: string, complete_to_ms: number | null,
 /**
  * When the edge last reported its backlog.
  */

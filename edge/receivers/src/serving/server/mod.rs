@@ -120,7 +120,9 @@ pub(crate) async fn serve(
                     while let Some(ended) = connections.try_join_next() {
                         log_panic(ended);
                     }
-                    let connection = Connection { port, age_jitter, _open: open, grant, slot };
+                    let sender = peer.ip().to_canonical();
+                    let connection =
+                        Connection { port, sender, age_jitter, _open: open, grant, slot };
                     let serving =
                         connection.serve(stream, tls.clone(), service.clone(), limiter.limits);
                     connections.spawn(serving);
@@ -152,6 +154,7 @@ pub(crate) async fn serve(
 
 struct Connection {
     port: Port,
+    sender: std::net::IpAddr,
     age_jitter: u8,
     _open: OpenConnection,
     grant: FlowControlGrant,
@@ -188,6 +191,7 @@ impl Connection {
             Ok(_) => return,
             Err(_) => return service.metrics().connections_ended_header_timeout.add(1),
         };
+        let service = service.connect(self.sender).await;
         if protocol == Protocol::Http2 {
             let Connection { port, age_jitter, grant, slot, .. } = self;
             return http2::serve(io, port, service, limits, age_jitter, grant, slot).await;

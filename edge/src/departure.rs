@@ -1,0 +1,79 @@
+//! How an edge leaves its cluster, after it has stopped accepting requests.
+//!
+//! ```text
+//! flush all windows ─▶ send the outbox ─▶ close the producers ─▶ wait for the backup ─▶ sign off
+//! ```
+//!
+//! The first three steps are those of the recovery after a crash. So the edge can be killed at any moment, and its next start, or
+//! another call of [`leave`], does the rest.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thiserror::Error;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+use tributary_journal::disk::Files;
+use tributary_proto::{Clock, EdgeId, Shutdown};
+
+use crate::delivery::remote_shards::{RemoteShards, Removed};
+use crate::edge::Edge;
+use crate::edge_id;
+use crate::error::EdgeError;
+use crate::options::Options;
+
+/// How long the last report may take, in addition to the time for the data.
+const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Error)]
+pub enum LeaveError {
+    #[error(transparent)]
+    Open(#[from] EdgeError),
+    #[error(transparent)]
+    Removed(#[from] Removed),
+    #[error(
+        "the cores have not taken all of this edge's counts within {} s. The rest stays in its data folder: start the edge again, or deliver it with 'tributary edge --drain'",
+        .0.as_secs()
+    )]
+    Unsent(Duration),
+}
+
+/// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the folder may be deleted.
+pub async fn leave(
+    options: Options,
+    files: Arc<dyn Files>,
+    clock: Arc<dyn Clock>,
+    shards: Arc<RemoteShards>,
+    patience: Duration,
+) -> Result<(), LeaveError> {
+    let id = edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await;
+    let id = id.map_err(EdgeError::from)?;
+    let mut edge = Edge::open_to_drain(options, files, clock, shards.clone()).await?;
+    let (mut all_sent, metrics) = (edge.run_until_backed_up(), edge.metrics().clone());
+    let (stop, shutdown) = Shutdown::channel();
+    let mut running = pin!(edge.run(shutdown));
+    let is_backed_up = tokio::select! {
+        () = &mut running => Ok(true),
+        removed = shards.clone().keep_in_touch(id, metrics) => Err(removed),
+        () = sleep(patience) => Ok(false),
+    };
+    let is_sent = all_sent.try_recv().is_ok();
+    if !matches!(is_backed_up, Ok(true)) {
+        stop.send_replace(true);
+        running.await;
+    }
+    match (is_backed_up?, is_sent) {
+        (_, false) => return Err(LeaveError::Unsent(patience)),
+        (false, true) => warn!(
+            "the cores have all of this edge's counts, but their backup does not have the last ones yet"
+        ),
+        (true, true) => {}
+    }
+    if timeout(SIGN_OFF_TIMEOUT, shards.sign_off(id)).await.is_ok() {
+        info!("the cores have all of this edge's counts, and it has signed off");
+    } else {
+        warn!("the cores have all of this edge's counts, but will list it as unreachable");
+    }
+    Ok(())
+}
