@@ -1,0 +1,143 @@
+//! The objects of one installation. With the name `NAME`, they are in the pod's namespace:
+//!
+//! | object | meaning |
+//! |---|---|
+//! | the service accounts `NAME-core` and `NAME-edge` | their pods may join in that role |
+//! | the ConfigMap `NAME-ca` | the cores create it. It has the CA's certificate, and shows that the cluster was bootstrapped |
+//! | the ConfigMap `NAME-declarations` | tenants, API keys, rule files and objectives |
+
+use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, Secret};
+use kube::api::{ObjectMeta, PostParams};
+use kube::{Api, Client, ResourceExt};
+
+use crate::api::{ApiError, call, connect};
+
+/// A token with this audience is of no use at the Kubernetes API itself.
+const AUDIENCE: &str = "tributary";
+const CA_KEY: &str = "ca.pem";
+
+#[derive(Clone)]
+pub struct Installation {
+    client: Client,
+    name: String,
+}
+
+/// A pod whose token Kubernetes has confirmed.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ReviewedPod {
+    pub name: String,
+    pub is_core: bool,
+    node: Option<String>,
+}
+
+impl Installation {
+    pub fn connect(name: &str) -> Result<Self, ApiError> {
+        Ok(Installation { client: connect()?, name: name.into() })
+    }
+
+    pub fn ca_name(&self) -> String {
+        format!("{}-ca", self.name)
+    }
+
+    /// The certificate of the CA, or `None` if no core has published one.
+    pub async fn published_ca(&self) -> Result<Option<String>, ApiError> {
+        self.read(&self.ca_name(), CA_KEY).await
+    }
+
+    /// Publishes a certificate unless there is one, and returns the published one. `instance` is a label of the ConfigMap.
+    pub async fn publish_ca(&self, ca: &str, instance: &str) -> Result<String, ApiError> {
+        if let Some(published) = self.published_ca().await? {
+            return Ok(published);
+        }
+        let labels = [("name", "tributary"), ("instance", instance)]
+            .map(|(name, value)| (format!("app.kubernetes.io/{name}"), value.to_owned()));
+        let (name, labels) = (Some(self.ca_name()), Some(labels.into()));
+        let created = ConfigMap {
+            metadata: ObjectMeta { name, labels, ..ObjectMeta::default() },
+            data: Some([(CA_KEY.into(), ca.into())].into()),
+            immutable: Some(true),
+            ..ConfigMap::default()
+        };
+        let api = Api::default_namespaced(self.client.clone());
+        call(api.create(&PostParams::default(), &created)).await.map(|_| ca.into())
+    }
+
+    /// The text of the declarations, or `None` without their ConfigMap.
+    pub async fn declarations(&self) -> Result<Option<String>, ApiError> {
+        self.read(&format!("{}-declarations", self.name), "declarations.yaml").await
+    }
+
+    /// A value of a Secret, or `None` if either is missing.
+    pub async fn secret(&self, name: &str, key: &str) -> Result<Option<Vec<u8>>, ApiError> {
+        let api = Api::<Secret>::default_namespaced(self.client.clone());
+        let found = call(api.get_opt(name)).await?;
+        Ok(found.and_then(|secret| secret.data?.remove(key)).map(|value| value.0))
+    }
+
+    /// The pod to which a token belongs. `None` unless the token is valid and of one of the two service accounts.
+    pub async fn review(&self, token: &str) -> Result<Option<ReviewedPod>, ApiError> {
+        let spec = TokenReviewSpec {
+            token: token.to_owned().into(),
+            audiences: Some(vec![AUDIENCE.into()]),
+        };
+        let (api, review) =
+            (Api::all(self.client.clone()), TokenReview { spec, ..TokenReview::default() });
+        let status = call(api.create(&PostParams::default(), &review)).await?.status;
+        let account = format!("{}:{}", self.client.default_namespace(), self.name);
+        Ok(status.and_then(|status| reviewed_pod(status, &account)))
+    }
+
+    /// The zone of a pod's node. It is empty if the node has none.
+    pub async fn zone_of(&self, pod: &ReviewedPod) -> Result<String, ApiError> {
+        let Some(node) = &pod.node else { return Ok(String::new()) };
+        let node = call(Api::<Node>::all(self.client.clone()).get_metadata(node)).await?;
+        Ok(node.labels().get("topology.kubernetes.io/zone").cloned().unwrap_or_default())
+    }
+
+    async fn read(&self, name: &str, key: &str) -> Result<Option<String>, ApiError> {
+        let api = Api::<ConfigMap>::default_namespaced(self.client.clone());
+        let found = call(api.get_opt(name)).await?;
+        Ok(found.map(|found| found.data.and_then(|mut data| data.remove(key)).unwrap_or_default()))
+    }
+}
+
+/// `account` is `NAMESPACE:NAME`.
+fn reviewed_pod(status: TokenReviewStatus, account: &str) -> Option<ReviewedPod> {
+    let is_valid =
+        status.authenticated? && status.audiences?.iter().any(|audience| audience == AUDIENCE);
+    let user = status.user.filter(|_| is_valid)?;
+    let is_core = match user.username?.strip_prefix(&format!("system:serviceaccount:{account}"))? {
+        "-core" => true,
+        "-edge" => false,
+        _ => return None,
+    };
+    let mut extra = user.extra?;
+    let mut take = |key| extra.remove(&format!("authentication.kubernetes.io/{key}"))?.pop();
+    Some(ReviewedPod { name: take("pod-name")?, is_core, node: take("node-name") })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_pods_of_the_two_service_accounts_are_accepted() {
+        let review = |account: &str, audience: &str, authenticated: bool| {
+            let status = json!({ "authenticated": authenticated, "audiences": [audience], "user": {
+                "username": format!("system:serviceaccount:{account}"),
+                "extra": { "authentication.kubernetes.io/pod-name": ["pod-0"] },
+            }});
+            reviewed_pod(serde_json::from_value(status).unwrap(), "own:prod").map(|pod| pod.is_core)
+        };
+        assert_eq!(review("own:prod-core", AUDIENCE, true), Some(true));
+        assert_eq!(review("own:prod-edge", AUDIENCE, true), Some(false));
+        for account in ["other:prod-core", "own:prod-2-core", "own:prod-core-2", "own:default"] {
+            assert_eq!(review(account, AUDIENCE, true), None, "{account}");
+        }
+        assert_eq!(review("own:prod-core", "https://kubernetes.default.svc", true), None);
+        assert_eq!(review("own:prod-core", AUDIENCE, false), None);
+    }
+}
