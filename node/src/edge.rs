@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow, ensure};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use tokio::net::TcpListener;
@@ -22,18 +22,19 @@ use tracing::{info, warn};
 use tributary_access::Permission;
 use tributary_client::GrpcRegistrar;
 use tributary_config::Config;
-use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards};
+use tributary_edge::{EdgeHandle, JoinedCluster, RemoteShards, leave};
 use tributary_http::{Methods, Routes};
-use tributary_identity::{NodeIdentity, Role, follow_cores, renew_as_edge};
+use tributary_identity::{CredentialsError, NodeIdentity, Role, follow_cores, renew_as_edge};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
+use tributary_proto::SystemClock;
 use tributary_proto::admin::CoreAddress;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::health::ComponentHealth;
+use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
-use crate::process::{DataFolder, Options, Process, StopSignals, announce_readiness};
+use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
 use crate::{LEVELS, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
@@ -41,8 +42,17 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if that is less.
 const FLUSH_SPREAD_MS: u64 = 1000;
 
-/// Runs until SIGINT or SIGTERM.
-pub async fn run(mut options: Options) -> Result<()> {
+const DIR: &str = "edge";
+/// How long an edge whose registration has expired tries to join again.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The edge has joined again, and its process has to start anew.
+#[derive(Debug, thiserror::Error)]
+#[error("the edge's registration had expired, and it has joined again")]
+pub struct Rejoined;
+
+/// Runs until SIGINT or SIGTERM, and then leaves the cluster.
+pub async fn run(options: Options) -> Result<()> {
     let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let mut signals = StopSignals::catch()?;
     let listeners = ServerListeners {
@@ -50,45 +60,136 @@ pub async fn run(mut options: Options) -> Result<()> {
         self_metrics: listen(ports.self_metrics, "own metrics").await?,
         span_metrics: listen(ports.span_metrics, "span metrics").await?,
     };
-    let health_listeners = listen(ports.health, "health").await?;
-
-    let folder = DataFolder::open_for_edge(&options).await?;
-    let identity = tokio::select! {
-        identity = folder.identity(Role::Edge, &options.joining, &options.config) => identity?,
+    let port = HealthPort::open(&ports).await?;
+    let (mut process, cluster) = tokio::select! {
+        opened = Box::pin(open(options, ports, port.health.clone())) => opened?,
         () = signals.received() => return Ok(()),
     };
-    let name = identity.link.name().short().to_owned();
-    follow_token(&identity, &ports, &mut options.config);
-    spread_flushes(&name, &mut options.config);
-    let mut process = Process::new(options, ports, folder, Some(identity.clone()))?;
-    process.serve_health(health_listeners);
-    let otlp = ports.listen_for_otlp().await?;
-    let cores =
-        CoreList { name: name.clone(), configured: process.options.config.link.cores.clone() };
-    let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
-    let addresses = cores.in_order(&identity.credentials().cores);
-    let state = state_routes(&name, shards.joined_cluster(), &addresses);
-    let started = process.start_edge(&name, "edge", &Labels::default(), shards.clone()).await;
+    let (name, shards, otlp) =
+        (&cluster.cores.name, &cluster.shards, ports.listen_for_otlp().await?);
+    let addresses = cluster.cores.in_order(&cluster.identity.credentials().cores);
+    let state = state_routes(name, shards.joined_cluster(), &addresses);
+    let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder.cannot_open())?;
     process.start_receivers(otlp, edge.clone());
     if let Some(seed) = process.options.demo {
-        process.start_demo(seed, &name, edge.clone()).await?;
+        process.start_demo(seed, name, edge.clone()).await?;
     }
     serve(&mut process, listeners, state, edge.clone());
+    await_api_keys(&mut process);
 
-    announce_readiness(&banner(&name, &process, &addresses));
-    let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
-    let joined = process.options.joining.join.clone();
+    port.health.set_starting(false);
+    announce_readiness(&banner(name, &process, &addresses));
+    let (joined, delay) = (process.options.joining.join.clone(), process.stop_delay());
     let ended = tokio::select! {
         biased;
-        () = signals.received() => Ok(()),
+        () = signals.received_with_delay(port.health.clone(), delay) => Ok(()),
         removed = shards.clone().keep_in_touch(edge.id(), edge.metrics().clone()) => Err(removed.into()),
-        failed = Box::pin(renew_as_edge(&identity, &GrpcRegistrar, &joined, shards.problem(), found)) => failed.map_err(Into::into),
-        () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
+        failed = Box::pin(cluster.keep_credentials(&joined)) => Err(failed),
         failure = process.failed() => Err(failure),
     };
     info!("stopping");
-    ended.and(process.stop(async { Ok(()) }).await)
+    if let Err(error) = ended.and(process.stop(async { Ok(()) }).await) {
+        return Err(Box::pin(rejoin_after(error, &process)).await);
+    }
+    let left = tokio::select! {
+        left = Box::pin(cluster.leave(&process)) => left,
+        () = signals.received() => Err(anyhow!("a second signal has come, and counts that are not sent yet stay in the data folder")),
+    };
+    // Nothing is lost, so a supervisor need not see a failure.
+    left.unwrap_or_else(|error| warn!("{error:#}"));
+    Ok(())
+}
+
+/// Sends what the data folder of a stopped edge holds, and signs off. It opens no port for clients.
+pub async fn drain(mut options: Options) -> Result<()> {
+    ensure!(
+        options.data.join(DIR).is_dir(),
+        "{} is not the data folder of an edge",
+        options.data.display()
+    );
+    options.config.kubernetes.attributes = false;
+    let ports = Ports::new(&options.config.listen, options.port_offset)?;
+    let (process, cluster) =
+        Box::pin(open(options, ports, Health::new(Arc::new(SystemClock)))).await?;
+    Box::pin(cluster.leave(&process)).await?;
+    println!(
+        "The cores have all counts of {}. Its data folder can be deleted.",
+        cluster.cores.name
+    );
+    Ok(())
+}
+
+/// The edge's connection to its cluster.
+struct ClusterLink {
+    identity: Arc<NodeIdentity>,
+    cores: CoreList,
+    link: Arc<Link>,
+    shards: Arc<RemoteShards>,
+}
+
+/// Opens the data folder, and joins the cluster at the first start.
+async fn open(
+    mut options: Options,
+    ports: Ports,
+    health: Health,
+) -> Result<(Process, ClusterLink)> {
+    let folder = DataFolder::open_for_edge(&options).await?;
+    let identity = folder.identity(Role::Edge, &options.joining, &options.config).await?;
+    let name = identity.link.name().short().to_owned();
+    follow_token(&identity, &ports, &mut options.config);
+    spread_flushes(&name, &mut options.config);
+    let process = Process::new(options, ports, folder, Some(identity.clone()), health)?;
+    let cores = CoreList { name, configured: process.options.config.link.cores.clone() };
+    let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
+    Ok((process, ClusterLink { identity, cores, link, shards }))
+}
+
+impl ClusterLink {
+    /// Keeps the certificates and the addresses of the cores up to date. Returns when the cores refuse a renewal.
+    async fn keep_credentials(&self, joined: &[String]) -> anyhow::Error {
+        let ClusterLink { identity, cores, link, shards } = self;
+        let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
+        tokio::select! {
+            ended = renew_as_edge(identity, &GrpcRegistrar, joined, shards.problem(), found) => {
+                ended.expect_err("renewals end only with an error").into()
+            }
+            () = follow_cores(identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
+        }
+    }
+
+    async fn leave(&self, process: &Process) -> Result<()> {
+        let (options, files) =
+            (process.edge_options(DIR, &Labels::default()), process.folder.disk.clone());
+        let patience = process.options.config.edge.shutdown.timeout.get();
+        tokio::select! {
+            left = Box::pin(leave(options, files, process.clock.clone(), self.shards.clone(), patience)) => Ok(left?),
+            failed = Box::pin(self.keep_credentials(&process.options.joining.join)) => Err(failed),
+        }
+    }
+}
+
+/// An edge that has just joined would refuse every API key, and exporters do not repeat such requests.
+fn await_api_keys(process: &mut Process) {
+    let mut registries = process.guard.access.subscribe();
+    let not_ready = process.health.not_ready("keys", "the edge has not received the API keys yet");
+    process.input_stage.spawn_finite("the wait for API keys", async move {
+        let _ = registries.wait_for(|registry| registry.version > 0).await;
+        drop(not_ready);
+    });
+}
+
+/// Joins again if the cores have refused a renewal and the edge has a token. They accept that after an expiry, but not after a removal.
+async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error {
+    let Options { joining, config, .. } = &process.options;
+    if !matches!(error.downcast_ref(), Some(CredentialsError::Refused(_))) || !joining.has_token() {
+        return error;
+    }
+    let joining = Box::pin(joining.register_anew(Role::Edge, config, &*process.folder.disk));
+    match tokio::time::timeout(REJOIN_TIMEOUT, joining).await {
+        Ok(Ok(())) => Rejoined.into(),
+        Ok(Err(_)) | Err(_) => error,
+    }
 }
 
 /// The token of an edge decides on its region and its host names, whatever the configuration says.

@@ -16,6 +16,7 @@ pub mod core;
 pub mod demo;
 pub mod edge;
 pub mod health;
+mod kubernetes;
 pub mod local;
 pub mod logs;
 mod options;

@@ -16,6 +16,7 @@ use tributary_memory::{CountingAllocator, tune_for_limit};
 use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, local, logs, process, restore};
+use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
 use tributary_raft::MembershipError;
 
@@ -144,10 +145,10 @@ struct CoreArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Bootstraps a new cluster, with its CA and an operator key, unless the data folder already belongs to a cluster
-    #[arg(long, group = "first", conflicts_with = "join")]
+    #[arg(long, group = "first")]
     init: bool,
     /// Restores the cluster whose backup is at this URL, unless the data folder already belongs to a cluster
-    #[arg(long, value_name = "URL", group = "first", conflicts_with = "join")]
+    #[arg(long, value_name = "URL", group = "first")]
     restore: Option<BucketUrl>,
     /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore")]
@@ -157,6 +158,9 @@ struct CoreArgs {
     /// Zone of the first core. The other cores get their zones from their tokens
     #[arg(long, value_name = "ZONE", requires = "first")]
     zone: Option<String>,
+    /// Host name or IP address at which other nodes reach this core, if it is not the first --host. It may differ at each start
+    #[arg(long, value_name = "HOST")]
+    advertise: Option<String>,
 }
 
 #[derive(clap::Args)]
@@ -165,6 +169,9 @@ struct EdgeArgs {
     node: NodeArgsWithDemo,
     #[command(flatten)]
     join: JoinArgs,
+    /// Only sends what the data folder of a stopped edge still holds, signs off, and exits
+    #[arg(long)]
+    drain: bool,
 }
 
 fn main() {
@@ -176,14 +183,17 @@ fn main() {
             args.demo.then_some(args.demo_seed),
             |options| core::run(core::DEV, options),
         ),
-        Command::Core(CoreArgs { node, init, restore, until, join, zone }) => {
+        Command::Core(CoreArgs { node, init, restore, until, join, zone, advertise }) => {
             let restore = restore.map(|url| RestoreSource { url, until_ms: until });
             let joining = join.joining(init || restore.is_some());
             run(node, Machine::core, Joining { zone, restore, ..joining }, None, |options| {
-                core::run(core::CORE, options)
+                core::run(core::CORE, process::Options { advertise, ..options })
             })
         }
-        Command::Edge(EdgeArgs { node: args, join }) => run(
+        Command::Edge(EdgeArgs { node: args, join, drain: true }) => {
+            run(args.node, Machine::edge, join.joining(false), None, edge::drain)
+        }
+        Command::Edge(EdgeArgs { node: args, join, drain: false }) => run(
             args.node,
             Machine::edge,
             join.joining(false),
@@ -276,6 +286,11 @@ fn run<F: Future<Output = Result<()>>>(
     config.log.format = args.log_format.unwrap_or(config.log.format);
     config.listen.address = args.listen.unwrap_or(config.listen.address);
     config.listen.names.extend(args.hosts);
+    for dimension in [NAMESPACE, WORKLOAD].map(String::from) {
+        if config.kubernetes.attributes && !config.edge.dimensions.contains(&dimension) {
+            config.edge.dimensions.push(dimension);
+        }
+    }
     if args.print_config {
         print!("{}", config.to_yaml());
         return Ok(ExitCode::SUCCESS);
@@ -294,8 +309,8 @@ fn run<F: Future<Output = Result<()>>>(
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let options =
-        process::Options { data: args.data, port_offset: args.port_offset, config, joining, demo };
+    let (data, port_offset) = (args.data, args.port_offset);
+    let options = process::Options { data, port_offset, config, joining, advertise: None, demo };
     let ended = runtime.block_on(Box::pin(start(options)));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
@@ -310,6 +325,10 @@ fn run<F: Future<Output = Result<()>>>(
             tracing::warn!(
                 "the cluster has replaced this core while it was unreachable; it restarts, and joins under a new id"
             );
+            Err(start_again()).context("cannot start again")
+        }
+        (Err(error), _) if error.is::<edge::Rejoined>() => {
+            tracing::info!("{error}");
             Err(start_again()).context("cannot start again")
         }
         (Err(error), Format::Text) => Err(error),

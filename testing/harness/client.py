@@ -35,9 +35,9 @@ class Client:
         headers = self.headers | (headers or {})
         return http_request(self.port(port), method, path, body, headers, self.host, tls=self.tls)
 
-    def is_up(self, path="/-/ready"):
+    def is_up(self, path="/-/ready", port=API):
         with contextlib.suppress(OSError, http.client.HTTPException):
-            return self.request(API, "GET", path).status == 200
+            return self.request(port, "GET", path).status == 200
         return False
 
     def post_form(self, path, form):

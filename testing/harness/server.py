@@ -26,7 +26,10 @@ def tributary(*arguments, **options):
 
 def quick(**sections):
     """A configuration with two shards, in which a span can be queried after about a second instead of twelve."""
-    defaults = {"edge": {"window": "1s", "grace": "0s"}, "store": {"shards": 2}}
+    defaults = {
+        "edge": {"window": "1s", "grace": "0s", "shutdown": {"delay": "0s", "timeout": "3s"}},
+        "store": {"shards": 2},
+    }
     return sections | {name: fields | sections.get(name, {}) for name, fields in defaults.items()}
 
 

@@ -6,7 +6,7 @@ mod secret;
 
 pub use connect::connect;
 pub use registration::{GrpcRegistrar, call_any};
-pub use secret::read_secret;
+pub use secret::{check_key, read_secret};
 
 /// The path of the install script on the admin port.
 pub const SCRIPT_PATH: &str = "/install.sh";

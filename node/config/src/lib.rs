@@ -35,6 +35,7 @@ pub use rule_files::{read_file, read_matching};
 pub use sections::backup::Backup;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
+pub use sections::kubernetes::Kubernetes;
 pub use sections::link::{CongestionControl, Link};
 pub use sections::listen::{Listen, ListenAddress, Tls};
 pub use sections::log::{Format, InvalidFormat, Level, Log};
@@ -81,6 +82,8 @@ section! {
         /// The timers that all cores share. Like retention, they are read only when the cluster is bootstrapped; `tributary ctl settings set`
         /// changes them afterwards.
         pub cluster: Cluster = Cluster::default(),
+        /// For nodes that run in Kubernetes. The Helm chart sets these fields.
+        pub kubernetes: Kubernetes = Kubernetes::default(),
         /// The log on standard error.
         pub log: Log = Log::default(),
     }
@@ -134,6 +137,7 @@ impl Config {
         checks.section("web_ui", |checks| self.web_ui.check(checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));
+        checks.section("kubernetes", |checks| self.kubernetes.check(checks));
         checks.into_invalid_values()
     }
 }

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_key};
-use tributary_client::read_secret;
+use tributary_client::{check_key, read_secret};
 use tributary_identity::{IdentityRecord, OPERATOR_KEY_FILE};
 use tributary_model::Duration;
 use tributary_proto::admin::registration_client::RegistrationClient;
@@ -16,11 +16,6 @@ use tributary_proto::admin::{
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
 use crate::table::{after, age, expiry, table};
-
-/// Every edge has the hashes of the keys, from which a short key could be guessed.
-const MIN_KEY_BYTES: usize = 16;
-/// The receivers keep only short headers.
-const MAX_KEY_BYTES: usize = 256;
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
@@ -117,13 +112,7 @@ async fn create(args: CreateArgs) -> Result<()> {
 
 fn read_existing(file: &Path) -> Result<String> {
     let key = read_secret(Some(file), "")?.unwrap_or_default();
-    let is_valid = (MIN_KEY_BYTES..=MAX_KEY_BYTES).contains(&key.len())
-        && key.bytes().all(|byte| byte.is_ascii_graphic());
-    ensure!(
-        is_valid,
-        "{} must contain one API key of {MIN_KEY_BYTES} to {MAX_KEY_BYTES} visible ASCII characters",
-        file.display()
-    );
+    check_key(&key).with_context(|| format!("{} is not usable", file.display()))?;
     Ok(key)
 }
 

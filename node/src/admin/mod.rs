@@ -8,3 +8,4 @@ mod server;
 mod status;
 
 pub(crate) use server::{AdminService, permission_of};
+pub(crate) use status::status;

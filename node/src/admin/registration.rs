@@ -11,17 +11,23 @@ use tributary_raft::Cluster;
 
 use super::archive::{Archive, NO_ARCHIVE};
 use super::status::{Answer, answer, status};
+use crate::kubernetes::PodJoins;
 
 pub(super) struct RegistrationService {
     pub(super) cluster: Cluster,
     pub(super) control: Arc<Control>,
     pub(super) archive: Arc<Archive>,
+    pub(super) pod_joins: Option<PodJoins>,
 }
 
 #[async_trait]
 impl Registration for RegistrationService {
     async fn join(&self, request: Request<JoinRequest>) -> Answer<NodeCredentials> {
-        answer(self.control.registrations.join(request.into_inner()).await)
+        let request = request.into_inner();
+        match self.pod_joins.as_ref().filter(|_| PodJoins::is_from_pod(&request)) {
+            Some(pods) => Box::pin(pods.join(&self.control, request)).await.map(Response::new),
+            None => answer(self.control.registrations.join(request).await),
+        }
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Answer<NodeCredentials> {

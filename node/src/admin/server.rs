@@ -24,6 +24,7 @@ use super::archive::Archive;
 use super::registration::RegistrationService;
 use super::rules;
 use super::status::{Answer, answer, backup_answer, status};
+use crate::kubernetes::PodJoins;
 
 /// The size of the largest request that a caller without an API key may send, in bytes.
 const MAX_REGISTRATION_BYTES: usize = 4 << 10;
@@ -263,11 +264,12 @@ impl Admin for AdminService {
 }
 
 impl AdminService {
-    pub(crate) fn router(self) -> Router {
+    pub(crate) fn router(self, pod_joins: Option<PodJoins>) -> Router {
         let registration = self.identity.is_some().then(|| RegistrationService {
             cluster: self.cluster.clone(),
             control: self.control.clone(),
             archive: self.archive.clone(),
+            pod_joins,
         });
         let files = self.archive.router();
         let routes = Routes::new(AdminServer::new(self));

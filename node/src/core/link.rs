@@ -17,6 +17,9 @@ pub(super) fn listen(
     options: &mut CoreOptions,
 ) -> Result<LinkPort> {
     let (ports, address) = (&process.ports, process.ports.link.socket());
+    if let Some(host) = &process.options.advertise {
+        options.address = with_port(host, ports.link.port);
+    }
     let host = match (options.address.rsplit_once(':'), identity.hosts.first()) {
         (Some((host, _)), _) => host.trim_matches(['[', ']']).to_owned(),
         (None, Some(host)) if !ports.link.is_loopback() => host.clone(),

@@ -1,6 +1,7 @@
 //! Starts a core on the machine's disk, clock and threads, and adds it to the metrics and the health of its process.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
@@ -14,6 +15,7 @@ use tributary_raft::{Cluster, Membership, Settings};
 use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};
 use super::{link, rules};
+use crate::health::Health;
 use crate::options::{self, processors};
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
@@ -21,6 +23,8 @@ use crate::{backup, health};
 
 /// On a busy processor, a thread with this nice value gets a third as much time as one that takes spans or runs Raft.
 const QUERY_NICE: i32 = 5;
+
+const CHECK_READINESS_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) struct CoreProcess {
     pub(super) profile: Profile,
@@ -35,7 +39,12 @@ pub(super) struct CoreProcess {
 }
 
 impl CoreProcess {
-    pub(super) async fn open(profile: Profile, options: Options, ports: Ports) -> Result<Self> {
+    pub(super) async fn open(
+        profile: Profile,
+        options: Options,
+        ports: Ports,
+        health: Health,
+    ) -> Result<Self> {
         let (config, is_peer) = (&options.config, profile.has(Role::Peer));
         ensure!(
             profile.has(Role::RuleLoader) || config.rules.files.is_empty(),
@@ -49,7 +58,7 @@ impl CoreProcess {
         } else {
             None
         };
-        let mut process = Process::new(options, ports, folder, identity)?;
+        let mut process = Process::new(options, ports, folder, identity, health)?;
         // One for each running query, and one for each processor, which large queries use.
         let threads = tributary_api::Options::default().max_running + processors();
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
@@ -78,7 +87,8 @@ impl CoreProcess {
         options.config.backup.url = format!("file://{}/backup", data.display());
         // No process listens on these ports, so no probe succeeds by chance.
         let ports = Ports::new(&options.config.listen, 50_000).expect("fits");
-        Self::open(super::roles::DEV, options, ports).await.expect("opens")
+        let health = Health::new(Arc::new(tributary_proto::SystemClock));
+        Self::open(super::roles::DEV, options, ports, health).await.expect("opens")
     }
 
     pub(super) fn cluster(&self) -> &Cluster {
@@ -124,7 +134,7 @@ async fn start_core(
         member,
         store: options::store(&config.store),
         scrub_every: config.store.scrub.every.get(),
-        edge: options::edge(&config.edge, "edge", &Labels::default()),
+        edge: process.edge_options("edge", &Labels::default()),
         series: options::series(config),
         rules,
         backup: options::backup(&config.backup),
@@ -186,6 +196,14 @@ fn observe(process: &mut Process, core: &CoreHandle) {
     process.health.watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);
     watch_free_space(process, &core.cluster);
+    let (cluster, not_ready) =
+        (core.cluster.clone(), process.health.not_ready("replicas", "the core has just started"));
+    process.input_stage.spawn_finite("the wait for readiness", async move {
+        while let Some(reason) = cluster.reason_not_ready().await {
+            not_ready.set_reason(reason);
+            tokio::time::sleep(CHECK_READINESS_EVERY).await;
+        }
+    });
     // Load balancers send the clients of a draining core to other cores.
     let (cluster, health) = (core.cluster.clone(), process.health.clone());
     process.input_stage.spawn_finite("the wait for a drain", async move {

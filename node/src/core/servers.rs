@@ -20,6 +20,7 @@ use super::rules::load_files;
 use super::running::CoreProcess;
 use crate::admin::AdminService;
 use crate::admin::archive::Archive;
+use crate::kubernetes::{self, Declarer, PodJoins, keep_ca_published};
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
@@ -27,13 +28,12 @@ use crate::remote_write::RemoteWrite;
 use crate::rules::alerts_url;
 use crate::{admin, health, self_metrics, web};
 
-/// The listeners of all TCP ports but those for OTLP.
+/// The listeners of all TCP ports but those for OTLP and health.
 #[derive(Default)]
 pub(super) struct ServerListeners {
     api: Vec<TcpListener>,
     self_metrics: Vec<TcpListener>,
     span_metrics: Vec<TcpListener>,
-    health: Vec<TcpListener>,
     admin: Vec<TcpListener>,
 }
 
@@ -45,7 +45,6 @@ impl ServerListeners {
             api,
             self_metrics: listen(ports.self_metrics, "self-metrics").await?,
             span_metrics: listen(ports.span_metrics, "span metrics").await?,
-            health: listen(ports.health, "health").await?,
             admin: listen(ports.admin, "admin API").await?,
         })
     }
@@ -66,7 +65,8 @@ impl CoreProcess {
         let edges = Arc::new(EdgeRegistry { cluster: self.cluster().clone(), own });
         let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
-        self.serve_admin(listeners.admin, api.clone());
+        let pod_joins = self.follow_kubernetes()?;
+        self.serve_admin(listeners.admin, api.clone(), pod_joins);
         let mut api = self.api_routes(api, own_edge);
         if self.profile.has(Role::RuleLoader) {
             api = api.merge(load_files(&mut self.process, rules).await?);
@@ -80,12 +80,33 @@ impl CoreProcess {
         process.serve("the API", listeners.api, api);
         process.serve_self_metrics(listeners.self_metrics);
         process.serve_span_metrics(listeners.span_metrics);
-        process.serve_health(listeners.health);
         process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
         Ok(())
     }
 
-    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api) {
+    /// Starts what a core does for its installation in Kubernetes, if it has one.
+    fn follow_kubernetes(&mut self) -> Result<Option<PodJoins>> {
+        let process = &mut self.process;
+        let config = &process.options.config.kubernetes;
+        let (Some(installation), Some(identity)) =
+            (kubernetes::installation(config)?, &process.identity)
+        else {
+            return Ok(None);
+        };
+        let not_ready = process.health.not_ready("ca", "the CA is not published yet: see the log");
+        let (ca, instance) = (identity.credentials().ca, config.instance.clone());
+        let publication = keep_ca_published(installation.clone(), ca, instance, not_ready);
+        process.input_stage.spawn_endless("the publication of the CA", publication);
+        let (health, observed) = tokio::sync::watch::channel(health::ComponentHealth::Ok);
+        process.health.watch("declarations", move || observed.borrow().clone());
+        let core = self.core.handle().clone();
+        let declarer = Declarer { installation: installation.clone(), core, health };
+        process.input_stage.spawn_endless("the declarations", declarer.run());
+        let edge_hosts = config.edge_hosts.clone();
+        Ok(Some(PodJoins { installation, edge_hosts, reviewing: Default::default() }))
+    }
+
+    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {
         let (CoreHandle { cluster, control, rules, .. }, process) =
             (self.core.handle().clone(), &mut self.process);
         let Protection { keys, tls } =
@@ -109,7 +130,7 @@ impl CoreProcess {
             is_peer: self.profile.has(Role::Peer),
         };
         let router = Guard { keys, ..process.guard.clone() }
-            .protect_grpc(service.router(), admin::permission_of);
+            .protect_grpc(service.router(pod_joins), admin::permission_of);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
         process
             .input_stage

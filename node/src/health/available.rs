@@ -21,7 +21,7 @@ pub(super) fn report(health: &Health) -> Report {
     // The difference is negative if the clock was set back.
     let uptime = u64::try_from(health.now_ms() - since_ms).unwrap_or(0);
     Report {
-        status: if health.is_stopping() { "Server not available" } else { "Server available" },
+        status: if health.is_available() { "Server available" } else { "Server not available" },
         up_since: rfc3339::format(since_ms),
         uptime: go_duration(Duration::from_millis(uptime)),
     }

@@ -1,7 +1,9 @@
 //! The health port, 13133: whether the node is running, and the health of its components.
 //!
 //! - `/` and `/health` are for load balancers and answer like the Collector's `health_check` extension: 200 while the
-//!   node is running, 503 as soon as it begins to stop, before any of its other ports close.
+//!   node is running, 503 while it starts and as soon as it begins to stop, before any of its other ports close.
+//! - `/health/live` and `/health/ready` are the probes of Kubernetes. Once a node is ready, it stays so until it stops:
+//!   otherwise the failure of one node could take all others out of their Service.
 //! - `/health/status` answers the same with the health of each component. With `?verbose`, the answer has the format of
 //!   the Collector's `healthcheckv2` extension. There are two formats because clients of both extensions use this path,
 //!   and `status` has a different meaning in each. The HTTP status remains 200 while a component is degraded, since the
@@ -21,19 +23,26 @@ use axum::extract::RawQuery;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 pub use edge::edge;
-pub use registry::{ComponentHealth, Health};
+pub use registry::{ComponentHealth, Health, NotReady};
 use serde::Serialize;
 pub use store::store;
 pub use target::target;
 use tributary_http::{Methods, Routes};
 
-/// The routes of the health port. A core opens it once all other ports answer.
+/// The routes of the health port.
 pub fn routes(health: Health) -> Routes {
     let available = {
         let health = health.clone();
         move || {
             let health = health.clone();
             async move { answer(&health, available::report) }
+        }
+    };
+    let ready = {
+        let health = health.clone();
+        async move || match health.reason_not_ready() {
+            None => (StatusCode::OK, "ready\n".to_owned()),
+            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
         }
     };
     let status = move |RawQuery(query): RawQuery| {
@@ -46,17 +55,35 @@ pub fn routes(health: Health) -> Routes {
             }
         }
     };
-    let not_found =
-        async || (StatusCode::NOT_FOUND, "not found: this port has /health and /health/status\n");
+    let not_found = async || {
+        (
+            StatusCode::NOT_FOUND,
+            "not found: this port has /health, /health/live, /health/ready and /health/status\n",
+        )
+    };
     Routes::default()
         .route(
             Methods::Get,
             "/health",
             None,
             available.clone(),
-            "Answers 200, or 503 once the node is stopping.",
+            "Answers 200, or 503 while the node starts or stops.",
         )
         .route(Methods::Get, "/", None, available, "The same as `/health`.")
+        .route(
+            Methods::Get,
+            "/health/live",
+            None,
+            async || "live\n",
+            "Answers 200 from the first moment, whatever other nodes do.",
+        )
+        .route(
+            Methods::Get,
+            "/health/ready",
+            None,
+            ready,
+            "Like `/health`, but also answers 503 with the reason until a core has caught up, and until an edge knows the pods.",
+        )
         .route(
             Methods::Get,
             "/health/status",
@@ -74,7 +101,7 @@ fn is_verbose(query: Option<&str>) -> bool {
 
 fn answer<R: Serialize>(health: &Health, report: impl FnOnce(&Health) -> R) -> Response {
     // The code comes first, so that a stop which begins meanwhile never yields 503 with "Server available".
-    let code = if health.is_stopping() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
+    let code = if health.is_available() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let report = report(health);
     let body = serde_json::to_string(&report).expect("reports contain only strings and booleans");
     (code, [(header::CONTENT_TYPE, "application/json")], body).into_response()

@@ -1,5 +1,6 @@
 //! The health of each component of a node, and whether the node is stopping.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tributary_proto::Clock;
@@ -27,7 +28,10 @@ pub struct Health {
 struct Shared {
     clock: Arc<dyn Clock>,
     since_ms: i64,
+    starting: AtomicBool,
     stopping: AtomicBool,
+    /// What the node waits for before it is ready, by the name of the component.
+    awaited: Mutex<BTreeMap<&'static str, String>>,
     components: Mutex<Vec<WatchedComponent>>,
 }
 
@@ -51,8 +55,38 @@ pub(super) struct ComponentStatus {
 impl Health {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let since_ms = clock.now_ms();
-        let (stopping, components) = (AtomicBool::new(false), Mutex::default());
-        Health { shared: Arc::new(Shared { clock, since_ms, stopping, components }) }
+        let (starting, stopping, awaited, components) = Default::default();
+        Health {
+            shared: Arc::new(Shared { clock, since_ms, starting, stopping, awaited, components }),
+        }
+    }
+
+    pub fn set_starting(&self, is_starting: bool) {
+        self.shared.starting.store(is_starting, Ordering::Release);
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        self.shared.starting.load(Ordering::Acquire)
+    }
+
+    /// Whether the node has started, and is not stopping.
+    pub(super) fn is_available(&self) -> bool {
+        !self.is_starting() && !self.is_stopping()
+    }
+
+    /// Keeps the node from being ready until the result is dropped.
+    pub fn not_ready(&self, component: &'static str, reason: &str) -> NotReady {
+        let not_ready = NotReady { health: self.clone(), component };
+        not_ready.set_reason(reason.into());
+        not_ready
+    }
+
+    pub(super) fn reason_not_ready(&self) -> Option<String> {
+        match (self.is_stopping(), self.is_starting()) {
+            (true, _) => Some("the node is stopping, or has left its cluster".into()),
+            (_, true) => Some("the node is starting: see its log".into()),
+            _ => lock(&self.shared.awaited).values().next().cloned(),
+        }
     }
 
     /// Adds a component that is checked for each request to the health port. `check` must be fast.
@@ -92,6 +126,24 @@ impl Health {
             ComponentStatus { name, health, since_ms }
         };
         components.iter_mut().map(check).collect()
+    }
+}
+
+/// A reason why the node is not ready. It holds until it is dropped.
+pub struct NotReady {
+    health: Health,
+    component: &'static str,
+}
+
+impl NotReady {
+    pub fn set_reason(&self, reason: String) {
+        lock(&self.health.shared.awaited).insert(self.component, reason);
+    }
+}
+
+impl Drop for NotReady {
+    fn drop(&mut self) {
+        lock(&self.health.shared.awaited).remove(self.component);
     }
 }
 

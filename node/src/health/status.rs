@@ -48,6 +48,8 @@ pub(super) fn report(health: &Health) -> Report {
     let degraded = components.iter().find(|component| component.health != ComponentHealth::Ok);
     let whole = if health.is_stopping() {
         Status::new(false, "StatusStopping", None, health.now_ms())
+    } else if health.is_starting() {
+        Status::new(false, "StatusStarting", None, health.since_ms())
     } else if let Some(component) = degraded {
         Status::of(component)
     } else {

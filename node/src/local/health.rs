@@ -27,11 +27,10 @@ pub async fn run(HealthArgs { strict, node }: HealthArgs) -> Result<()> {
     let address = node.ports()?.health.local();
     let answer =
         timeout(ANSWER_TIMEOUT, get_status(address)).await.unwrap_or_else(|late| Err(late.into()));
-    let status = answer.with_context(|| {
-        format!("no node answers on {address}: it is starting, or is not running")
-    })?;
+    let status =
+        answer.with_context(|| format!("no node answers on {address}: it is not running"))?;
     if status["healthy"] != true {
-        bail!("the node is stopping");
+        bail!("the node is starting or stopping");
     }
     let components = status["components"].as_object().into_iter().flatten();
     let problems = components

@@ -25,18 +25,20 @@ impl Process {
         labels: &Labels,
         shards: Arc<dyn Shards>,
     ) -> Result<EdgeHandle, EdgeError> {
-        let access = self.guard.access.clone();
-        let options = tributary_edge::Options {
-            access,
-            ..crate::options::edge(&self.options.config.edge, dir, labels)
-        };
-
-        let files = self.folder.disk.clone();
+        let (options, files) = (self.edge_options(dir, labels), self.folder.disk.clone());
         let (edge, handle) =
             Edge::open(options, BootIdentity::random(), files, self.clock.clone(), shards).await?;
         self.edge_stage.spawn("an edge", |shutdown| edge.run(shutdown));
         self.observe_edge(name, &handle);
         Ok(handle)
+    }
+
+    pub(crate) fn edge_options(&self, dir: &str, labels: &Labels) -> tributary_edge::Options {
+        tributary_edge::Options {
+            access: self.guard.access.clone(),
+            pods: self.pods.clone(),
+            ..crate::options::edge(&self.options.config.edge, dir, labels)
+        }
     }
 
     /// Adds a running edge to the metrics and the health of the process.

@@ -8,12 +8,13 @@ use tributary_backup::{Restore, RestoreTarget};
 use tributary_bucket::BucketUrl;
 use tributary_client::{GrpcRegistrar, read_secret};
 use tributary_config::Config;
-use tributary_identity::{JoinOptions, JoinToken, Role, bootstrap, is_registered, join};
+use tributary_identity::{JoinOptions, Role, bootstrap, is_registered, join};
 use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, PeerName};
 use tributary_proto::{Clock, SystemClock};
 
 use crate::backup;
+use crate::kubernetes::{self, FirstStart};
 
 const TOKEN_VARIABLE: &str = "TRIBUTARY_TOKEN";
 /// The longest name that a node takes from its machine. It leaves room for a suffix.
@@ -73,36 +74,68 @@ impl Joining {
         files: &dyn Files,
     ) -> Result<()> {
         if is_registered(files).await? {
-            if self.restore.is_some() {
+            if self.restore.is_some() && config.kubernetes.name.is_empty() {
                 warn!(
                     "the data folder already belongs to a cluster, so --restore begins no new restore: for one, use an empty folder"
                 );
             }
             return Ok(());
         }
+        self.register_anew(role, config, files).await
+    }
+
+    /// Whether the node has a token, with which it could join again.
+    pub(crate) fn has_token(&self) -> bool {
+        let has_file = self.token_file.as_ref().is_some_and(|file| file.is_file());
+        !self.join.is_empty() && (has_file || std::env::var_os(TOKEN_VARIABLE).is_some())
+    }
+
+    /// Bootstraps or joins a cluster. A node that has joined before keeps its key.
+    pub(crate) async fn register_anew(
+        &self,
+        role: Role,
+        config: &Config,
+        files: &dyn Files,
+    ) -> Result<()> {
         let wanted_name = self.wanted_name()?;
-        if self.init {
-            let zone = self.zone.clone().unwrap_or_default();
-            let ca = match &self.restore {
-                Some(restore) => restore.prepare(config, files).await?,
-                None => None,
-            };
-            return Ok(bootstrap(
-                files,
-                wanted_name,
-                zone,
-                config.listen.names.clone(),
-                ca,
-                SystemClock.now_ms(),
-            )
-            .await?);
-        }
-        let options =
-            JoinOptions { role, cores: self.join.clone(), token: self.token(role)?, wanted_name };
+        let first_start = match kubernetes::installation(&config.kubernetes)? {
+            Some(installation) => {
+                let may_bootstrap = self.init && wanted_name.ends_with("-0");
+                Box::pin(kubernetes::first_start(&installation, self.secret(role)?, may_bootstrap))
+                    .await?
+            }
+            None if self.init && !self.join.is_empty() => {
+                bail!(
+                    "--join cannot be used with --init or --restore, unless kubernetes.name is set"
+                )
+            }
+            None if self.init => FirstStart::Bootstrap { zone: String::new() },
+            None => FirstStart::Join(self.secret(role)?.parse()?),
+        };
+        let token = match first_start {
+            FirstStart::Join(token) => token,
+            FirstStart::Bootstrap { zone } => {
+                let zone = self.zone.clone().unwrap_or(zone);
+                let ca = match &self.restore {
+                    Some(restore) => restore.prepare(config, files).await?,
+                    None => None,
+                };
+                return Ok(bootstrap(
+                    files,
+                    wanted_name,
+                    zone,
+                    config.listen.names.clone(),
+                    ca,
+                    SystemClock.now_ms(),
+                )
+                .await?);
+            }
+        };
+        let options = JoinOptions { role, cores: self.join.clone(), token, wanted_name };
         Ok(join(files, &GrpcRegistrar, options).await?)
     }
 
-    fn token(&self, role: Role) -> Result<JoinToken> {
+    fn secret(&self, role: Role) -> Result<String> {
         if self.join.is_empty() {
             bail!(match role {
                 Role::Core =>
@@ -112,11 +145,9 @@ impl Joining {
             });
         }
         let text = read_secret(self.token_file.as_deref(), TOKEN_VARIABLE)?;
-        Ok(text
-            .with_context(|| {
-                format!("a new node needs a token, in {TOKEN_VARIABLE} or --token-file")
-            })?
-            .parse()?)
+        text.with_context(|| {
+            format!("a new node needs a token, in {TOKEN_VARIABLE} or --token-file")
+        })
     }
 
     fn wanted_name(&self) -> Result<String> {

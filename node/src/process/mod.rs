@@ -4,6 +4,7 @@
 mod data_folder;
 mod disk_space;
 mod edges;
+mod health_port;
 mod joining;
 mod options;
 pub(crate) mod ports;
@@ -14,6 +15,7 @@ mod system;
 
 pub(crate) use data_folder::DataFolder;
 pub(crate) use disk_space::DiskSpace;
+pub(crate) use health_port::HealthPort;
 pub use joining::{Joining, RestoreSource};
 pub use options::Options;
 pub(crate) use protection::Protection;

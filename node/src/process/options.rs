@@ -14,6 +14,8 @@ pub struct Options {
     pub port_offset: u16,
     pub config: Config,
     pub joining: Joining,
+    /// The host at which other nodes reach a core, instead of that in `link.address`.
+    pub advertise: Option<String>,
     /// The seed of the demo's traffic, if the process runs the demo.
     pub demo: Option<u64>,
 }

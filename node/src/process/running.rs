@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tributary_config::ListenAddress;
 use tributary_core::{Stage, TaskFailure};
-use tributary_edge::EdgeHandle;
+use tributary_edge::{EdgeHandle, Pods};
 use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_memory as memory;
@@ -21,7 +21,8 @@ use super::disk_space::DiskSpace;
 use super::options::Options;
 use super::ports::{Ports, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};
-use crate::health::{self, ComponentHealth, Health};
+use crate::health::{ComponentHealth, Health};
+use crate::kubernetes::watch_pods;
 use crate::probe::{self, Prober, Target};
 use crate::scrape;
 use crate::self_metrics::{self, Registry};
@@ -49,8 +50,8 @@ pub(crate) struct Process {
     /// The receivers, the API, and all other tasks that receive requests or data.
     pub(crate) input_stage: Stage,
     pub(crate) edge_stage: Stage,
-    /// The health port. It reports the shutdown while the other stages stop.
-    health_stage: Stage,
+    /// The pods of the Kubernetes cluster, if spans get their attributes.
+    pub(crate) pods: Option<Arc<Pods>>,
 }
 
 impl Process {
@@ -59,6 +60,7 @@ impl Process {
         ports: Ports,
         folder: DataFolder,
         identity: Option<Arc<NodeIdentity>>,
+        health: Health,
     ) -> Result<Self> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
@@ -82,6 +84,7 @@ impl Process {
         }
         let protection = Protection::of_clients(listen, ports.is_exposed(), certificates);
         let disk_space = DiskSpace::watch(options.data.clone(), &mut input_stage);
+        let pods = watch_pods(&options.config.kubernetes, &health, &mut input_stage)?;
         let mut process = Process {
             options,
             ports,
@@ -95,7 +98,7 @@ impl Process {
                 denied: Arc::default(),
             },
             protection,
-            health: Health::new(clock.clone()),
+            health,
             clock,
             registry: Registry::default(),
             own_edges: Vec::new(),
@@ -103,7 +106,7 @@ impl Process {
             scraped_edges: scrape::Edges::default(),
             input_stage,
             edge_stage: Stage::default(),
-            health_stage: Stage::default(),
+            pods,
         };
         process.observe();
         let receiver = process
@@ -227,11 +230,9 @@ impl Process {
         self.serve("the span metrics port", listeners, scrape::routes(scrape));
     }
 
-    pub(crate) fn serve_health(&mut self, listeners: Vec<TcpListener>) {
-        let router = health::routes(self.health.clone()).into_unguarded();
-        self.health_stage.spawn("the health port", |shutdown| {
-            http::serve(listeners, router, http::Options::default(), shutdown)
-        });
+    /// How long the process serves on after SIGTERM. Load balancers reach only ports beyond loopback.
+    pub(crate) fn stop_delay(&self) -> std::time::Duration {
+        self.options.config.edge.shutdown.delay.get() * u32::from(self.ports.is_exposed())
     }
 
     /// Waits until a task ends unexpectedly.
@@ -239,23 +240,18 @@ impl Process {
         tokio::select! {
             failure = self.input_stage.failed() => failure.into(),
             failure = self.edge_stage.failed() => failure.into(),
-            failure = self.health_stage.failed() => failure.into(),
         }
     }
 
     /// Stops all stages in order, even if one fails. `stop_shards` runs once the edges have stopped sending.
     pub(crate) async fn stop(
-        mut self,
+        &mut self,
         stop_shards: impl Future<Output = Result<(), TaskFailure>>,
     ) -> Result<()> {
         // First, so that load balancers send no more requests.
         self.health.stop();
-        let results = [
-            self.input_stage.stop().await,
-            self.edge_stage.stop().await,
-            stop_shards.await,
-            self.health_stage.stop().await,
-        ];
+        let results =
+            [self.input_stage.stop().await, self.edge_stage.stop().await, stop_shards.await];
         Ok(results.into_iter().collect::<Result<(), _>>()?)
     }
 }

@@ -25,7 +25,7 @@ impl ConfiguredFiles {
     pub(crate) async fn load(&self) -> Result<()> {
         let files = read_matching(Path::new(""), &self.patterns)?;
         let count = files.len();
-        self.rules.configure(&Tenant::default(), files).await?;
+        self.rules.configure(vec![(Tenant::default(), files)]).await?;
         if !self.patterns.is_empty() {
             info!(files = count, "the rule files are loaded");
         }

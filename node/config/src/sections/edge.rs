@@ -47,6 +47,8 @@ section! {
         pub outbox: Outbox = Outbox::default(),
         /// Limits of the process's memory in use, without that of queries.
         pub memory: Memory = Memory::default(),
+        /// What happens after SIGTERM. A second signal ends the waiting.
+        pub shutdown: Shutdown = Shutdown::default(),
     }
 }
 
@@ -110,6 +112,17 @@ section! {
     }
 }
 
+section! {
+    /// What happens after SIGTERM. A second signal ends the waiting.
+    pub struct Shutdown {
+        /// How long a node that listens beyond loopback serves on after it has reported that it is not ready, so that load
+        /// balancers can follow.
+        pub delay: Duration = Duration::seconds(5),
+        /// How long an edge then tries to send its remaining counts. What is left stays on its disk.
+        pub timeout: Duration = Duration::seconds(20),
+    }
+}
+
 impl Edge {
     pub(crate) fn check(&self, checks: &mut Checks) {
         // How long queries wait for complete data. A window and its grace period together must not be longer.
@@ -147,6 +160,10 @@ impl Edge {
         });
         checks.section("outbox", |checks| {
             checks.within("limit", self.outbox.limit, Size::mib(64)..=Size::gib(16 << 10));
+        });
+        checks.section("shutdown", |checks| {
+            checks.within("delay", self.shutdown.delay, Duration::ZERO..=Duration::minutes(10));
+            checks.within("timeout", self.shutdown.timeout, Duration::ZERO..=DAY);
         });
         checks.section("memory", |checks| {
             checks.within("soft", self.memory.soft, Size::mib(64)..=Size::gib(16 << 10));

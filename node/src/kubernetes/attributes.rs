@@ -1,0 +1,25 @@
+//! Starts to follow the pods, whose attributes the edges add to their spans.
+
+use std::sync::Arc;
+
+use tributary_core::Stage;
+use tributary_edge::Pods;
+use tributary_kubernetes::{ApiError, connect};
+
+use crate::health::Health;
+
+/// Returns the pods, if `kubernetes.attributes` is set. The node is not ready until it knows them.
+pub(crate) fn watch_pods(
+    config: &tributary_config::Kubernetes,
+    health: &Health,
+    stage: &mut Stage,
+) -> Result<Option<Arc<Pods>>, ApiError> {
+    if !config.attributes {
+        return Ok(None);
+    }
+    let pods = Arc::new(Pods::default());
+    let not_ready = health.not_ready("pods", "the node does not know the pods yet: see its log");
+    let watch = tributary_kubernetes::watch_pods(connect()?, pods.clone(), not_ready);
+    stage.spawn_endless("the watch of pods", watch);
+    Ok(Some(pods))
+}

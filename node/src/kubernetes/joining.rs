@@ -1,0 +1,135 @@
+//! How pods bootstrap and join a cluster.
+//!
+//! ```text
+//! pod 0, if the CA is not published: bootstraps ─▶ publishes the CA in a ConfigMap
+//! any other pod: waits for the CA ─▶ sends its service account's token to a core that the CA vouches for
+//! that core: has Kubernetes review the token ─▶ registers the node under the name of its pod
+//! ```
+//!
+//! No node can join before the CA is published. So a pod 0 that finds no CA cannot start a cluster beside an existing one.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+use tracing::{error, info, warn};
+use tributary_control::Control;
+use tributary_identity::JoinToken;
+use tributary_kubernetes::{ApiError, Installation};
+use tributary_link::pki::{PeerName, fingerprint_of};
+use tributary_proto::admin::{JoinRequest, NodeCredentials};
+
+use crate::admin::status;
+use crate::health::NotReady;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const LOG_EVERY: Duration = Duration::from_secs(30);
+/// How often a core looks whether someone has deleted the ConfigMap.
+const PUBLISH_EVERY: Duration = Duration::from_secs(10);
+/// The least time between two reviews. Anyone can cause them.
+const REVIEW_PAUSE: Duration = Duration::from_millis(50);
+const NOT_ACCEPTED: &str = "Kubernetes does not confirm the token: it needs the audience 'tributary', and has to be of this installation's service account for the node's role";
+
+pub(crate) enum FirstStart {
+    Bootstrap { zone: String },
+    Join(JoinToken),
+}
+
+/// Waits until a pod with an empty data folder knows what to do. `secret` is the token of its service account.
+pub(crate) async fn first_start(
+    installation: &Installation,
+    secret: String,
+    may_bootstrap: bool,
+) -> Result<FirstStart> {
+    let (name, mut log_next) = (installation.ca_name(), Instant::now());
+    loop {
+        let problem = match installation.published_ca().await {
+            Ok(Some(ca)) => {
+                if may_bootstrap {
+                    info!(
+                        "the ConfigMap {name} shows that the cluster exists, so this core joins it. If all its volumes are gone, delete that ConfigMap and this pod to bootstrap or restore a cluster"
+                    );
+                }
+                let ca = fingerprint_of(&ca)
+                    .with_context(|| format!("the ConfigMap {name} has no certificate"))?;
+                return Ok(FirstStart::Join(JoinToken { ca, secret }));
+            }
+            Ok(None) if may_bootstrap => match own_zone(installation, &secret).await {
+                Ok(zone) => return Ok(FirstStart::Bootstrap { zone: zone.context(NOT_ACCEPTED)? }),
+                Err(error) => error.to_string(),
+            },
+            Ok(None) => format!("the first core has not created the ConfigMap {name} yet"),
+            Err(error) => error.to_string(),
+        };
+        if Instant::now() >= log_next {
+            log_next = Instant::now() + LOG_EVERY;
+            info!("this node cannot join yet, and keeps trying: {problem}");
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn own_zone(installation: &Installation, token: &str) -> Result<Option<String>, ApiError> {
+    let Some(pod) = installation.review(token).await? else { return Ok(None) };
+    installation.zone_of(&pod).await.map(Some)
+}
+
+/// Publishes the CA whenever it is missing. It returns only if the ConfigMap has that of another cluster, and the core is not
+/// ready before it has checked that once.
+pub(crate) async fn keep_ca_published(
+    installation: Installation,
+    ca: String,
+    instance: String,
+    not_ready: NotReady,
+) {
+    let (name, mut not_ready) = (installation.ca_name(), Some(not_ready));
+    loop {
+        match installation.publish_ca(&ca, &instance).await {
+            Ok(published) if published == ca => drop(not_ready.take()),
+            Ok(_) => {
+                return error!(
+                    "this core's volume belongs to another cluster than the ConfigMap {name}: delete the one that is left over from an earlier installation"
+                );
+            }
+            Err(error) => warn!(%error, "the ConfigMap {name} cannot be checked; will retry"),
+        }
+        sleep(if not_ready.is_some() { 4 * RETRY_PAUSE } else { PUBLISH_EVERY }).await;
+    }
+}
+
+/// Lets pods join at a core.
+pub(crate) struct PodJoins {
+    pub(crate) installation: Installation,
+    pub(crate) edge_hosts: Vec<String>,
+    pub(crate) reviewing: Mutex<()>,
+}
+
+impl PodJoins {
+    /// The token of a service account has dots, and the secret of a join token has none.
+    pub(crate) fn is_from_pod(request: &JoinRequest) -> bool {
+        request.secret.contains('.')
+    }
+
+    pub(crate) async fn join(
+        &self,
+        control: &Control,
+        request: JoinRequest,
+    ) -> Result<NodeCredentials, Status> {
+        let unavailable = |error: ApiError| Status::unavailable(error.to_string());
+        let reviewed = {
+            let _reviewing = self.reviewing.lock().await;
+            tokio::join!(self.installation.review(&request.secret), sleep(REVIEW_PAUSE)).0
+        };
+        let pod = reviewed.map_err(unavailable)?.filter(|pod| pod.is_core == request.is_core);
+        let pod = pod.ok_or_else(|| Status::permission_denied(NOT_ACCEPTED))?;
+        let (name, location, hosts) = if pod.is_core {
+            let zone = self.installation.zone_of(&pod).await.map_err(unavailable)?;
+            (PeerName::Core(pod.name), zone, Vec::new())
+        } else {
+            (PeerName::Edge(pod.name), String::new(), self.edge_hosts.clone())
+        };
+        control.registrations.join_vouched(request, name, location, hosts).await.map_err(status)
+    }
+}

@@ -1,0 +1,31 @@
+//! The health port, which answers before a node has joined its cluster and until it has stopped.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use tributary_core::Stage;
+use tributary_http as http;
+use tributary_proto::SystemClock;
+
+use super::ports::{Ports, listen};
+use crate::health::{self, Health};
+
+/// The port closes when this is dropped.
+pub(crate) struct HealthPort {
+    pub(crate) health: Health,
+    _server: Stage,
+}
+
+impl HealthPort {
+    pub(crate) async fn open(ports: &Ports) -> Result<Self> {
+        let (listeners, health) =
+            (listen(ports.health, "health").await?, Health::new(Arc::new(SystemClock)));
+        health.set_starting(true);
+        let (router, mut server) =
+            (health::routes(health.clone()).into_unguarded(), Stage::default());
+        server.spawn("the health port", |shutdown| {
+            http::serve(listeners, router, http::Options::default(), shutdown)
+        });
+        Ok(HealthPort { health, _server: server })
+    }
+}
