@@ -10,7 +10,6 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
@@ -29,13 +28,16 @@ pub async fn connect(
     server_name: &'static str,
     alpn: Alpn,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let provider = provider();
-    let verifier = PinnedCa { ca, algorithms: provider.signature_verification_algorithms };
-    let mut config = ClientConfig::builder_with_provider(provider)
+    let verifier = verifier(move |ServerCertificate { own, others, name, now }| {
+        let ca = others.iter().find(|other| Fingerprint::of(other) == ca);
+        let ca = ca.ok_or(CertificateError::UnknownIssuer)?;
+        ServerCertificate { own, others: &[], name, now }.verify(std::slice::from_ref(ca))
+    });
+    let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(io::Error::other)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.alpn_protocols = alpn.names();
     let server_name = ServerName::try_from(server_name).map_err(io::Error::other)?;
@@ -58,27 +60,56 @@ fn explain(error: io::Error) -> io::Error {
     io::Error::other(format!("{advice} ({fault})"))
 }
 
-#[derive(Debug)]
-struct PinnedCa {
-    ca: Fingerprint,
+/// What a server has presented in a handshake.
+pub struct ServerCertificate<'a> {
+    pub own: &'a CertificateDer<'a>,
+    others: &'a [CertificateDer<'a>],
+    name: &'a ServerName<'a>,
+    now: UnixTime,
+}
+
+impl ServerCertificate<'_> {
+    /// The usual check: one of the CAs has signed the certificate, which is valid now and for the server's name.
+    pub fn verify(&self, cas: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(cas.iter().cloned());
+        let (own, all) = (self.own.try_into()?, provider().signature_verification_algorithms.all);
+        verify_server_cert_signed_by_trust_anchor(&own, &roots, self.others, self.now, all)?;
+        verify_server_name(&own, self.name)
+    }
+}
+
+type Check = dyn Fn(ServerCertificate<'_>) -> Result<(), Error> + Send + Sync;
+
+/// Accepts a server if `check` accepts its certificate, and it proves that it has that certificate's private key.
+pub fn verifier(
+    check: impl Fn(ServerCertificate<'_>) -> Result<(), Error> + Send + Sync + 'static,
+) -> Arc<dyn ServerCertVerifier> {
+    let algorithms = provider().signature_verification_algorithms;
+    Arc::new(Verifier { check: Box::new(check), algorithms })
+}
+
+struct Verifier {
+    check: Box<Check>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for PinnedCa {
+impl std::fmt::Debug for Verifier {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Verifier")
+    }
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
+        name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let ca = others.iter().find(|other| Fingerprint::of(other) == self.ca);
-        let mut roots = RootCertStore::empty();
-        roots.add(ca.ok_or(CertificateError::UnknownIssuer)?.clone())?;
-        let own = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(&own, &roots, &[], now, self.algorithms.all)?;
-        verify_server_name(&own, server_name)?;
+        (self.check)(ServerCertificate { own, others, name, now })?;
         Ok(ServerCertVerified::assertion())
     }
 
