@@ -37,6 +37,10 @@ pub enum LeaveError {
         .0.as_secs()
     )]
     Unsent(Duration),
+    #[error(
+        "the cores have all of this edge's counts, but their backup lacks the last ones. Keep the data folder until 'tributary edge --drain' succeeds"
+    )]
+    NotBackedUp,
 }
 
 /// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the folder may be deleted.
@@ -63,17 +67,14 @@ pub async fn leave(
         stop.send_replace(true);
         running.await;
     }
-    match (is_backed_up?, is_sent) {
-        (_, false) => return Err(LeaveError::Unsent(patience)),
-        (false, true) => warn!(
-            "the cores have all of this edge's counts, but their backup does not have the last ones yet"
-        ),
-        (true, true) => {}
+    let is_backed_up = is_backed_up?;
+    if !is_sent {
+        return Err(LeaveError::Unsent(patience));
     }
-    if timeout(SIGN_OFF_TIMEOUT, shards.sign_off(id)).await.is_ok() {
+    if let Ok(Ok(())) = timeout(SIGN_OFF_TIMEOUT, shards.sign_off(id)).await {
         info!("the cores have all of this edge's counts, and it has signed off");
     } else {
         warn!("the cores have all of this edge's counts, but will list it as unreachable");
     }
-    Ok(())
+    if is_backed_up { Ok(()) } else { Err(LeaveError::NotBackedUp) }
 }

@@ -76,7 +76,7 @@ pub async fn run(options: Options) -> Result<()> {
         process.start_demo(seed, name, edge.clone()).await?;
     }
     serve(&mut process, listeners, state, edge.clone());
-    await_api_keys(&mut process);
+    await_cluster(&mut process, shards.clone());
 
     port.health.set_starting(false);
     announce_readiness(&banner(name, &process, &addresses));
@@ -169,12 +169,15 @@ impl ClusterLink {
     }
 }
 
-/// An edge that has just joined would refuse every API key, and exporters do not repeat such requests.
-fn await_api_keys(process: &mut Process) {
+/// Delays readiness. An edge that has just joined would refuse every API key, and exporters do not repeat such requests. And the
+/// volume of an edge that is listed as signed off may be deleted.
+fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
     let mut registries = process.guard.access.subscribe();
-    let not_ready = process.health.not_ready("keys", "the edge has not received the API keys yet");
-    process.input_stage.spawn_finite("the wait for API keys", async move {
+    let reason = "the edge is new or has signed off, and no core has answered it yet";
+    let not_ready = process.health.not_ready("cluster", reason);
+    process.input_stage.spawn_finite("the wait for the cluster", async move {
         let _ = registries.wait_for(|registry| registry.version > 0).await;
+        shards.await_signed_on().await;
         drop(not_ready);
     });
 }

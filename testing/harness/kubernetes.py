@@ -20,7 +20,7 @@ from testing.harness.waiting import eventually
 
 CHART, SCRIPT = ROOT / "deploy/helm", Path(__file__).with_suffix(".sh")
 OPERATOR_KEY, TENANT_KEY = "an-operator-key-that-only-tests-use", "a-tenant-key-that-only-tests-use"
-WAIT_SECONDS = 400
+WAIT_SECONDS = 240
 
 
 @contextlib.contextmanager

@@ -94,6 +94,7 @@ impl Registrations {
             Applicant { token: fingerprint, key: key_text, is_core, wanted_name, now_ms };
         self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now_ms }).await?;
         self.cluster.change(MetadataCommand::Join(applicant)).await?;
+        self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
         self.credentials(&key, is_core)
     }
 

@@ -60,7 +60,7 @@ labels:
 {{- $name := include "tributary.name" $ }}
 {{- $receives := eq $role (include "tributary.receiver" $) }}
 {{- $otlpHosts := include "tributary.hosts" (list $ "otlp") | fromJsonArray }}
-{{- $listen := dict "without_tls" (not $.Values.tls.enabled) "without_keys" (not $.Values.requireApiKeys) }}
+{{- $listen := dict "address" "0.0.0.0" "without_tls" (not $.Values.tls.enabled) "without_keys" (not $.Values.requireApiKeys) }}
 {{- $kubernetes := dict "attributes" (and $receives $.Values.kubernetesAttributes) }}
 {{- /* Clients reconnect this often, and so spread over the edges that were added. */}}
 {{- $config := dict "listen" $listen "kubernetes" $kubernetes "receivers" (dict "max_connection_age" "5m") "edge" dict }}

@@ -39,7 +39,6 @@ spec:
       {{- include "tributary.pod" (list $ $role list) | nindent 6 }}
           args:
             {{- include "tributary.arguments" (list $ $role) | nindent 12 }}
-            - --listen=0.0.0.0
             {{- if $isCore }}
             - --advertise=$(POD_IP)
             {{- with $.Values.restore.url }}

@@ -42,7 +42,7 @@ pub struct ExportRequest {
     pub encoding: Encoding,
     /// The decompressed message. It counts against the receivers' memory for bodies until its last clone is dropped.
     pub body: Bytes,
-    /// The address at the other end of the connection.
+    /// The address at the other end of the connection, unless the headers show that it is a proxy.
     pub sender: Option<IpAddr>,
 }
 

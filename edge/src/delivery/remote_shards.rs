@@ -27,6 +27,9 @@ use crate::delivery::registry_file;
 use crate::delivery::watermark_bundles::{BundleKey, WatermarkBundles};
 use crate::metrics::EdgeMetrics;
 
+/// This file exists from before the edge signs off until the cluster has heard from it again.
+const SIGNED_OFF: &str = "SIGNED_OFF";
+
 pub struct RemoteShards {
     link: Arc<Link>,
     watermarks: Arc<WatermarkBundles>,
@@ -45,6 +48,7 @@ pub struct RemoteShards {
     cores: watch::Sender<Vec<CoreAddress>>,
     /// What the latest answer of each shard has said.
     progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
+    is_signed_off: watch::Sender<bool>,
 }
 
 /// The cluster has removed the edge's registration.
@@ -66,6 +70,7 @@ impl RemoteShards {
         }
         let joined_cluster = watch::Sender::new(JoinedCluster::load(&*files).await?);
         let problem = watch::Sender::new(Some("none was reached yet".into()));
+        let is_signed_off = watch::Sender::new(files.read(SIGNED_OFF).await?.is_some());
         let watermarks = WatermarkBundles::new(link.clone());
         Ok(RemoteShards {
             link,
@@ -79,6 +84,7 @@ impl RemoteShards {
             access,
             cores: watch::Sender::default(),
             progress: Mutex::default(),
+            is_signed_off,
         })
     }
 
@@ -150,6 +156,11 @@ impl RemoteShards {
                 ..self.hello(edge)
             };
             let found = self.join(hello.clone()).await;
+            if self.is_signed_off.send_replace(false)
+                && let Err(error) = self.files.remove(SIGNED_OFF).await
+            {
+                warn!(%error, "the edge cannot note that it is back in its cluster");
+            }
             let known = *self.joined_cluster.borrow();
             match known {
                 Some(known) if known == found => {}
@@ -178,8 +189,15 @@ impl RemoteShards {
     }
 
     /// Tells the cluster that the edge has sent all its data, and ends. No report may follow.
-    pub(crate) async fn sign_off(&self, edge: EdgeId) {
+    pub(crate) async fn sign_off(&self, edge: EdgeId) -> disk::Result<()> {
+        self.files.replace(SIGNED_OFF, Bytes::new()).await?;
         self.join(Hello { is_signing_off: true, ..self.hello(edge) }).await;
+        Ok(())
+    }
+
+    /// Waits while the cluster may still take this edge for one that has signed off, and would not miss its counts.
+    pub async fn await_signed_on(&self) {
+        let _ = self.is_signed_off.subscribe().wait_for(|is_signed_off| !is_signed_off).await;
     }
 
     fn hello(&self, edge: EdgeId) -> Hello {

@@ -27,8 +27,8 @@ pub struct PodTable {
     by_ip: HashMap<IpAddr, String>,
     /// The ids of the pods that have ended, in that order.
     ended: VecDeque<(Instant, String)>,
-    /// The first bytes of all addresses that pods have had. Other addresses are not waited for.
-    networks: BTreeSet<u8>,
+    /// The networks (/16, or /32 in IPv6) in which pods have had addresses. Other addresses are not waited for.
+    networks: BTreeSet<u32>,
 }
 
 #[derive(Debug)]
@@ -117,10 +117,10 @@ impl Pods {
     }
 }
 
-fn network(ip: &IpAddr) -> u8 {
+fn network(ip: &IpAddr) -> u32 {
     match ip {
-        IpAddr::V4(ip) => ip.octets()[0],
-        IpAddr::V6(ip) => ip.octets()[0],
+        IpAddr::V4(ip) => ip.to_bits() >> 16,
+        IpAddr::V6(ip) => (ip.to_bits() >> 96) as u32,
     }
 }
 
@@ -160,7 +160,7 @@ mod tests {
     async fn a_sender_that_is_no_pod_waits_once_and_only_in_the_network_of_pods() {
         let (pods, began) = (Pods::default(), Instant::now());
         put(&pods, "pod", [10, 0, 0, 1].into());
-        for ip in [[192, 0, 2, 1], [10, 0, 0, 1], [10, 0, 0, 2], [10, 0, 0, 2]] {
+        for ip in [[10, 1, 0, 1], [10, 0, 0, 1], [10, 0, 0, 2], [10, 0, 0, 2]] {
             pods.await_sender(ip.into()).await;
         }
         assert_eq!(began.elapsed(), WAIT_FOR_POD);

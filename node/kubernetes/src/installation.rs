@@ -36,6 +36,11 @@ impl Installation {
         Ok(Installation { client: connect()?, name: name.into() })
     }
 
+    /// Whether the name is, or may become, that of one of the installation's pods.
+    pub fn has_pod_name(&self, name: &str) -> bool {
+        ["core", "edge"].iter().any(|role| name.starts_with(&format!("{}-{role}-", self.name)))
+    }
+
     pub fn ca_name(&self) -> String {
         format!("{}-ca", self.name)
     }
@@ -52,9 +57,14 @@ impl Installation {
         }
         let labels = [("name", "tributary"), ("instance", instance)]
             .map(|(name, value)| (format!("app.kubernetes.io/{name}"), value.to_owned()));
-        let (name, labels) = (Some(self.ca_name()), Some(labels.into()));
+        // Argo CD would otherwise delete an object that has these labels and is not in the chart.
+        let annotations =
+            [("sync-options", "Prune=false"), ("compare-options", "IgnoreExtraneous")]
+                .map(|(name, value)| (format!("argocd.argoproj.io/{name}"), value.to_owned()));
+        let (name, labels, annotations) =
+            (Some(self.ca_name()), Some(labels.into()), Some(annotations.into()));
         let created = ConfigMap {
-            metadata: ObjectMeta { name, labels, ..ObjectMeta::default() },
+            metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() },
             data: Some([(CA_KEY.into(), ca.into())].into()),
             immutable: Some(true),
             ..ConfigMap::default()

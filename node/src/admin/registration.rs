@@ -24,7 +24,7 @@ pub(super) struct RegistrationService {
 impl Registration for RegistrationService {
     async fn join(&self, request: Request<JoinRequest>) -> Answer<NodeCredentials> {
         let request = request.into_inner();
-        match self.pod_joins.as_ref().filter(|_| PodJoins::is_from_pod(&request)) {
+        match &self.pod_joins {
             Some(pods) => Box::pin(pods.join(&self.control, request)).await.map(Response::new),
             None => answer(self.control.registrations.join(request).await),
         }

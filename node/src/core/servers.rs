@@ -102,8 +102,7 @@ impl CoreProcess {
         let core = self.core.handle().clone();
         let declarer = Declarer { installation: installation.clone(), core, health };
         process.input_stage.spawn_endless("the declarations", declarer.run());
-        let edge_hosts = config.edge_hosts.clone();
-        Ok(Some(PodJoins { installation, edge_hosts, reviewing: Default::default() }))
+        Ok(Some(PodJoins::new(installation, config.edge_hosts.clone())))
     }
 
     fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {

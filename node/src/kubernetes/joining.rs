@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{error, info, warn};
@@ -28,8 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(30);
 /// How often a core looks whether someone has deleted the ConfigMap.
 const PUBLISH_EVERY: Duration = Duration::from_secs(10);
-/// The least time between two reviews. Anyone can cause them.
-const REVIEW_PAUSE: Duration = Duration::from_millis(50);
+/// How many requests a core has open at the Kubernetes API to review tokens. Anyone can cause them.
+const MAX_REVIEWS: usize = 4;
 const NOT_ACCEPTED: &str = "Kubernetes does not confirm the token: it needs the audience 'tributary', and has to be of this installation's service account for the node's role";
 
 pub(crate) enum FirstStart {
@@ -76,8 +76,8 @@ async fn own_zone(installation: &Installation, token: &str) -> Result<Option<Str
     installation.zone_of(&pod).await.map(Some)
 }
 
-/// Publishes the CA whenever it is missing. It returns only if the ConfigMap has that of another cluster, and the core is not
-/// ready before it has checked that once.
+/// Publishes the CA whenever it is missing. The core is not ready before it has checked that once, and this returns only if it
+/// finds the CA of another cluster then.
 pub(crate) async fn keep_ca_published(
     installation: Installation,
     ca: String,
@@ -88,6 +88,9 @@ pub(crate) async fn keep_ca_published(
     loop {
         match installation.publish_ca(&ca, &instance).await {
             Ok(published) if published == ca => drop(not_ready.take()),
+            Ok(_) if not_ready.is_none() => error!(
+                "the ConfigMap {name} was replaced, and new pods would join another cluster: delete it, and the volume and pod of the core that has created it"
+            ),
             Ok(_) => {
                 return error!(
                     "this core's volume belongs to another cluster than the ConfigMap {name}: delete the one that is left over from an earlier installation"
@@ -101,26 +104,34 @@ pub(crate) async fn keep_ca_published(
 
 /// Lets pods join at a core.
 pub(crate) struct PodJoins {
-    pub(crate) installation: Installation,
-    pub(crate) edge_hosts: Vec<String>,
-    pub(crate) reviewing: Mutex<()>,
+    installation: Installation,
+    edge_hosts: Vec<String>,
+    reviews: Semaphore,
 }
 
 impl PodJoins {
-    /// The token of a service account has dots, and the secret of a join token has none.
-    pub(crate) fn is_from_pod(request: &JoinRequest) -> bool {
-        request.secret.contains('.')
+    pub(crate) fn new(installation: Installation, edge_hosts: Vec<String>) -> Self {
+        PodJoins { installation, edge_hosts, reviews: Semaphore::new(MAX_REVIEWS) }
     }
 
+    /// Lets a pod of the installation join, or a node that has a join token.
     pub(crate) async fn join(
         &self,
         control: &Control,
-        request: JoinRequest,
+        mut request: JoinRequest,
     ) -> Result<NodeCredentials, Status> {
+        // The token of a service account has dots, and the secret of a join token has none.
+        if !request.secret.contains('.') {
+            // The chart gives the pods of another Kubernetes cluster the same names, and a pod of this one would replace them.
+            if self.installation.has_pod_name(&request.wanted_name) {
+                request.wanted_name.insert_str(0, "ext-");
+            }
+            return control.registrations.join(request).await.map_err(status);
+        }
         let unavailable = |error: ApiError| Status::unavailable(error.to_string());
         let reviewed = {
-            let _reviewing = self.reviewing.lock().await;
-            tokio::join!(self.installation.review(&request.secret), sleep(REVIEW_PAUSE)).0
+            let _permit = self.reviews.acquire().await;
+            self.installation.review(&request.secret).await
         };
         let pod = reviewed.map_err(unavailable)?.filter(|pod| pod.is_core == request.is_core);
         let pod = pod.ok_or_else(|| Status::permission_denied(NOT_ACCEPTED))?;

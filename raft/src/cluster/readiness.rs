@@ -18,9 +18,9 @@ impl Cluster {
         }
         // Waiting does not help such a shard, and the operator needs the core to repair it.
         let needs_operator = |shard: &ShardStatus| {
-            shard.replicas.iter().any(|replica| replica.stopped_at.is_some())
-                || (status.cores.iter().all(|core| core.is_up)
-                    && !has_majority(shard, &topology.membership))
+            let has_stopped = shard.replicas.iter().any(|replica| replica.stopped_at.is_some());
+            (has_stopped || status.cores.iter().all(|core| core.is_up))
+                && !has_majority(shard, &topology.membership)
         };
         let shards = status.shards.iter().filter(|shard| !needs_operator(shard));
         let lagging = shards.chain(&status.state).filter(|group| {

@@ -28,9 +28,15 @@ pub(crate) struct ExportHandler {
     pub(crate) budget: BodyBudget,
 }
 
-/// The tenant of a request that may be read, and the memory for its body.
+/// Whose request it is.
+pub(crate) struct Origin {
+    tenant: Tenant,
+    sender: Option<IpAddr>,
+}
+
+/// The origin of a request that may be read, and the memory for its body.
 pub(crate) struct Admission {
-    pub(crate) tenant: Tenant,
+    pub(crate) origin: Origin,
     budget: BodyBudget,
 }
 
@@ -74,7 +80,10 @@ impl ExportHandler {
         let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
         self.consumer.admit(&tenant)?;
         let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
-        Ok(Admission { tenant, budget: self.budget.with_share(share) })
+        let is_proxied =
+            headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
+        let origin = Origin { tenant, sender: self.sender.filter(|_| !is_proxied) };
+        Ok(Admission { origin, budget: self.budget.with_share(share) })
     }
 
     /// Creates the decoder of an export request's body. `declared_len` is the length of the body as sent, if the client
@@ -105,7 +114,7 @@ impl ExportHandler {
     pub(crate) async fn export(
         &self,
         signal: Signal,
-        tenant: Tenant,
+        Origin { tenant, sender }: Origin,
         encoding: Encoding,
         body: DecodedBody,
     ) -> Result<ExportResponse, RejectReason> {
@@ -117,13 +126,7 @@ impl ExportHandler {
             _ => None,
         };
         let consumed = off_runtime_if_large(body.len(), || {
-            self.consumer.consume(ExportRequest {
-                signal,
-                tenant,
-                encoding,
-                body,
-                sender: self.sender,
-            })
+            self.consumer.consume(ExportRequest { signal, tenant, encoding, body, sender })
         });
         drop(processing_permit);
         Ok(ExportResponse { signal, partial: consumed.await? })

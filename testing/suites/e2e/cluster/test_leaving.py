@@ -45,8 +45,12 @@ def test_edge_serves_while_it_is_no_longer_ready_and_then_delivers_all(cluster):
 
 def test_drain_delivers_what_an_edge_could_not_send(cluster):
     [core], [edge] = cluster.cores, cluster.edges
+    core.kill()
     edge.start()
-    eventually(lambda: not has_signed_off(cluster))
+    assert probes(edge) == [200, 503], "the cluster would not miss this edge's counts"
+    core.start()
+    eventually(lambda: probes(edge) == [200, 200])
+    assert not has_signed_off(cluster)
     core.kill()
     otlp.send(edge, otlp.spans(10, "left", "op"))
     assert edge.stop() == 0 and "--drain" in edge.log.read_text()

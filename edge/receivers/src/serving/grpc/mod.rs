@@ -83,8 +83,8 @@ async fn handle(
         let open =
             |coding, length| service.export_handler.unpacker(&admission, coding, Some(length));
         let message = receive(service, head, body, open).await?;
-        let tenant = admission.tenant;
-        let exporting = service.export_handler.export(signal, tenant, Encoding::Protobuf, message);
+        let origin = admission.origin;
+        let exporting = service.export_handler.export(signal, origin, Encoding::Protobuf, message);
         let answer = exporting.await?.encode(Encoding::Protobuf);
         let frame = if answer.is_empty() { EMPTY_MESSAGE } else { framed(&answer) };
         return Ok(GrpcReply::Message(frame));

@@ -13,10 +13,11 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 pub(crate) use tasks::Tasks;
 use tokio::time::timeout;
 use tributary_journal::injected_bugs::{self, InjectedBug};
-use tributary_model::{Encoding, Tenant};
+use tributary_model::Encoding;
 
 use crate::consumer::Signal;
 use crate::serving::body::{Body, Coding, DecodedBody};
+use crate::serving::export::Origin;
 use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::response::ExportResponse;
@@ -89,14 +90,14 @@ pub(crate) async fn answer_http2(
 struct ReceivedRequest {
     signal: Signal,
     encoding: Encoding,
-    tenant: Tenant,
+    origin: Origin,
     body: DecodedBody,
 }
 
 impl ReceivedRequest {
     async fn export(self, service: &Service) -> Result<ExportResponse, RejectReason> {
-        let ReceivedRequest { signal, encoding, tenant, body } = self;
-        service.export_handler.export(signal, tenant, encoding, body).await
+        let ReceivedRequest { signal, encoding, origin, body } = self;
+        service.export_handler.export(signal, origin, encoding, body).await
     }
 }
 
@@ -128,7 +129,7 @@ async fn receive(
         body.release(bytes);
     }
     let body = unpacker.finish()?;
-    Ok(ReceivedRequest { signal, encoding, tenant: admission.tenant, body })
+    Ok(ReceivedRequest { signal, encoding, origin: admission.origin, body })
 }
 
 fn build_response(
