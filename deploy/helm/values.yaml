@@ -73,7 +73,7 @@ core:
     annotations: {}
     # The host names and IP addresses that those edges use, for the cores' certificates.
     hosts: []
-    # With the type NodePort: the port of core 0, for both UDP and TCP. Core 1 has the next one, and so on.
+    # With the type NodePort, each core has two ports: 30740 (UDP) and 30741 (TCP) for core 0, 30742 and 30743 for core 1, …
     firstNodePort: 30740
   # Like `config` above, but only for the cores.
   config: {}

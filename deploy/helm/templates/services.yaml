@@ -61,10 +61,10 @@ spec:
   selector:
     statefulset.kubernetes.io/pod-name: {{ include "tributary.name" $ }}-core-{{ $number }}
   ports:
-    {{- range list (dict "name" "link" "port" 7443 "protocol" "UDP") (dict "name" "admin" "port" 7444 "protocol" "TCP") }}
+    {{- range $index, $_ := list (dict "name" "link" "port" 7443 "protocol" "UDP") (dict "name" "admin" "port" 7444 "protocol" "TCP") }}
     - {{ toYaml . | nindent 6 | trim }}
       {{- if eq $external.type "NodePort" }}
-      nodePort: {{ add $external.firstNodePort $number }}
+      nodePort: {{ add $external.firstNodePort (mul 2 $number) $index }}
       {{- end }}
     {{- end }}
 {{- end }}

@@ -45,12 +45,14 @@ def test_declarations_apply_without_a_restart(release):
 
 
 def test_first_span_of_a_pod_gets_its_attributes(release):
-    pods, body = 10, otlp.as_json(otlp.spans(1, "shop", "GET /cart")).decode()
+    # Kubernetes fills in the span's name. Equal requests would count once.
+    pods, body = 10, otlp.as_json(otlp.spans(1, "shop", "$(NAME)")).decode()
     headers = "--header", "Content-Type: application/json", "--header", f"Authorization: Bearer {TENANT_KEY}"
     url = f"http://{release.client('otlp').host}:4318/v1/traces"
     container = {
         "name": "shop",
         "image": "busybox:local",
+        "env": [{"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
         "command": ["sh", "-c", '"$@" && exec sleep inf', "sh", "wget", "-O-", *headers, "--post-data", body, url],
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
     }
@@ -61,7 +63,6 @@ def test_first_span_of_a_pod_gets_its_attributes(release):
     release.create("Deployment", "shop", "apps/v1", spec=spec)
 
     core = release.client("core")
-    series = core.await_total(CALLS, pods)
-    print(f"\nThe first spans of {pods} pods: {series}")
+    core.await_total(CALLS, pods)
     core.await_total(f'{CALLS}{{k8s_namespace_name="{release.namespace}",k8s_workload_name="shop"}}', pods, seconds=1)
     assert len(core.query('llm_traces_span_metrics_instance_calls_total{instance=~"shop-.*"}')) == pods

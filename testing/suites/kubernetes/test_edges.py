@@ -24,6 +24,23 @@ def test_edges_scale_without_losing_a_span(release):
         load.assert_undisturbed()
 
 
+def test_autoscaler_scales_the_edges_without_losing_a_span(empty):
+    if "metrics.k8s.io" not in empty.kubectl("api-versions"):
+        pytest.skip("needs metrics-server")
+    empty.apply()
+    behavior = {"scaleDown": {"stabilizationWindowSeconds": 0}}
+    limits = {"enabled": True, "minReplicas": 2, "maxReplicas": 6, "behavior": behavior}
+    with Load(empty, "Edges from 2 to 6 to 1 by the autoscaler") as load:
+        # The target changes instead of the load, so that spans are on their way when the edges are removed.
+        empty.apply(edge={"autoscaling": limits | {"targetCPUUtilization": 1}})
+        empty.await_ready("edge", 6)
+        load.await_progress()
+        empty.apply(wait=False, edge={"autoscaling": {"minReplicas": 1, "targetCPUUtilization": 1000}})
+        empty.await_ready("edge", 1)
+        empty.delete_claims("edge", range(1, 6))
+        load.assert_undisturbed()
+
+
 @pytest.mark.root("kills a pod's process")
 def test_edges_scale_while_the_cores_are_unreachable(empty):
     empty.apply(edge={"replicas": 4})

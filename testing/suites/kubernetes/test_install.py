@@ -58,20 +58,20 @@ def test_edges_elsewhere_forward_through_the_external_services(empty, values, tm
     addresses = empty.get("nodes")["items"][0]["status"]["addresses"]
     node = next(address["address"] for address in addresses if address["type"] == "InternalIP")
     empty.apply(core={"external": {"enabled": True, "type": "NodePort", "hosts": [node]}}, edge={"replicas": 0})
-    cores = [f"{node}:{30740 + number}" for number in range(3)]
+    links, cores = ([f"{node}:{first + 2 * number}" for number in range(3)] for first in (30740, 30741))
 
     def token(region):
         return empty.ctl("edge", "token", "--region", region, "--uses", "2", "--host", "127.0.0.1")["token"]
 
     edge = Client(ports.free_offset()).with_key(TENANT_KEY, None)
-    config = write_file(tmp_path, "edge.yaml", {"link": {"cores": cores}, "listen": {"keys_on_loopback": True}})
+    config = write_file(tmp_path, "edge.yaml", {"link": {"cores": links}, "listen": {"keys_on_loopback": True}})
     command = [default_binary(), "edge", "--config", config, "--join", ",".join(cores), f"--port-offset={edge.offset}"]
     environment = os.environ | {"TRIBUTARY_TOKEN": token("outside")}
     with processes.background(command, tmp_path / "edge.log", cwd=tmp_path, env=environment):
         send_when_reachable(edge, "outside")
         empty.client("core").await_total(f'{CALLS}{{region="outside"}}', 10)
 
-    join = {"addresses": cores, "linkAddresses": cores, "secretName": "join"}
+    join = {"addresses": cores, "linkAddresses": links, "secretName": "join"}
     with Release(tmp_path, merged(values, {"core": {"enabled": False}, "edge": {"join": join}})) as edges:
         edges.set_secret("join", token=token("elsewhere"))
         edges.apply(edge={"region": "elsewhere"})
