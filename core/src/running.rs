@@ -1,6 +1,7 @@
 //! The order in which a core starts, drains and stops.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
@@ -35,6 +36,7 @@ pub struct Core {
     clock: Arc<dyn Clock>,
     edge_options: tributary_edge::Options,
     table_options: Option<tributary_table::Options>,
+    drain_delay: Duration,
     /// What the evaluator of rules needs, until it is started.
     evaluation: Option<(Arc<dyn Notifier>, Executor)>,
 }
@@ -175,6 +177,7 @@ impl Core {
             clock,
             edge_options,
             table_options: options.table,
+            drain_delay: options.drain_delay,
             evaluation: Some((notifier, rule_executor)),
         })
     }
@@ -211,6 +214,7 @@ impl Core {
                 failure = self.stages.failed() => return Err(failure.into()),
                 () = cluster.await_drain() => {}
             }
+            tokio::time::sleep(self.drain_delay).await;
             self.drain_edge().await?;
             Err(self.stages.failed().await.into())
         });

@@ -14,7 +14,7 @@ use tributary_otlp::pod::{Pod, PodKey};
 
 /// How long a connection from an unknown address waits. Exporters give up after 10 s.
 const WAIT_FOR_POD: Duration = Duration::from_secs(5);
-/// How long an address that has turned out to be no pod's does not wait again.
+/// How long an address that has turned out to be no pod's does not wait again, after its last connection.
 const REMEMBER_STRANGER: Duration = Duration::from_secs(3600);
 /// With this many such addresses, no connection waits.
 const MAX_STRANGERS: usize = 4096;
@@ -113,7 +113,8 @@ impl Pods {
     fn is_stranger(&self, ip: IpAddr) -> bool {
         let mut strangers = self.strangers.lock().expect("nothing panics while it is held");
         strangers.retain(|_, since| since.elapsed() < REMEMBER_STRANGER);
-        strangers.contains_key(&ip) || strangers.len() >= MAX_STRANGERS
+        let is_known = strangers.get_mut(&ip).map(|since| *since = Instant::now()).is_some();
+        is_known || strangers.len() >= MAX_STRANGERS
     }
 }
 

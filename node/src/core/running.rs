@@ -134,6 +134,7 @@ async fn start_core(
         member,
         store: options::store(&config.store),
         scrub_every: config.store.scrub.every.get(),
+        drain_delay: process.stop_delay(),
         edge: process.edge_options("edge", &Labels::default()),
         series: options::series(config),
         rules,
