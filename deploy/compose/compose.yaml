@@ -9,18 +9,25 @@ x-image: &image
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
 
-# A new node ends and starts again until its token is there.
 x-node: &node
   <<: *image
   restart: unless-stopped
+  healthcheck: { interval: 2s }
+  # A node needs up to 25 s to deliver its counts. By default, Docker would kill it after 10 s.
+  stop_grace_period: 30s
 
-# Each of these asks the first core for one token, and exits. A node that has already joined ignores its token.
-x-token: &token
-  <<: *image
-  restart: on-failure
-  healthcheck: { disable: true }
-  environment: { TRIBUTARY_ADDRESS: "core-1:7444" }
-  volumes: ["core-1:/var/lib/tributary:ro", "tokens:/run/tributary"]
+x-joining-core: &joining-core
+  <<: *node
+  depends_on:
+    tokens: { condition: service_completed_successfully }
+
+# Compose stops services in the reverse order, so the cores still run while an edge delivers its last counts.
+x-edge: &edge
+  <<: *node
+  depends_on:
+    core-1: { condition: service_healthy }
+    core-2: { condition: service_healthy }
+    core-3: { condition: service_healthy }
 
 services:
   # With an empty volume, this core bootstraps a new cluster. So remove the volumes only all together.
@@ -31,41 +38,54 @@ services:
     ports: ["127.0.0.1:9090:9090"]
     networks: &cores { default: { aliases: [cores] } }
   core-2:
-    <<: *node
+    <<: *joining-core
     command: core --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/core-2
     volumes: ["core-2:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:9091:9090"]
     networks: *cores
   core-3:
-    <<: *node
+    <<: *joining-core
     command: core --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/core-3
     volumes: ["core-3:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:9092:9090"]
     networks: *cores
 
   edge-eu:
-    <<: *node
+    <<: *edge
     command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-eu
     volumes: ["edge-eu:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318"]
   edge-us:
-    <<: *node
+    <<: *edge
     command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-us
     volumes: ["edge-us:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
     ports: ["127.0.0.1:4327:4317", "127.0.0.1:4328:4318"]
 
-  token-core-2:
-    <<: *token
-    command: ctl core token --name core-2 --host core-2 --zone b --out /run/tributary/core-2
-  token-core-3:
-    <<: *token
-    command: ctl core token --name core-3 --host core-3 --zone c --out /run/tributary/core-3
-  token-edge-eu:
-    <<: *token
-    command: ctl edge token --name edge-eu --region eu-1 --out /run/tributary/edge-eu
-  token-edge-us:
-    <<: *token
-    command: ctl edge token --name edge-us --region us-1 --out /run/tributary/edge-us
+  # This asks the first core for the join tokens that do not exist yet, and exits. At a later start it must not ask again:
+  # the first core could not answer without a majority, and the other cores wait for this service.
+  tokens:
+    <<: *image
+    depends_on:
+      core-1: { condition: service_healthy }
+      shell: { condition: service_completed_successfully }
+    healthcheck: { disable: true }
+    environment: { TRIBUTARY_ADDRESS: "core-1:7444" }
+    volumes: ["core-1:/var/lib/tributary:ro", "tokens:/run/tributary", "shell:/shell:ro"]
+    entrypoint: [/shell/sh, -ec]
+    command:
+      - |
+        token() { name=$$1; shift; [ -s /run/tributary/$$name ] || tributary ctl "$$@" --name $$name --ttl 30d --out /run/tributary/$$name; }
+        token core-2 core token --host core-2 --zone b
+        token core-3 core token --host core-3 --zone c
+        token edge-eu edge token --region eu-1
+        token edge-us edge token --region us-1
+  # Tributary's image has no shell, so this provides a statically linked one for the service above.
+  shell:
+    <<: *image
+    image: ${BUSYBOX_IMAGE:-busybox:1.37.0-musl}
+    network_mode: none
+    command: cp /bin/busybox /shell/sh
+    volumes: ["shell:/shell"]
 
   grafana:
     image: ${GRAFANA_IMAGE:-grafana/grafana:12.2.0}
@@ -85,3 +105,4 @@ volumes:
   edge-eu:
   edge-us:
   tokens:
+  shell:

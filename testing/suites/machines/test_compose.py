@@ -1,62 +1,102 @@
-"""The files in deploy/compose, with podman and without Grafana."""
+"""The files in deploy/compose, with a real Docker and without Grafana."""
 
-import os
-import shutil
+import functools
+import json
+import re
+import time
 
 import pytest
 
-from testing.harness import ROOT, tools, write_file
+from testing.harness import ROOT, otlp
 from testing.harness.client import CALLS, Client
-from testing.suites.machines.machine import GATEWAY, LIMITS, Machine, once_up, run, send_and_await
+from testing.suites.machines.docker import Docker, Programs
+from testing.suites.machines.machine import GATEWAY, Machine, once_up, send_and_await
 
 pytestmark = pytest.mark.root("starts containers")
 
-JOINING = ["core-2", "core-3", "edge-eu", "edge-us"]
-SERVICES = ["core-1", *(f"token-{name}" for name in JOINING), *JOINING]
+CORES, EDGES = ["core-1", "core-2", "core-3"], ["edge-eu", "edge-us"]
 
 
 @pytest.fixture(scope="module")
-def podman_compose():
-    return tools.venv("podman-compose", ["podman-compose==1.6.0"]) / "podman-compose"
+def programs():
+    return Programs()
 
 
-def test_the_cluster_the_demo_and_the_single_edge(site, archives, podman_compose):
-    folder = shutil.copytree(ROOT / "deploy", site.folder / "deploy") / "compose"
-    script = f'#!/bin/sh\nexec {" ".join(site.podman)} --network-config-dir {site.folder}/networks "$@"\n'
-    podman = write_file(site.folder, "podman.sh", script)
-    podman.chmod(0o755)
+@pytest.fixture
+def docker(programs, site, archives):
+    with Docker(programs, site.folder / "docker") as docker:
+        docker("load", "--input", *archives.dist.glob("*-x86_64.image.tar"))
+        docker.import_busybox("busybox:local")
+        docker.compose = functools.partial(
+            docker, "compose", cwd=ROOT / "deploy/compose", BUSYBOX_IMAGE="busybox:local"
+        )
+        yield docker
 
-    def compose(*words, **environment):
-        command = [podman_compose, "--podman-path", podman, f"--podman-run-args={LIMITS}", *words]
-        run(command, cwd=folder, env=os.environ | environment)
 
-    run([podman, "load", "--input", *archives.dist.glob("*-x86_64.image.tar")])
-    site.callback(run, [podman, "rm", "--all", "--force", "--time", "0"])
+def containers(docker):
+    """What Docker knows about each container, by the name of its service."""
+    found = json.loads(docker("inspect", *docker("ps", "--all", "--quiet").split()))
+    return {container["Config"]["Labels"]["com.docker.compose.service"]: container for container in found}
+
+
+def assert_no_restarts(docker):
+    restarts = {name: container["RestartCount"] for name, container in containers(docker).items()}
+    assert not any(restarts.values()), restarts
+
+
+def start_cluster(docker, *options):
+    """The edges depend on all other services except Grafana."""
+    began = time.monotonic()
+    docker.compose(*options, "up", "--wait", *EDGES)
+    print(f"The cluster has started in {time.monotonic() - began:.0f} s")
+    assert all(containers(docker)[name]["State"]["Health"]["Status"] == "healthy" for name in CORES + EDGES)
+    assert_no_restarts(docker)
+
+
+def test_the_cluster_starts_and_stops_without_restarts(docker):
     cores, edges = [Client(offset) for offset in (0, 1, 2)], [Client(offset) for offset in (0, 10)]
-    compose("up", "--detach", *SERVICES)
+    start_cluster(docker)
     assert len(send_and_await(edges, cores[2], "first")) == 2
-    run([podman, "exec", "tributary_core-1_1", "tributary", "ctl", "status", "--wait"])
+    docker.compose("exec", "core-1", "tributary", "ctl", "status", "--wait")
 
-    # The image has no shell, an ordinary user, a read-only root and a health check.
-    container, fields = "tributary_core-2_1", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}"
-    run([podman, "exec", container, "sh", "-c", "true"], fails=True)
-    assert run([podman, "inspect", "--format", fields, container]).stdout.split() == ["65532:65532", "true"]
-    run([podman, "healthcheck", "run", container])
+    # The image has no shell, an ordinary user and a read-only root.
+    docker.compose("exec", "core-2", "sh", "-c", "true", fails=True)
+    core = containers(docker)["core-2"]
+    assert (core["Config"]["User"], core["HostConfig"]["ReadonlyRootfs"]) == ("65532:65532", True)
 
-    compose("stop", "core-1")
+    docker.compose("stop", "core-1")
     send_and_await(edges, cores[1], "without-core-1")
+    assert_no_restarts(docker)
+    start_cluster(docker)
+
+    # Docker kills no node, and the edges deliver their last counts before any core stops.
+    for edge in edges:
+        otlp.send(edge, otlp.spans(1, "machines", "last"))
+    began = time.monotonic()
+    docker.compose("stop")
+    print(f"The cluster has stopped in {time.monotonic() - began:.0f} s")
+    assert not {name: code for name, each in containers(docker).items() if (code := each["State"]["ExitCode"])}
+    docker.compose("up", "--wait", *CORES)
+    once_up(lambda: cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 6))
+    listed = docker.compose("exec", "core-1", "tributary", "ctl", "edge", "list")
+    assert all(re.search(f"{name} .*signed off", listed) for name in EDGES), listed
+    assert_no_restarts(docker)
 
     # The data outlives the containers, and demo.yaml adds traffic.
-    compose("down")
-    compose("--file", "compose.yaml", "--file", "demo.yaml", "up", "--detach", *SERVICES)
+    docker.compose("down")
+    start_cluster(docker, "--file", "compose.yaml", "--file", "demo.yaml")
     once_up(lambda: cores[0].await_total(f'count(sum by (region) ({CALLS}{{service_name!="machines"}}))', 2))
-    cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 4)
-    compose("down")
+    cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 6)
+    assert_no_restarts(docker)
 
-    # A single edge sends to a core on another machine.
+
+def test_a_single_edge_sends_to_a_core_on_another_machine(docker, site, archives):
     core = Machine(site, "core", "198.18.0.1", "cloud").boot()
     client = core.install_first_core(archives.first)
     core.ctl(f"edge token --region laptop --host {GATEWAY} --out /root/token")
     join = {"TRIBUTARY_JOIN": f"{core.address}:7444", "TRIBUTARY_TOKEN": core.sh("cat /root/token")}
-    compose("--file", "edge.yaml", "up", "--detach", **join)
+    docker.compose("--file", "edge.yaml", "up", "--wait", **join)
     send_and_await([client(GATEWAY)], client(core.address), "forwarded")
+    assert_no_restarts(docker)
+    docker.compose("--file", "edge.yaml", "stop", **join)
+    assert "signed off" in core.ctl("edge list")
