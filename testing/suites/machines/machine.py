@@ -15,6 +15,7 @@ from testing.harness.waiting import eventually
 IMAGES = {
     "cloud": ("bookworm", "curl,ca-certificates,python3,e2fsprogs"),
     "on-premises": ("bookworm", "curl,sudo"),
+    "ssh": ("bookworm", "curl,sudo,python3,openssh-server"),
     "old": ("bullseye", "wget,sudo"),
 }
 # The addresses of the test itself on the bridge. All machines are in 198.18.0.0/15.
