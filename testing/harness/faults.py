@@ -37,6 +37,12 @@ def isolated():
             os.chdir(directory)
 
 
+def enter_network(namespace):
+    """Moves this thread, and all that it starts, into the network namespace that an open file stands for."""
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+        raise OSError(ctypes.get_errno(), f"cannot enter {namespace.name}")
+
+
 @contextlib.contextmanager
 def killed(node):
     node.kill()

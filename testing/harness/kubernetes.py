@@ -1,7 +1,6 @@
 """A Kubernetes cluster, and releases of the Helm chart in it."""
 
 import contextlib
-import ctypes
 import hashlib
 import io
 import json
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from testing.harness import ROOT, processes, write_file
 from testing.harness.client import Client
+from testing.harness.faults import enter_network
 from testing.harness.server import default_binary
 from testing.harness.waiting import eventually
 
@@ -40,15 +40,9 @@ def cluster():
         stack.callback(os.environ.update, PATH=os.environ["PATH"])
         stack.callback(os.environ.pop, "KUBECONFIG")
         os.environ.update(PATH=path, KUBECONFIG=config)
-        stack.callback(_enter_network, stack.enter_context(open("/proc/thread-self/ns/net")))
-        _enter_network(stack.enter_context(open("/run/netns/tributary-k8s")))
+        stack.callback(enter_network, stack.enter_context(open("/proc/thread-self/ns/net")))
+        enter_network(stack.enter_context(open("/run/netns/tributary-k8s")))
         yield lambda: processes.run([SCRIPT, "recycle"])
-
-
-def _enter_network(namespace):
-    """Moves this thread, and the threads and processes that it starts, into a network namespace."""
-    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-        raise OSError(ctypes.get_errno(), f"cannot enter {namespace.name}")
 
 
 def image_archive(directory):

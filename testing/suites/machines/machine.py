@@ -68,6 +68,14 @@ class Site(contextlib.ExitStack):
             machine.destroy()
         return super().__exit__(*details)
 
+    def connect(self, namespace, address):
+        """Creates a network namespace that has this address on the bridge."""
+        ip(f"netns add {namespace}", f"link add {namespace} type veth peer name eth0 netns {namespace}")
+        ip(f"link set {namespace} master bridge0 up", f"-n {namespace} link set lo up")
+        # A machine that replaces another has its MAC address too, so that its neighbours find it at once.
+        mac = "02:01:" + ":".join(f"{int(part):02x}" for part in address.split("."))
+        ip(f"-n {namespace} link set eth0 address {mac} up", f"-n {namespace} addr add {address}/15 dev eth0")
+
     def disk(self):
         """Returns the device of a blank disk."""
         with tempfile.NamedTemporaryFile(dir=self.folder) as image:
@@ -96,11 +104,7 @@ class Machine:
         if "/boot-script" in files:
             write_file(self.root, "etc/systemd/system/boot-script.service", BOOT_UNIT)
             run(["chroot", self.root, "systemctl", "enable", "boot-script.service"])
-        ip(f"netns add {self.id}", f"link add {self.id} type veth peer name eth0 netns {self.id}")
-        ip(f"link set {self.id} master bridge0 up", f"-n {self.id} link set lo up")
-        # A machine that replaces another has its MAC address too, so that its neighbours find it at once.
-        mac = "02:01:" + ":".join(f"{int(part):02x}" for part in address.split("."))
-        ip(f"-n {self.id} link set eth0 address {mac} up", f"-n {self.id} addr add {address}/15 dev eth0")
+        site.connect(self.id, address)
         ip(f"-n {self.id} route add {METADATA} dev eth0")
         site.machines[name] = self
 

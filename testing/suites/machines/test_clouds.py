@@ -1,6 +1,7 @@
 """The Terraform examples, with machines that run the boot scripts which Terraform has rendered."""
 
 import json
+import os
 import re
 import shlex
 
@@ -12,8 +13,9 @@ from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.peers.exporters import Exporters
 from testing.harness.waiting import eventually
 from testing.suites.machines.clouds import stand_ins
-from testing.suites.machines.clouds.apis import CloudApis, metadata_mock
-from testing.suites.machines.machine import PATIENCE_SECONDS, Machine, run, send_and_await, tls_client
+from testing.suites.machines.clouds.apis import OWNER, CloudApis, metadata_mock
+from testing.suites.machines.clouds.network import LINK_PORT, Network
+from testing.suites.machines.machine import GATEWAY, PATIENCE_SECONDS, Machine, run, send_and_await, tls_client
 
 pytestmark = pytest.mark.root("starts containers")
 
@@ -31,13 +33,55 @@ def haproxy():
     return "haproxy"
 
 
+@pytest.fixture(scope="module")
+def programs():
+    """The folders with the programs of an operator."""
+    tools.require("jq", "curl")
+    create = "micromamba create -y -q -c conda-forge google-cloud-sdk=588.0.0 -p".split()
+    gcloud = tools.installed("gcloud-588.0.0", lambda home: tools.run([*create, home / "conda"]))
+    return [tools.venv("awscli", ["awscli==1.46.3"]), gcloud / "conda/bin"]
+
+
+@pytest.mark.long(minutes=3)
+@pytest.mark.parametrize("cloud", ["aws", "gcp"])
+def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(programs, site, archives, cloud):
+    deployment = Deployment(site, archives, cloud, exempt=[], allowed_cidrs=[f"{GATEWAY}/32"])
+    example, network = deployment.example, deployment.network
+    hosts = deployment.apis.files("operator")["/etc/hosts"]
+    hosts += "".join(f"{address} {host}\n" for host, address in network.balancers.items())
+    run(["mount", "--bind", write_file(site.folder, "hosts", hosts), "/etc/hosts"])
+    folders = *programs, os.path.dirname(example.program), os.path.dirname(archives.program), os.environ["PATH"]
+    environment = {name: value for name, value in example.environment.items() if "PROXY" not in name} | {
+        "PATH": ":".join(map(str, folders)),
+        "CLOUDSDK_AUTH_ACCESS_TOKEN": OWNER,
+        "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE": deployment.apis.certificate,
+        "CLOUDSDK_CORE_CHECK_GCE_METADATA": "false",
+    }
+    # The first block writes the variables and applies them, as `Deployment` has done.
+    quick_start = (ROOT / "terraform/README.md").read_text().split("## Quick start")[1].split("\n## ")[0]
+    script = "".join(re.findall(r"```sh\n(.*?)```", quick_start, re.S)[1:])
+    printed = run(["bash", "-ec", script], cwd=example.folder, env=environment, timeout=300).stdout
+    web_ui = printed.split()[-1]
+    assert '"service_name":"shop"' in printed
+    assert "<title>" in run(["curl", "--fail", "--cacert", example.folder / "ca.pem", web_ui]).stdout
+
+    query, [otlp] = example.outputs()["query_balancer"], example.outputs()["otlp_endpoints"].values()
+    expected = {(name, port) for name in deployment.names("core") for port in (LINK_PORT, ports.ADMIN)}
+    expected |= {(query, ports.API), (otlp["balancer"], ports.OTLP_GRPC), (otlp["balancer"], ports.OTLP_HTTP)}
+    eventually(lambda: network.open_ports() >= expected)
+    assert network.open_ports() == expected
+    site.connect("stranger", "198.19.254.200")
+    assert network.open_ports("/run/netns/stranger") == set()
+    assert example.plan() == {}
+
+
 def test_cores_on_aws_count_the_spans_of_edges_in_both_clouds(site, archives):
-    Deployment(site, archives, "aws-gcp", {"eu-central-1": 1, "us-central1": 1}).assert_secrets_are_safe()
+    Deployment.running(site, archives, "aws-gcp", {"eu-central-1": 1, "us-central1": 1}).assert_secrets_are_safe()
 
 
 @pytest.mark.long(minutes=4)
 def test_on_google_cloud_a_revoked_operator_key_and_a_lost_disk_are_replaced(site, archives):
-    deployment = Deployment(site, archives, "gcp", {"us-central1": 1})
+    deployment = Deployment.running(site, archives, "gcp", {"us-central1": 1})
     revoked = deployment.operator["key"]
     site.machines["core-2"].sh("tributary ctl key recover")
     eventually(lambda: deployment.operator_secret()["key"] != revoked, every=2)
@@ -53,7 +97,7 @@ def test_on_google_cloud_a_revoked_operator_key_and_a_lost_disk_are_replaced(sit
 
 @pytest.mark.long(minutes=12)
 def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archives, haproxy):
-    deployment = Deployment(site, archives, "aws-gcp", {"eu-central-1": 2, "us-central1": 1})
+    deployment = Deployment.running(site, archives, "aws-gcp", {"eu-central-1": 2, "us-central1": 1})
     assert deployment.roll_out(edge_config="edge: { grace: 1s }\n") == deployment.names("edge")
 
     first, second = (one.address for name, one in deployment.described.items() if "edge" in name and one.cloud == "aws")
@@ -86,24 +130,32 @@ def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archive
 
 
 class Deployment:
-    """Applies an example, boots its machines, and waits until a span of each region can be queried."""
+    """Applies an example and boots its machines. No firewall applies to the addresses in `exempt`."""
 
-    def __init__(self, site, archives, name, edges):
+    def __init__(self, site, archives, name, exempt, **variables):
         self.site, self.archives, self.described, self.disks = site, archives, {}, {}
-        clouds, regions = site.enter_context(stand_ins.Clouds(site.folder)), {at: {"count": edges[at]} for at in edges}
-        self.example = stand_ins.Example(clouds, name, site.folder, archive=archives.first, edge_regions=regions)
+        clouds = site.enter_context(stand_ins.Clouds(site.folder))
+        self.example = stand_ins.Example(clouds, name, site.folder, archive=archives.first, **variables)
         self.example.apply()
-        self.apis = CloudApis(site, clouds, self.example)
+        self.apis, self.network = CloudApis(site, clouds, self.example), Network(site, self.example, exempt)
         self.boot()
+
+    @classmethod
+    def running(cls, site, archives, name, edges):
+        """Also waits until a span of each region can be queried. The test itself reaches every port."""
+        regions = {at: {"count": edges[at]} for at in edges}
+        self = cls(site, archives, name, [GATEWAY], edge_regions=regions)
         self.operator = eventually(self.operator_secret, PATIENCE_SECONDS, every=2)
         self.ca_file = write_file(site.folder, "ca.pem", self.operator["ca"])
         self.key = self.ctl("key", "create", "all", "--tenant", "default", "--scope", "write,read")["key"]
         answer = send_and_await(self.clients("edge"), self.clients("core")[-1], "first")
         assert {dict(labels)["region"] for labels in answer} == set(regions)
         eventually(lambda: len(self.ctl("status", "--wait")["cores"]) == 3)
+        return self
 
     def boot(self):
         """Boots each machine that Terraform has created or replaced."""
+        new = []
         for name, wanted in self.example.machines().items():
             if name in self.described:
                 if self.described[name].instance_id == wanted.instance_id:
@@ -115,8 +167,11 @@ class Deployment:
             files, disk = self.apis.files(name) | {"/boot-script": wanted.boot_script}, self.disks[wanted.disk_id]
             machine = Machine(self.site, name, wanted.address, "cloud", files, (disk, wanted.disk))
             self.apis.give_identity(machine, wanted)
-            machine.boot()
             self.described[name] = wanted
+            new.append(machine)
+        self.network.update(self.described)
+        for machine in new:
+            machine.boot()
 
     def replace(self, resource):
         self.example.apply(replace=[resource])

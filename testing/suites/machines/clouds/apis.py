@@ -24,6 +24,8 @@ from testing.harness import processes, tools, write_file
 from testing.suites.machines.machine import GATEWAY, METADATA, run
 
 GOOGLE_HOSTS = ["storage.googleapis.com", "secretmanager.googleapis.com"]
+# The access token of an operator, who may do everything in Google Cloud.
+OWNER = "owner"
 
 
 def metadata_mock():
@@ -42,7 +44,7 @@ class CloudApis:
     def __init__(self, site, clouds, example):
         self.clouds, self.refused = clouds, []
         self.iam = clouds.aws("iam", "us-east-1")
-        self.keys, self.bearers, self.accounts, self.versions = {}, {}, {}, {}
+        self.keys, self.bearers, self.accounts, self.versions = {}, {f"Bearer {OWNER}": OWNER}, {}, {}
         resources = example.resources().items()
         self.hosts = GOOGLE_HOSTS + [
             f"{one['bucket']}.s3.{one['region']}.amazonaws.com" for at, one in resources if ".aws_s3_bucket." in at
@@ -165,14 +167,16 @@ class CloudApis:
         account, google = self.bearers[request.headers["Authorization"]], self.clouds.google
 
         def require(method, path, role):
-            is_allowed = request.command == method and google.has_role(path, f"roles/{role}", account)
+            is_allowed = request.command == method and (
+                account == OWNER or google.has_role(path, f"roles/{role}", account)
+            )
             self.permit(is_allowed, f"{account}: {request.path}")
 
         if found := re.fullmatch(r"((/storage/v1/b/.*)/o/.*)\?alt=media", request.path):
             require("GET", found[2], "storage.legacyObjectReader")
             return google.contents[found[1]]
         form = r"/v1/(projects/.*/secrets/[^/:]*)(?:/versions/(\w+))?:(\w+)"
-        secret, number, verb = re.fullmatch(form, request.path).groups()
+        secret, number, verb = re.fullmatch(form, request.path.removesuffix("?alt=json")).groups()
         method, role = ("GET", "secretAccessor") if verb == "access" else ("POST", "secretVersionManager")
         require(method, f"/secrets/v1/{secret}", f"secretmanager.{role}")
         versions = self.versions.setdefault(secret, [])
