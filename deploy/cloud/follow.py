@@ -23,6 +23,7 @@ RELEASES = "/opt/tributary/releases"
 INSTALL = "/opt/tributary/good/install.sh"
 # An archive is fetched once, also while its node waits for the upgrade lock or the release has failed.
 FETCHED = "/opt/tributary/published.tar.gz"
+SSH_FOLDER = "/home/admin/.ssh"
 RETRY_SECONDS = 3
 
 
@@ -46,6 +47,7 @@ def main():
 def follow(machine):
     cloud, name = CLOUDS[machine["cloud"]], machine["name"]
     settings = json.loads(cloud.read_object(machine, "settings.json"))
+    allow_ssh(settings.get("ssh_public_key", ""))
     if name not in settings["machines"]:
         raise Failure(f"settings.json has no machine {name}")
     disk.provide(settings["machines"][name]["disk"], DATA)
@@ -55,6 +57,13 @@ def follow(machine):
         # Tokens must not expire because a release has failed.
         if settings["role"] == "core" and is_installed():
             secret_store.keep_up(settings, name)
+
+
+def allow_ssh(key):
+    """sshd also reads this second file, so the key that the cloud has installed stays as it is."""
+    if os.path.isdir(SSH_FOLDER):
+        with open(f"{SSH_FOLDER}/authorized_keys2", "w") as file:
+            print(key, file=file)
 
 
 def is_installed():

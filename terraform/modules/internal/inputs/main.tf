@@ -35,7 +35,7 @@ output "regions" {
 
 output "settings" {
   description = "The part of settings.json that cores and edges have in common."
-  value       = { sha256 = local.sha256, config = var.config, role = var.role }
+  value       = { sha256 = local.sha256, config = var.config, role = var.role, ssh_public_key = var.ssh_public_key }
 }
 
 output "release" {

@@ -112,6 +112,13 @@ variable "cidrs" {
   }
 }
 
+variable "ssh_public_key" {
+  description = "A key that the machines install themselves, because their cloud does that only at the first boot."
+  type        = string
+  default     = ""
+  nullable    = false
+}
+
 variable "tags" {
   type    = map(string)
   default = {}
