@@ -17,6 +17,8 @@ module "inputs" {
   regions = { (var.region) = { count = 3, network = var.network, cidr = var.cidr, dns_names = var.dns_names } }
   cidrs   = { allowed_cidrs = var.allowed_cidrs, query_cidrs = var.query_cidrs, ssh_cidrs = var.ssh_cidrs }
   tags    = var.tags
+
+  ssh_public_key = var.ssh_public_key
 }
 
 module "network" {

@@ -86,7 +86,7 @@ variable "dns_names" {
 }
 
 variable "ssh_public_key" {
-  description = "An SSH public key for the user admin. It applies only to machines that are created afterwards."
+  description = "An SSH public key for the user admin. Running machines get it within a minute."
   type        = string
   default     = null
 }

@@ -11,6 +11,8 @@ module "inputs" {
   regions = var.regions
   cidrs   = { client_cidrs = var.client_cidrs, ssh_cidrs = var.ssh_cidrs }
   tags    = var.tags
+
+  ssh_public_key = var.ssh_public_key
 }
 
 module "network" {
@@ -47,7 +49,7 @@ module "balancer" {
   region                 = each.key
   network                = module.network[each.key].network
   ports                  = [4317, 4318]
-  public                 = false
+  public                 = var.otlp_public
   client_cidrs           = var.client_cidrs
   machines               = module.machines[each.key].machines
   machine_security_group = module.machines[each.key].security_group

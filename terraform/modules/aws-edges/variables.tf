@@ -52,8 +52,20 @@ variable "client_cidrs" {
   nullable    = false
 }
 
+variable "otlp_public" {
+  description = "Whether the balancers have public addresses instead of internal ones."
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.otlp_public || length(var.client_cidrs) > 0
+    error_message = "With otlp_public, client_cidrs must say who may connect. For the whole internet, that is [\"0.0.0.0/0\"]."
+  }
+}
+
 variable "ssh_public_key" {
-  description = "An SSH public key for the user admin. It applies only to machines that are created afterwards."
+  description = "An SSH public key for the user admin. Running machines get it within a minute."
   type        = string
   default     = null
 }

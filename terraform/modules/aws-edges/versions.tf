@@ -2,6 +2,6 @@ terraform {
   required_version = ">= 1.9"
 
   required_providers {
-    aws = { source = "hashicorp/aws", version = ">= 6.10, < 7" }
+    aws = { source = "hashicorp/aws", version = ">= 6.10" }
   }
 }

@@ -78,6 +78,7 @@ module "bucket" {
 # Nodes reach the cores at their public addresses, so even the packets of another core come from its public address.
 resource "google_compute_firewall" "nodes" {
   name                    = "${local.layout.prefix}-nodes"
+  project                 = module.network.network.project
   network                 = module.network.network.id
   priority                = 900
   source_ranges           = concat(values(module.settings.node_cidrs), var.allowed_cidrs)

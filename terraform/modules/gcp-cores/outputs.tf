@@ -8,6 +8,16 @@ output "query_balancer" {
   value       = module.balancer.host
 }
 
+output "query_url" {
+  description = "The URL of the web UI and of the Prometheus API."
+  value       = module.settings.query_url
+}
+
+output "network_id" {
+  description = "The id of the cores' network, for a peering."
+  value       = module.network.network.id
+}
+
 output "grafana_data_source" {
   description = "A provisioning file for Grafana. It contains no secret."
   value       = module.settings.grafana_data_source

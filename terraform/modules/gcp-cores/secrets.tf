@@ -14,8 +14,13 @@ resource "google_secret_manager_secret" "this" {
   secret_id = "${var.name}-${each.key}"
   labels    = var.tags
 
+  # Automatic replication is global, which the policy gcp.resourceLocations of an organisation may forbid.
   replication {
-    auto {}
+    user_managed {
+      replicas {
+        location = var.region
+      }
+    }
   }
 }
 

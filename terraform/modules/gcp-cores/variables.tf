@@ -72,7 +72,7 @@ variable "query_public" {
 }
 
 variable "network" {
-  description = "An existing network of this project with one subnet in the region. By default a network is created."
+  description = "An existing network, which may be a Shared VPC, with one subnet in the region. By default a network is created."
   type        = object({ id = string, subnets = list(string) })
   default     = null
 }

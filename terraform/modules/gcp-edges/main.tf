@@ -44,7 +44,7 @@ module "balancer" {
   region          = each.key
   network         = module.network[each.key].network
   ports           = [4317, 4318]
-  public          = false
+  public          = var.otlp_public
   client_cidrs    = var.client_cidrs
   groups          = module.machines[each.key].groups
   service_account = module.machines[each.key].identity.name

@@ -12,3 +12,8 @@ output "release" {
   description = "The name of this archive with this configuration, for `tributary ctl upgrade status --wait --edges`."
   value       = module.inputs.release
 }
+
+output "network_ids" {
+  description = "The id of each region's network, for a peering."
+  value       = { for region, network in module.network : region => network.network.id }
+}

@@ -55,6 +55,28 @@ run "cores" {
   }
 }
 
+run "shared_vpc" {
+  command   = plan
+  state_key = "shared"
+  variables {
+    network = { id = "projects/host/global/networks/main", subnets = ["projects/host/regions/europe-west1/subnetworks/main"] }
+  }
+
+  override_data {
+    target = module.network.data.google_compute_subnetwork.existing[0]
+    values = { ip_cidr_range = "10.0.0.0/20", secondary_ip_range = [{ range_name = "pods", ip_cidr_range = "10.4.0.0/14" }] }
+  }
+
+  assert {
+    condition     = google_compute_firewall.nodes.project == "host"
+    error_message = "Firewall rules belong to the project of the network."
+  }
+  assert {
+    condition     = toset(module.network.network.cidrs) == toset(["10.0.0.0/20", "10.4.0.0/14"])
+    error_message = "Pods in a secondary range belong to the network."
+  }
+}
+
 run "refuses_a_public_query_port_without_clients" {
   command = plan
   variables {

@@ -44,7 +44,7 @@ run "machines" {
     nodes          = ["edge-1"]
     machine_type   = "e2-standard-2"
     disk_gb        = 30
-    network        = { id = "network", cidr = "10.0.0.0/20", subnet = "subnet" }
+    network        = { id = "network", cidrs = ["10.0.0.0/20"], subnet = "subnet" }
     bucket         = { name = "releases", region = "us" }
     ssh_public_key = null
     ssh_cidrs      = []
@@ -72,7 +72,7 @@ run "balancer" {
   variables {
     name            = "shop-otlp"
     region          = "us-east1"
-    network         = { id = "network", cidr = "10.0.0.0/20", subnet = "subnet" }
+    network         = { id = "network", cidrs = ["10.0.0.0/20"], subnet = "subnet" }
     ports           = [4317, 4318]
     public          = false
     client_cidrs    = []

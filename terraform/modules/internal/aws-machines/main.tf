@@ -47,6 +47,11 @@ resource "aws_ebs_volume" "data" {
   final_snapshot    = true
   tags              = merge(local.tags[each.key], local.snapshot_tag)
 
+  # The last snapshot of a large disk takes longer than the default of 10 minutes.
+  timeouts {
+    delete = "3h"
+  }
+
   lifecycle {
     ignore_changes = [availability_zone]
   }

@@ -8,6 +8,10 @@ locals {
     location = machine.zone
     hosts    = concat([machine.address, var.balancer], var.dns_names)
   } }
+  data_sources = {
+    tributary        = { name = "Tributary", key = "$TRIBUTARY_GRAFANA_KEY" }
+    tributary-system = { name = "Tributary system", key = "$TRIBUTARY_GRAFANA_SYSTEM_KEY" }
+  }
 }
 
 output "json" {
@@ -31,6 +35,10 @@ output "join" {
   value = local.join
 }
 
+output "query_url" {
+  value = local.query_url
+}
+
 output "node_cidrs" {
   description = "The public address of each core and edge as a range, by the node's name."
   value = merge(
@@ -40,22 +48,18 @@ output "node_cidrs" {
 }
 
 output "grafana_data_source" {
-  value = <<-YAML
-    apiVersion: 1
-    datasources:
-      - name: Tributary
-        type: prometheus
-        uid: tributary
-        access: proxy
-        url: ${local.query_url}
-        jsonData:
-          timeInterval: 10s
-          httpHeaderName1: X-API-Key
-          tlsAuthWithCACert: true
-        secureJsonData:
-          httpHeaderValue1: $TRIBUTARY_KEY
-          tlsCACert: $__file{/etc/grafana/tributary-ca.pem}
-  YAML
+  value = yamlencode({
+    apiVersion = 1
+    datasources = [for uid, source in local.data_sources : {
+      name           = source.name
+      uid            = uid
+      type           = "prometheus"
+      access         = "proxy"
+      url            = local.query_url
+      jsonData       = { prometheusType = "Prometheus", prometheusVersion = "2.50.0", timeInterval = "10s", httpHeaderName1 = "X-API-Key", tlsAuthWithCACert = true }
+      secureJsonData = { httpHeaderValue1 = source.key, tlsCACert = "$__file{/etc/grafana/tributary-ca.pem}" }
+    }]
+  })
 }
 
 # printf and export are built into the shell, so the key is in no program's arguments.

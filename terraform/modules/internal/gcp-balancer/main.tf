@@ -68,9 +68,10 @@ resource "google_compute_forwarding_rule" "this" {
 # Packets keep the balancer's address as their destination, so this rule opens nothing on the machines' public addresses.
 resource "google_compute_firewall" "clients" {
   name                    = "${var.name}-clients"
+  project                 = var.network.project
   network                 = var.network.id
   priority                = 900
-  source_ranges           = coalescelist(var.client_cidrs, [var.network.cidr])
+  source_ranges           = coalescelist(var.client_cidrs, var.network.cidrs)
   destination_ranges      = ["${google_compute_address.this.address}/32"]
   target_service_accounts = [var.service_account]
 
@@ -82,6 +83,7 @@ resource "google_compute_firewall" "clients" {
 
 resource "google_compute_firewall" "health" {
   name                    = "${var.name}-health"
+  project                 = var.network.project
   network                 = var.network.id
   priority                = 900
   source_ranges           = local.health_cidrs

@@ -7,7 +7,7 @@ variable "region" {
 }
 
 variable "network" {
-  type = object({ id = string, cidr = string, subnet = string })
+  type = object({ id = string, project = optional(string), cidrs = list(string), subnet = string })
 }
 
 variable "ports" {

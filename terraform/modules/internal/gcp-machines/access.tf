@@ -14,6 +14,7 @@ resource "google_storage_bucket_iam_member" "read" {
 # An existing network may allow more: the network "default" opens SSH to everybody. The modules' own rules have priority 900.
 resource "google_compute_firewall" "deny" {
   name                    = "${var.prefix}-deny"
+  project                 = var.network.project
   network                 = var.network.id
   priority                = 910
   source_ranges           = ["0.0.0.0/0"]
@@ -27,6 +28,7 @@ resource "google_compute_firewall" "deny" {
 resource "google_compute_firewall" "ssh" {
   count                   = length(var.ssh_cidrs) == 0 ? 0 : 1
   name                    = "${var.prefix}-ssh"
+  project                 = var.network.project
   network                 = var.network.id
   priority                = 900
   source_ranges           = var.ssh_cidrs

@@ -19,7 +19,7 @@ variable "disk_gb" {
 }
 
 variable "network" {
-  type = object({ id = string, cidr = string, subnet = string })
+  type = object({ id = string, project = optional(string), cidrs = list(string), subnet = string })
 }
 
 variable "bucket" {

@@ -3,6 +3,9 @@
 locals {
   create = var.existing == null
   fixed  = jsonencode({ prefix = var.prefix, region = var.region, cidr = var.cidr, network = var.existing })
+
+  # A Shared VPC and its firewall rules belong to another project than the machines.
+  project = try(regex("projects/([^/]+)/", var.existing.id)[0], null)
 }
 
 # Another value for one of these would replace all machines of the region in one apply.
@@ -19,14 +22,16 @@ resource "terraform_data" "fixed" {
 }
 
 data "google_compute_network" "existing" {
-  count = local.create ? 0 : 1
-  name  = basename(var.existing.id)
+  count   = local.create ? 0 : 1
+  project = local.project
+  name    = basename(var.existing.id)
 }
 
 data "google_compute_subnetwork" "existing" {
-  count  = local.create ? 0 : 1
-  region = var.region
-  name   = basename(var.existing.subnets[0])
+  count   = local.create ? 0 : 1
+  project = local.project
+  region  = var.region
+  name    = basename(var.existing.subnets[0])
 }
 
 resource "google_compute_network" "this" {
@@ -46,9 +51,10 @@ resource "google_compute_subnetwork" "this" {
 
 output "network" {
   value = {
-    id     = local.create ? google_compute_network.this[0].self_link : data.google_compute_network.existing[0].self_link
-    subnet = local.create ? google_compute_subnetwork.this[0].self_link : data.google_compute_subnetwork.existing[0].self_link
-    cidr   = local.create ? var.cidr : data.google_compute_subnetwork.existing[0].ip_cidr_range
+    id      = local.create ? google_compute_network.this[0].self_link : data.google_compute_network.existing[0].self_link
+    subnet  = local.create ? google_compute_subnetwork.this[0].self_link : data.google_compute_subnetwork.existing[0].self_link
+    project = local.project
+    cidrs   = local.create ? [var.cidr] : flatten([for subnet in data.google_compute_subnetwork.existing : [subnet.ip_cidr_range, subnet.secondary_ip_range[*].ip_cidr_range]])
   }
   depends_on = [terraform_data.fixed]
 }
