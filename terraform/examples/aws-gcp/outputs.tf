@@ -3,6 +3,16 @@ output "otlp_endpoints" {
   value       = merge(module.aws_edges.otlp_endpoints, module.gcp_edges.otlp_endpoints)
 }
 
+output "query_url" {
+  description = "The URL of the web UI and of the Prometheus API."
+  value       = module.cores.query_url
+}
+
+output "network_ids" {
+  description = "The networks of the cores and of each region's edges, for a peering."
+  value       = { cores = module.cores.network_id, edges = merge(module.aws_edges.network_ids, module.gcp_edges.network_ids) }
+}
+
 output "grafana_data_source" {
   description = "A provisioning file for Grafana. It contains no secret."
   value       = module.cores.grafana_data_source

@@ -45,11 +45,37 @@ variable "edge_regions" {
   }
 }
 
+variable "core_network" {
+  description = "An existing network for the cores. By default a network is created."
+  type        = object({ id = string, subnets = list(string) })
+  default     = null
+}
+
+variable "public" {
+  description = "Whether the load balancers face the internet and admit allowed_cidrs. Otherwise they are internal."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
 variable "client_cidrs" {
-  description = "Who may send OTLP. By default each region's own network may."
+  description = "Who else may send OTLP. An internal load balancer admits its own network by default."
   type        = list(string)
   default     = []
   nullable    = false
+}
+
+variable "query_cidrs" {
+  description = "Who else may query. An internal load balancer admits its own network by default."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}
+
+variable "ssh_public_key" {
+  description = "An SSH public key for the user admin. With it, allowed_cidrs may use SSH."
+  type        = string
+  default     = null
 }
 
 variable "size" {

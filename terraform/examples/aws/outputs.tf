@@ -3,6 +3,16 @@ output "otlp_endpoints" {
   value       = module.edges.otlp_endpoints
 }
 
+output "query_url" {
+  description = "The URL of the web UI and of the Prometheus API."
+  value       = module.cores.query_url
+}
+
+output "network_ids" {
+  description = "The networks of the cores and of each region's edges, for a peering."
+  value       = { cores = module.cores.network_id, edges = module.edges.network_ids }
+}
+
 output "grafana_data_source" {
   description = "A provisioning file for Grafana. It contains no secret."
   value       = module.cores.grafana_data_source

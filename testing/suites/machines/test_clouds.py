@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+import urllib.parse
 
 import pytest
 
@@ -65,7 +66,7 @@ def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(progr
     assert '"service_name":"shop"' in printed
     assert "<title>" in run(["curl", "--fail", "--cacert", example.folder / "ca.pem", web_ui]).stdout
 
-    query, [otlp] = example.outputs()["query_balancer"], example.outputs()["otlp_endpoints"].values()
+    query, [otlp] = urllib.parse.urlsplit(web_ui).hostname, example.outputs()["otlp_endpoints"].values()
     expected = {(name, port) for name in deployment.names("core") for port in (LINK_PORT, ports.ADMIN)}
     expected |= {(query, ports.API), (otlp["balancer"], ports.OTLP_GRPC), (otlp["balancer"], ports.OTLP_HTTP)}
     eventually(lambda: network.open_ports() >= expected)

@@ -43,7 +43,7 @@ class Network:
         return [one for one in of_kind if wanted.items() <= one.items()]
 
     def open_ports(self, namespace="/proc/thread-self/ns/net"):
-        """What answers a client in this network namespace: pairs of a machine's name or a balancer's host, and a port."""
+        """The hosts and ports that answer a client in this network namespace. Machines go by their names."""
         hosts = {name: one.address for name, one in self.machines.items()} | self.balancers
         probes = [(host, port) for host in hosts for port in (*TCP_PORTS, LINK_PORT)]
         with (
@@ -126,7 +126,7 @@ class Network:
         return rules
 
     def _google_balancers(self, name, instance):
-        """A balancer passes packets on unchanged, here to the machine of its first zone. Returns rules for other ports."""
+        """Gives each balancer's address to the machine of its first zone. Returns rules that close its other ports."""
         rules = []
         [member] = [
             one
