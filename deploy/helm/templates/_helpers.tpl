@@ -50,7 +50,9 @@ labels:
 {{- $ := first . }}
 {{- $short := printf "%s-%s" (include "tributary.name" $) (last .) }}
 {{- $long := printf "%s.%s" $short $.Release.Namespace }}
-{{- list (printf "%s.svc.%s" $long $.Values.clusterDomain) (printf "%s.svc" $long) $long $short | toJson }}
+{{- /* A node refuses names that end in .tributary. */}}
+{{- $allowed := eq $.Release.Namespace "tributary" | ternary "" $long }}
+{{- list (printf "%s.svc.%s" $long $.Values.clusterDomain) (printf "%s.svc" $long) $allowed $short | compact | toJson }}
 {{- end }}
 
 {{/* The configuration file of a role. It must not depend on the replicas, or scaling would restart all pods. */}}
