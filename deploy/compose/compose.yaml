@@ -13,7 +13,7 @@ x-node: &node
   <<: *image
   restart: unless-stopped
   healthcheck: { interval: 2s }
-  # A node needs up to 25 s to deliver its counts. By default, Docker would kill it after 10 s.
+  # A node needs up to 28 s to deliver its counts. By default, Docker would kill it after 10 s.
   stop_grace_period: 30s
 
 x-joining-core: &joining-core

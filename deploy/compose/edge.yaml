@@ -9,7 +9,7 @@ services:
       # Only the first start needs it.
       TRIBUTARY_TOKEN: ${TRIBUTARY_TOKEN:-}
     restart: unless-stopped
-    # The edge needs up to 25 s to deliver its counts. By default, Docker would kill it after 10 s.
+    # The edge needs up to 28 s to deliver its counts. By default, Docker would kill it after 10 s.
     stop_grace_period: 30s
     mem_limit: 2g
     read_only: true

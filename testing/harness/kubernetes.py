@@ -80,8 +80,9 @@ def merged(values, changes):
 class Release:
     """The release `tributary` in a namespace of its own, which enforces the Pod Security standard `restricted`."""
 
-    def __init__(self, directory, values):
-        self.directory, self.values, self.namespace = Path(directory), values, f"tributary-{uuid.uuid4().hex[:6]}"
+    def __init__(self, directory, values, namespace=None):
+        self.directory, self.values = Path(directory), values
+        self.namespace = namespace or f"tributary-{uuid.uuid4().hex[:6]}"
 
     def __enter__(self):
         self.create_namespace()

@@ -68,7 +68,9 @@ impl Declarer {
                     Ok(Some(declared)) if applied.as_ref() != Some(&declared) => {
                         problems = Box::pin(self.apply(&declared)).await;
                         applied = problems.is_empty().then_some(declared);
-                        applied.iter().for_each(|_| info!("the declarations are applied"));
+                        if applied.is_some() {
+                            info!("the declarations are applied");
+                        }
                     }
                     Ok(_) => {}
                     Err(error) => problems.push(format!("{error:#}")),

@@ -232,7 +232,8 @@ impl Process {
 
     /// How long the process serves on after SIGTERM. Load balancers reach only ports beyond loopback.
     pub(crate) fn stop_delay(&self) -> std::time::Duration {
-        self.options.config.edge.shutdown.delay.get() * u32::from(self.ports.is_exposed())
+        let delay = self.options.config.edge.shutdown.delay.get();
+        if self.ports.is_exposed() { delay } else { std::time::Duration::ZERO }
     }
 
     /// Waits until a task ends unexpectedly.

@@ -1,4 +1,4 @@
-# Edges behind an internal balancer, in any number of Google Cloud regions.
+# Edges behind a load balancer, in any number of Google Cloud regions.
 
 module "inputs" {
   source  = "../internal/inputs"

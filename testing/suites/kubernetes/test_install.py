@@ -14,7 +14,8 @@ ZONE = "topology.kubernetes.io/zone"
 
 
 def test_notes_lead_from_the_defaults_to_the_first_answer(image, tmp_path):
-    with Release(tmp_path, {"image": image}) as release:
+    # This is the namespace of the guide. It makes a Service's name end in .tributary, which nodes reserve.
+    with Release(tmp_path, {"image": image}, "tributary") as release:
         with timed("From helm install to the first answer"):
             with timed("helm install --wait"):
                 notes = release.apply().split("NOTES:")[1]

@@ -53,7 +53,7 @@ run "machines" {
     nodes          = ["edge-1"]
     machine_type   = "c6i.large"
     disk_gb        = 30
-    network        = { id = "vpc-1", cidrs = ["10.0.0.0/20"], subnets = [{ id = "subnet-1", zone = "zone-a" }] }
+    network        = { id = "vpc-1", cidr = "10.0.0.0/20", subnets = [{ id = "subnet-1", zone = "zone-a" }] }
     bucket         = { name = "releases", region = "eu-west-1" }
     ssh_public_key = null
     ssh_cidrs      = []
@@ -86,7 +86,7 @@ run "balancer" {
   variables {
     name                   = "shop-otlp"
     region                 = "eu-west-1"
-    network                = { id = "vpc-1", cidrs = ["10.0.0.0/20"], subnets = [{ id = "subnet-1", zone = "zone-a" }] }
+    network                = { id = "vpc-1", cidr = "10.0.0.0/20", subnets = [{ id = "subnet-1", zone = "zone-a" }] }
     ports                  = [4317, 4318]
     public                 = false
     client_cidrs           = []

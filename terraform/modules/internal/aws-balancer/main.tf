@@ -3,7 +3,7 @@
 locals {
   health_port = 13133
   ports       = { for port in var.ports : tostring(port) => port }
-  clients     = { for cidr in toset(coalescelist(var.client_cidrs, var.network.cidrs)) : cidr => cidr }
+  clients     = length(var.client_cidrs) == 0 ? { network = var.network.cidr } : { for cidr in toset(var.client_cidrs) : cidr => cidr }
   backend     = merge(local.ports, { health = local.health_port })
 }
 

@@ -7,7 +7,7 @@ variable "region" {
 }
 
 variable "network" {
-  type = object({ id = string, cidrs = list(string), subnets = list(object({ id = string, zone = string })) })
+  type = object({ id = string, cidr = string, subnets = list(object({ id = string, zone = string })) })
 }
 
 variable "ports" {

@@ -19,7 +19,7 @@ variable "disk_gb" {
 }
 
 variable "network" {
-  type = object({ id = string, cidrs = list(string), subnets = list(object({ id = string, zone = string })) })
+  type = object({ id = string, cidr = string, subnets = list(object({ id = string, zone = string })) })
 }
 
 variable "bucket" {

@@ -100,7 +100,7 @@ resource "aws_route" "internet" {
 output "network" {
   value = {
     id      = local.create ? aws_vpc.this[0].id : var.existing.id
-    cidrs   = local.create ? [var.cidr] : data.aws_vpc.existing[0].cidr_block_associations[*].cidr_block
+    cidr    = local.create ? var.cidr : data.aws_vpc.existing[0].cidr_block
     subnets = local.subnets
   }
 
