@@ -28,6 +28,7 @@ Usage: install.sh core --init --host HOST [--zone ZONE]      bootstrap a cluster
   --host HOST      a name or address under which others reach this core. It can be repeated
   --listen IP      the address of all ports. The default is loopback, or 0.0.0.0 with --host
   --name NAME      the name of a new node, instead of that of the machine
+  --region REGION  the region of a new edge whose token has the region '*'
   --now            restart a core without waiting for the upgrade lock
 END
 }
@@ -77,7 +78,7 @@ read_arguments() {
             --with-data) with_data=1 ;;
             --automatic) is_automatic=1 ;; # The timer of a machine of Terraform runs this script.
             -h | --help) usage && exit 0 ;;
-            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone | --restore | --until)
+            follow | --archive | --sha256 | --config | --token-file | --host | --listen | --join | --name | --zone | --region | --restore | --until)
                 [ $# -gt 1 ] || die "$1 needs a value"
                 read_value "$1" "$2"
                 shift

@@ -169,6 +169,9 @@ struct EdgeArgs {
     node: NodeArgsWithDemo,
     #[command(flatten)]
     join: JoinArgs,
+    /// Region of a new edge whose token has the region '*'. Its certificate then has the names in --host
+    #[arg(long, requires = "join")]
+    region: Option<String>,
     /// Only sends what the data folder of a stopped edge still holds, signs off, and exits
     #[arg(long)]
     drain: bool,
@@ -190,13 +193,13 @@ fn main() {
                 core::run(core::CORE, process::Options { advertise, ..options })
             })
         }
-        Command::Edge(EdgeArgs { node: args, join, drain: true }) => {
+        Command::Edge(EdgeArgs { node: args, join, drain: true, .. }) => {
             run(args.node, Machine::edge, join.joining(false), None, edge::drain)
         }
-        Command::Edge(EdgeArgs { node: args, join, drain: false }) => run(
+        Command::Edge(EdgeArgs { node: args, join, region, drain: false }) => run(
             args.node,
             Machine::edge,
-            join.joining(false),
+            Joining { region, ..join.joining(false) },
             args.demo.then_some(args.demo_seed),
             edge::run,
         ),

@@ -1,5 +1,6 @@
 //! How nodes join and renew their certificates. Anyone can call this service, so it trusts only tokens and signatures.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -16,6 +17,7 @@ use tributary_raft::{Applicant, Cluster, JoinRefusal, MetadataCommand, Refusal, 
 use crate::api_keys::ApiKeys;
 use crate::edge_registry::EdgeRegistry;
 use crate::error::ControlError;
+use crate::tokens::check_location_and_hosts;
 
 /// A name leaves room for the suffix that makes it unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
@@ -39,7 +41,7 @@ impl Registrations {
 
     /// Registers a node that has a valid token. A node that is registered already gets its credentials again.
     pub async fn join(&self, request: JoinRequest) -> Result<NodeCredentials, ControlError> {
-        let JoinRequest { proof, secret, is_core, wanted_name } = request;
+        let JoinRequest { proof, secret, is_core, wanted_name, region, hosts } = request;
         let key = PublicKey::proven(&proof.unwrap_or_default(), "Join", &secret)?;
         if wanted_name.len() > MAX_WANTED_NAME_BYTES || PeerName::check_short(&wanted_name).is_err()
         {
@@ -54,6 +56,8 @@ impl Registrations {
             is_core,
             wanted_name,
             now_ms,
+            region,
+            hosts,
         })
         .await?;
         self.credentials(&key, is_core)
@@ -90,8 +94,15 @@ impl Registrations {
             expires_ms: now_ms + VOUCHED_TOKEN_MS,
         };
         let key_text = key.fingerprint().to_string();
-        let applicant =
-            Applicant { token: fingerprint, key: key_text, is_core, wanted_name, now_ms };
+        let applicant = Applicant {
+            token: fingerprint,
+            key: key_text,
+            is_core,
+            wanted_name,
+            now_ms,
+            region: String::new(),
+            hosts: Vec::new(),
+        };
         self.cluster.change(MetadataCommand::CreateToken { fingerprint, token, now_ms }).await?;
         self.cluster.change(MetadataCommand::Join(applicant)).await?;
         self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?;
@@ -156,12 +167,44 @@ impl Registrations {
         if registrations.of_key(&applicant.key).is_some() {
             return Ok(());
         }
-        let (name, _) = registrations.admit(&applicant).map_err(Refusal::Join)?;
+        let (name, token) = registrations.admit(&applicant).map_err(Refusal::Join)?;
+        if token.is_for_any_region() {
+            self.check_choices(&applicant).map_err(ControlError::Invalid)?;
+        }
         if registrations.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
             return Err(ControlError::NameConnected(name));
         }
         info!(%name, "a node is joining the cluster");
         Ok(self.cluster.change(MetadataCommand::Join(applicant)).await?)
+    }
+
+    /// Checks the region and the hosts that an edge has named itself. With a certificate for a core's host, it could pose as
+    /// that core.
+    fn check_choices(&self, Applicant { region, hosts, .. }: &Applicant) -> Result<(), String> {
+        if region.is_empty() || region == Token::ANY_REGION {
+            return Err(
+                "the token is for any region, so name that of this edge with --region".into()
+            );
+        }
+        check_location_and_hosts(region, hosts)?;
+        let state = self.cluster.node.state();
+        let cores = state.registrations.nodes.iter().filter(|(name, _)| name.is_core());
+        let addresses = self.cluster.node.membership().addresses();
+        let reserved: Vec<_> = cores
+            .flat_map(|(_, core)| core.hosts.iter().map(String::as_str))
+            .chain(addresses.iter().filter_map(|core| Some(core.admin.rsplit_once(':')?.0)))
+            .map(canonical_host)
+            .collect();
+        let is_reserved = |host: &&String| {
+            let host = canonical_host(host);
+            host == "localhost" || reserved.contains(&host)
+        };
+        match hosts.iter().find(is_reserved) {
+            Some(host) => Err(format!(
+                "{host} is loopback or a host of a core, which a token for any region does not grant: leave it out, or create a token with this --host"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so all
@@ -197,5 +240,14 @@ impl Registrations {
         };
         let lifetime = membership.settings.certificate_lifetime.get();
         Ok(issue_credentials(ca, node, key, lifetime, self.cluster.now_ms())?)
+    }
+}
+
+/// The one spelling of a host name or an IP address. It is `localhost` for all addresses that lead to the own machine.
+fn canonical_host(host: &str) -> String {
+    match host.trim_matches(['[', ']']).parse().map(|address: IpAddr| address.to_canonical()) {
+        Ok(address) if address.is_loopback() || address.is_unspecified() => "localhost".into(),
+        Ok(address) => address.to_string(),
+        Err(_) => host.trim_end_matches('.').to_ascii_lowercase(),
     }
 }

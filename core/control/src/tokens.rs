@@ -83,11 +83,21 @@ fn read_token(info: TokenInfo) -> Result<Token, String> {
     if let Some(name) = &name {
         PeerName::check_short(name).map_err(|error| error.to_string())?;
     }
-    hosts.iter().try_for_each(|host| check_host(host)).map_err(|error| error.to_string())?;
+    check_location_and_hosts(&location, &hosts)?;
+    let token = Token { is_for_cores, name, location, hosts, uses_left, expires_ms };
+    if token.is_for_any_region()
+        && (is_for_cores || token.name.is_some() || !token.hosts.is_empty())
+    {
+        return Err("a token for any region is for edges, and has neither --name nor --host: each edge names its own".into());
+    }
+    Ok(token)
+}
+
+pub(crate) fn check_location_and_hosts(location: &str, hosts: &[String]) -> Result<(), String> {
     if location.len() > MAX_LOCATION_BYTES {
         return Err(format!("a region or a zone has at most {MAX_LOCATION_BYTES} bytes"));
     }
-    Ok(Token { is_for_cores, name, location, hosts, uses_left, expires_ms })
+    hosts.iter().try_for_each(|host| check_host(host)).map_err(|error| error.to_string())
 }
 
 fn id_of(fingerprint: &Fingerprint) -> String {

@@ -46,11 +46,52 @@ async fn a_token_expires_by_the_clock_of_the_core() {
     clock.set_ms(1000);
     assert_eq!(control.tokens.list(), []);
     let proof = NodeKey::generate().prove("Join", "secret").ok();
-    let join =
-        JoinRequest { proof, secret: "secret".into(), is_core: false, wanted_name: "eu".into() };
+    let join = JoinRequest {
+        proof,
+        secret: "secret".into(),
+        wanted_name: "eu".into(),
+        ..JoinRequest::default()
+    };
     let expired = Refusal::Join(JoinRefusal::Token { fault: TokenFault::Expired, is_core: false });
     let error = control.registrations.join(join).await.unwrap_err();
     assert!(
         error.is_denial() && matches!(error, ControlError::Refused(refusal) if refusal == expired)
     );
+}
+
+#[tokio::test]
+async fn a_token_for_any_region_grants_no_host_of_a_core() {
+    let core = start(MemoryDisk::new(), Arc::new(ManualClock::at_ms(0)), Options::default()).await;
+    let control = &core.handle().control;
+    let create = async |secret, token| {
+        let token = Some(TokenInfo { uses_left: 9, expires_ms: 1000, ..token });
+        let sha256 = Fingerprint::of(secret).to_string();
+        control.tokens.create(CreateTokenRequest { sha256, token }).await
+    };
+    let join = async |secret: &str, region: &str, host: &str| {
+        let request = JoinRequest {
+            proof: NodeKey::generate().prove("Join", secret).ok(),
+            secret: secret.into(),
+            is_core: secret == "core",
+            wanted_name: "node".into(),
+            region: region.into(),
+            hosts: vec![host.into()],
+        };
+        control.registrations.join(request).await.unwrap_err()
+    };
+    let any = TokenInfo { location: "*".into(), ..TokenInfo::default() };
+    assert!(create("named", TokenInfo { name: "edge-1".into(), ..any.clone() }).await.is_err());
+    create("any", any).await.unwrap();
+    let hosts = vec!["metrics.example.com".into(), "192.0.2.1".into()];
+    create("core", TokenInfo { is_for_cores: true, hosts, ..TokenInfo::default() }).await.unwrap();
+
+    // This core has no CA, which it notices only after it has registered a node.
+    assert!(matches!(join("core", "", "").await, ControlError::NoCa));
+    assert!(matches!(join("any", "eu", "otlp.example.com").await, ControlError::NoCa));
+    for host in
+        ["Metrics.example.com.", "::ffff:192.0.2.1", "localhost", "127.0.0.2", "*.example.com"]
+    {
+        assert!(matches!(join("any", "eu", host).await, ControlError::Invalid(_)), "{host}");
+    }
+    assert!(join("any", "", "otlp.example.com").await.to_string().contains("--region"));
 }

@@ -23,6 +23,9 @@ pub struct JoinOptions {
     pub token: JoinToken,
     /// The node's name, if it is free and the token has none.
     pub wanted_name: String,
+    /// The region and the hosts of an edge whose token is for any region.
+    pub region: String,
+    pub hosts: Vec<String>,
 }
 
 /// Whether the node in a data folder has bootstrapped or joined a cluster.
@@ -61,11 +64,13 @@ pub async fn join(
     registrar: &dyn Registrar,
     options: JoinOptions,
 ) -> Result<()> {
-    let JoinOptions { role, cores, token: JoinToken { ca, secret }, wanted_name } = options;
+    let JoinOptions { role, cores, token: JoinToken { ca, secret }, wanted_name, region, hosts } =
+        options;
     let record = IdentityRecord::load(files).await?.unwrap_or_else(IdentityRecord::generate);
     record.save(files).await?;
     let proof = Some(NodeKey::from_pem(&record.key)?.prove("Join", &secret)?);
-    let request = JoinRequest { proof, secret, is_core: role == Role::Core, wanted_name };
+    let request =
+        JoinRequest { proof, secret, is_core: role == Role::Core, wanted_name, region, hosts };
     let mut log_next = Instant::now() + LOG_EVERY / 2;
     loop {
         match registrar.join(&cores, ca, &request).await {

@@ -32,6 +32,8 @@ pub struct Joining {
     pub name: Option<String>,
     /// The zone of a core that bootstraps a cluster.
     pub zone: Option<String>,
+    /// The region of an edge whose token is for any region.
+    pub region: Option<String>,
     /// The backup from which a core that bootstraps a cluster restores it.
     pub restore: Option<RestoreSource>,
 }
@@ -131,7 +133,10 @@ impl Joining {
                 .await?);
             }
         };
-        let options = JoinOptions { role, cores: self.join.clone(), token, wanted_name };
+        let region = self.region.clone().unwrap_or_default();
+        let hosts = if self.region.is_some() { config.listen.names.clone() } else { Vec::new() };
+        let options =
+            JoinOptions { role, cores: self.join.clone(), token, wanted_name, region, hosts };
         Ok(join(files, &GrpcRegistrar, options).await?)
     }
 

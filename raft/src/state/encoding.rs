@@ -55,7 +55,7 @@ stored_struct!(Registration { key, location, hosts });
 stored_struct!(Rollout { latest, nodes });
 stored_struct!(Installation { release, is_automatic, lock, failures });
 stored_struct!(UpgradeLock { release, until_ms });
-stored_struct!(Applicant { token, key, is_core, wanted_name, now_ms });
+stored_struct!(Applicant { token, key, is_core, wanted_name, now_ms, region, hosts });
 stored_struct!(RuleStates { evaluator, states });
 stored_struct!(Evaluator { core, epoch });
 stored_struct!(BackupState {

@@ -89,7 +89,15 @@ fn additions() -> Vec<MetadataCommand> {
         expires_ms: 9,
     };
     let join = |token, key: &str, is_core| {
-        Join(Applicant { token, key: key.into(), is_core, wanted_name: "wish".into(), now_ms: 4 })
+        Join(Applicant {
+            token,
+            key: key.into(),
+            is_core,
+            wanted_name: "wish".into(),
+            now_ms: 4,
+            region: "eu".into(),
+            hosts: vec!["otlp".into()],
+        })
     };
     let placement = Placement {
         timeline: Timeline(1),

@@ -135,7 +135,15 @@ fn create_token(secret: &str, token: Token) -> MetadataCommand {
 
 fn applicant(secret: &str, key: &str) -> Applicant {
     let token = Fingerprint::of(secret);
-    Applicant { token, key: key.into(), is_core: false, wanted_name: "host".into(), now_ms: 9 }
+    Applicant {
+        token,
+        key: key.into(),
+        is_core: false,
+        wanted_name: "host".into(),
+        now_ms: 9,
+        region: "wish".into(),
+        hosts: vec!["wish".into()],
+    }
 }
 
 #[test]
@@ -161,6 +169,18 @@ fn a_token_admits_as_many_keys_as_it_allows_each_under_a_free_name() {
         ["core/core-1", "edge/host", "edge/host-k2"]
     );
     assert_eq!(state.registrations.nodes[&"edge/host".parse().unwrap()].location, "eu");
+}
+
+#[test]
+fn only_a_token_for_any_region_lets_an_edge_name_its_region_and_hosts() {
+    for (location, region, hosts) in [("eu", "eu", vec![]), ("*", "wish", vec!["wish"])] {
+        let mut state = cluster("a");
+        let token = Token { uses_left: 1, location: location.into(), ..Token::default() };
+        state.apply(create_token("t", token)).unwrap();
+        state.apply(Join(applicant("t", "k1"))).unwrap();
+        let (_, edge) = state.registrations.of_key("k1").unwrap();
+        assert!(edge.location == region && edge.hosts == hosts, "{edge:?}");
+    }
 }
 
 #[test]

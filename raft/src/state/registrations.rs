@@ -27,11 +27,20 @@ pub struct Token {
     pub is_for_cores: bool,
     /// The name of the node without its role. Only a token with a name can replace an earlier node.
     pub name: Option<String>,
-    /// The region of an edge, or the zone of a core.
+    /// The region of an edge, which may be [`Token::ANY_REGION`], or the zone of a core.
     pub location: String,
     pub hosts: Vec<String>,
     pub uses_left: u32,
     pub expires_ms: i64,
+}
+
+impl Token {
+    /// The region of a token with which each edge names its own region and hosts.
+    pub const ANY_REGION: &str = "*";
+
+    pub fn is_for_any_region(&self) -> bool {
+        self.location == Self::ANY_REGION
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +59,9 @@ pub struct Applicant {
     /// A valid name without a role, with room for a suffix.
     pub wanted_name: String,
     pub now_ms: i64,
+    /// This and the hosts count only if the token is for any region.
+    pub region: String,
+    pub hosts: Vec<String>,
 }
 
 /// Why a node cannot join.
@@ -114,7 +126,12 @@ impl Registrations {
         &mut self,
         applicant: &Applicant,
     ) -> Result<(PeerName, Registration), JoinRefusal> {
-        let (name, Token { location, hosts, .. }) = self.admit(applicant)?;
+        let (name, token) = self.admit(applicant)?;
+        let (location, hosts) = if token.is_for_any_region() {
+            (&applicant.region, &applicant.hosts)
+        } else {
+            (&token.location, &token.hosts)
+        };
         let node = Registration {
             key: applicant.key.clone(),
             location: location.clone(),

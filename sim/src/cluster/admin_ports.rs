@@ -46,8 +46,14 @@ impl AdminPorts {
         match token {
             _ if tributary_identity::is_registered(disk).await? => {}
             Some(token) => {
-                let options =
-                    JoinOptions { role, cores: self.addresses(), token, wanted_name: name.into() };
+                let options = JoinOptions {
+                    role,
+                    cores: self.addresses(),
+                    token,
+                    wanted_name: name.into(),
+                    region: String::new(),
+                    hosts: Vec::new(),
+                };
                 tributary_identity::join(disk, self, options).await?;
             }
             None => {

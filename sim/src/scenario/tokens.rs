@@ -84,6 +84,7 @@ async fn join(
         secret: secret.into(),
         is_core,
         wanted_name: format!("guest-{:.6}", Fingerprint::of(secret).to_string()),
+        ..JoinRequest::default()
     };
     world.cores.call(|core| async move { core.control.registrations.join(request).await }).await
 }

@@ -15,7 +15,7 @@ use crate::table::{age, table};
 pub enum EdgeCommand {
     /// Prints the command that joins a new edge to the cluster
     Token {
-        /// Value of the label `region` on all metrics of the edge
+        /// Value of the label `region` on all metrics of the edge. With '*', each edge names its own region and hosts
         #[arg(long, default_value = "")]
         region: String,
         #[command(flatten)]

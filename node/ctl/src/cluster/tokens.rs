@@ -62,6 +62,7 @@ impl TokenArgs {
     pub(crate) async fn create(self, role: Role, location: String) -> Result<()> {
         let TokenArgs { hosts, name, ttl, uses, out, admin } = self;
         let listen = match &hosts[..] {
+            [] if location == "*" => " --region REGION --host HOST --listen 0.0.0.0",
             [] => "",
             hosts if hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) => " --listen ::",
             _ => " --listen 0.0.0.0",
