@@ -1,6 +1,6 @@
 """Brings a machine of Terraform to what `settings.json` in its bucket says. A timer runs this every minute, as root.
 
-    settings.json ─▶ mount the disk ─▶ fetch the archive ─▶ install.sh ─▶ on cores: keep the secret store filled
+    settings.json ─▶ mount the disk ─▶ fetch secrets and the archive ─▶ install.sh ─▶ on cores: upkeep.py
 
 The first run installs the node, and tries again until its disk, its token and the cores are there.
 """
@@ -14,11 +14,14 @@ import sys
 import tempfile
 import time
 
+import aws
 import disk
+import gcp
 import secret_store
-from secret_store import CLOUDS, DATA
-from web import Failure
+from upkeep import DATA, keep_up
+from web import Failure, request
 
+CLOUDS = {"aws": aws, "gcp": gcp}
 RELEASES = "/opt/tributary/releases"
 INSTALL = "/opt/tributary/good/install.sh"
 # An archive is fetched once, also while its node waits for the upgrade lock or the release has failed.
@@ -47,16 +50,22 @@ def main():
 def follow(machine):
     cloud, name = CLOUDS[machine["cloud"]], machine["name"]
     settings = json.loads(cloud.read_object(machine, "settings.json"))
-    allow_ssh(settings.get("ssh_public_key", ""))
+    allow_ssh(settings["ssh_public_key"] or "")
     if name not in settings["machines"]:
         raise Failure(f"settings.json has no machine {name}")
     disk.provide(settings["machines"][name]["disk"], DATA)
+    store, cluster = secret_store.SecretStore(settings["access"]), settings["cluster"]
     try:
-        install(settings, name, archive(cloud, machine, settings["sha256"]))
+        if cluster.get("backup"):
+            secret_store.provide_backup_credentials(settings["access"])
+            secret_store.provide_backup_key(store, cluster, name == cluster["first"])
+        if settings["tls_secret"]:
+            secret_store.provide_certificate(settings["tls_secret"])
+        install(store, settings, name, archive(cloud, machine, settings))
     finally:
         # Tokens must not expire because a release has failed.
         if settings["role"] == "core" and is_installed():
-            secret_store.keep_up(settings, name)
+            keep_up(store, cluster, name)
 
 
 def allow_ssh(key):
@@ -79,46 +88,53 @@ def is_enrolled():
         return False
 
 
-def archive(cloud, machine, sha256):
-    """Returns the path of the archive that has this hash."""
+def archive(cloud, machine, settings):
+    """Returns the path of the archive that the settings name."""
+    sha256, url = settings["sha256"], settings["archive_url"]
     for path in (f"{RELEASES}/{sha256[:16]}/tributary.tar.gz", FETCHED):
         if os.path.exists(path):
             with open(path, "rb") as file:
                 if hashlib.sha256(file.read()).hexdigest() == sha256:
                     return path
-    content = cloud.read_object(machine, "tributary.tar.gz")
+    content = request("GET", url) if url else cloud.read_object(machine, "tributary.tar.gz")
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise Failure(
-            "the archive in the bucket does not have the SHA-256 in settings.json: Terraform may be replacing it"
-        )
+        cause = "correct archive_sha256" if url else "Terraform may be replacing it"
+        raise Failure(f"the archive does not have the SHA-256 {sha256}: {cause}")
     with open(FETCHED, "wb") as file:
         file.write(content)
     return FETCHED
 
 
-def install(settings, name, archive):
-    own, token = settings["machines"][name], ""
-    arguments = [settings["role"], "--automatic", "--archive", archive, "--sha256", settings["sha256"]]
-    arguments += ["--listen", "0.0.0.0"]
-    if settings["role"] == "core":
-        arguments += [word for host in own["hosts"] for word in ("--host", host)]
+def install(store, settings, name, archive):
+    role, cluster, token = settings["role"], settings["cluster"], ""
+    own = cluster["cores"][name] if role == "core" else settings["machines"][name]
+    arguments = [role, "--automatic", "--archive", archive, "--sha256", settings["sha256"], "--listen", "0.0.0.0"]
+    arguments += [word for host in own["hosts"] for word in ("--host", host)]
     if not is_installed() and not is_enrolled():
-        tokens = secret_store.read(own["tokens"])
+        tokens = store.read(cluster["core_tokens" if role == "core" else "edge_token"])
         # The first core of a cluster that exists must join it like any other.
-        if name == settings.get("first") and not tokens and not any(map(answers, settings["join"])):
-            arguments += ["--init", "--name", name, "--zone", own["location"]]
-        elif not (token := tokens.get(name)):
+        if name == cluster.get("first") and not tokens and not any(map(answers, cluster["join"])):
+            arguments += [*bootstrap_arguments(cluster["restore"]), "--name", name, "--zone", own["location"]]
+        elif not (token := tokens.get(name if role == "core" else "edge")):
             raise Failure(f"the secret store has no token for {name} yet")
+        elif role == "edge":
+            arguments += ["--name", name, "--region", own["region"]]
     if token:
         arguments += ["--token-file", "-"]
     # A core with its earlier disk must start also while no other core answers.
-    if token or is_installed() or settings["role"] == "edge":
-        arguments += ["--join", ",".join(settings["join"])]
+    if token or is_installed() or role == "edge":
+        arguments += ["--join", ",".join(cluster["join"])]
     with tempfile.NamedTemporaryFile() as config:
         config.write(settings["config"].encode())
         config.flush()
         if subprocess.run(["sh", INSTALL, *arguments, "--config", config.name], input=token, text=True).returncode:
             raise Failure("install.sh has failed")
+
+
+def bootstrap_arguments(restore):
+    if not restore:
+        return ["--init"]
+    return ["--restore", restore["url"], *(["--until", restore["until"]] if restore["until"] else [])]
 
 
 def answers(address):

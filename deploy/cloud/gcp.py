@@ -1,54 +1,42 @@
-"""Cloud Storage and Secret Manager, with the service account of a machine in Google Cloud."""
+"""Cloud Storage and Secret Manager. A secret is named as in projects/PROJECT/secrets/NAME."""
 
 import base64
 import json
-import urllib.parse
 
+import credentials
 from web import Refused, request
 
-ACCOUNT = "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default"
 SECRETS = "https://secretmanager.googleapis.com/v1"
 
 
 def read_object(machine, name):
-    return call("GET", f"https://storage.googleapis.com/storage/v1/b/{machine['bucket']}/o/{name}?alt=media")
+    return call({}, "GET", f"https://storage.googleapis.com/storage/v1/b/{machine['bucket']}/o/{name}?alt=media")
 
 
-def read_secret(secret):
+def read_secret(secret, access):
     """Returns None if the secret has no value yet."""
-    version = latest_version(secret)
+    version = latest_version(secret, access)
     return version and base64.b64decode(version["payload"]["data"]).decode()
 
 
-def write_secret(secret, value):
+def write_secret(secret, access, value):
     """Google bills each version until it is destroyed."""
-    earlier = latest_version(secret)
+    earlier = latest_version(secret, access)
     payload = {"data": base64.b64encode(value.encode()).decode()}
-    call("POST", f"{SECRETS}/{secret['id']}:addVersion", {"payload": payload})
+    call(access, "POST", f"{SECRETS}/{secret}:addVersion", {"payload": payload})
     if earlier:
-        call("POST", f"{SECRETS}/{earlier['name']}:destroy", {})
+        call(access, "POST", f"{SECRETS}/{earlier['name']}:destroy", {})
 
 
-def identity_token(audience):
-    return ask_metadata("identity?" + urllib.parse.urlencode({"audience": audience, "format": "standard"}))
-
-
-def latest_version(secret):
+def latest_version(secret, access):
     try:
-        return json.loads(call("GET", f"{SECRETS}/{secret['id']}/versions/latest:access"))
+        return json.loads(call(access, "GET", f"{SECRETS}/{secret}/versions/latest:access"))
     except Refused as error:
         if error.status == 404:
             return None
         raise
 
 
-def call(method, url, fields=None):
-    headers = {
-        "Authorization": f"Bearer {json.loads(ask_metadata('token'))['access_token']}",
-        "Content-Type": "application/json",
-    }
+def call(access, method, url, fields=None):
+    headers = {"Authorization": f"Bearer {credentials.for_google(access)}", "Content-Type": "application/json"}
     return request(method, url, headers, None if fields is None else json.dumps(fields).encode())
-
-
-def ask_metadata(path):
-    return request("GET", f"{ACCOUNT}/{path}", {"Metadata-Flavor": "Google"}).decode()

@@ -1,114 +1,91 @@
-"""What the cores keep in the cloud's secret store: the operator's API key, and a token for each machine.
+"""The secrets of a cluster in the cloud's secret store, and the files in which a node finds its own.
 
-A secret holds JSON: `{"key": ..., "ca": ...}`, or the tokens by the names of their machines. Each token has its
-machine's name, so a machine that has lost its disk rejoins the cluster under its earlier name.
+The operator's secret holds JSON with `key` and `ca`, and those for tokens hold JSON with the tokens by name. The secret
+of the backup holds its encryption key, and that for TLS holds PEM text.
 """
 
-import hashlib
 import json
 import os
-import subprocess
-import time
+import pwd
+import secrets
 
 import aws
+import credentials
 import gcp
+from disk import run
+from upkeep import DATA
 from web import Failure
 
-CLOUDS = {"aws": aws, "gcp": gcp}
-DATA = "/var/lib/tributary"
-PROGRAM = "/opt/tributary/good/bin/tributary"
-KEY_FILE = f"{DATA}/operator.key"
-TOKEN_DAYS = 30
+ETC = "/etc/tributary"
 
 
-class KeyRefused(Failure):
-    pass
+class SecretStore:
+    def __init__(self, access):
+        self.access = access
+
+    def read_text(self, secret):
+        return cloud_of(secret).read_secret(secret, self.access)
+
+    def write_text(self, secret, text):
+        cloud_of(secret).write_secret(secret, self.access, text)
+
+    def read(self, secret):
+        return json.loads(self.read_text(secret) or "{}")
+
+    def write(self, secret, fields):
+        self.write_text(secret, json.dumps(fields))
 
 
-def read(secret):
-    return json.loads(CLOUDS[secret["cloud"]].read_secret(secret) or "{}")
+def cloud_of(secret):
+    return aws if secret.startswith("arn:") else gcp
 
 
-def write(secret, fields):
-    CLOUDS[secret["cloud"]].write_secret(secret, json.dumps(fields))
+def provide_certificate(secret):
+    """The node reads the file again when it changes."""
+    if not (text := SecretStore({}).read_text(secret)):
+        raise Failure(f"the secret {secret} has no certificate yet")
+    write_for_node("tls.pem", text)
 
 
-def keep_up(settings, name):
-    """Runs on each core. Only the leader of the cluster metadata's Raft group writes tokens."""
-    key = operator_key(settings, name)
-    status = ctl(key, "status")
-    if not any(core["leads_state"] and core["node"] == status["node"] for core in status["cores"]):
+def provide_backup_credentials(access):
+    """A core on Google Cloud reaches a bucket on AWS with a token that lasts an hour. Other cores need none."""
+    variables = ""
+    if access:
+        write_for_node("backup.token", credentials.google_identity(access["audience"]))
+        variables = f"AWS_ROLE_ARN={access['role_arn']}\nAWS_WEB_IDENTITY_TOKEN_FILE={ETC}/backup.token\n"
+    write_for_node("backup.env", variables)
+
+
+def provide_backup_key(store, cluster, is_first):
+    """The first core fills an empty secret: with its own key if the backup has moved, or that of a restored one."""
+    secret, restore = cluster["backup"]["key"], cluster["restore"]
+    if not (key := store.read_text(secret)):
+        if not is_first:
+            raise Failure(f"the secret store has no key for the backup yet, which {cluster['first']} puts there")
+        key = read_for_node("backup.key") or (store.read_text(restore["key"]) if restore else secrets.token_hex(32))
+        if not key:
+            raise Failure(f"the backup in restore_from cannot be read, because its key {restore['key']} is missing")
+        store.write_text(secret, key)
+    write_for_node("backup.key", key)
+
+
+def read_for_node(name):
+    try:
+        with open(f"{ETC}/{name}") as file:
+            return file.read()
+    except FileNotFoundError:
+        return None
+
+
+def write_for_node(name, text):
+    """Replaces a file that only root and the node can read. install.sh may not have created the node's user yet."""
+    if read_for_node(name) == text:
         return
-    usable = {token["id"]: token for token in ctl(key, "token", "list")}
-    for wanted in settings["token_secrets"]:
-        renew_tokens(key, wanted, usable)
-    of_edges = [wanted for wanted in settings["token_secrets"] if wanted["role"] == "edge"]
-    forget_lost_disks(key, {f"edge/{name}" for wanted in of_edges for name in wanted["machines"]})
-
-
-def operator_key(settings, name):
-    """The first core publishes a new operator key if there is none, or if it was revoked."""
-    key = read(settings["operator_key"]).get("key")
-    if name == settings["first"] and (not key or is_revoked(key, settings["join"])):
-        ctl("", "key", "recover")
-        with open(KEY_FILE) as new, open(f"{DATA}/ca.pem") as ca:
-            key = new.read().strip()
-            write(settings["operator_key"], {"key": key, "ca": ca.read()})
-        print("The secret store has a new operator key.")
-    if not key:
-        raise Failure(f"the secret store has no operator key yet, which {settings['first']} puts there")
-    # With this file, `tributary ctl` works on each core.
-    with open(os.open(KEY_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
-        print(key, file=file)
-    return key
-
-
-def is_revoked(key, cores):
-    """Whether this core refuses the key, and no other accepts it. A core with a new disk may not know the key yet."""
-    for address in ["localhost:7444", *cores]:
-        try:
-            ctl(key, "ca", "show", "--address", address)
-            return False
-        except KeyRefused:
-            pass
-        except Failure:
-            if address == "localhost:7444":
-                raise
-    return True
-
-
-def renew_tokens(key, wanted, usable):
-    """Replaces the tokens that are used, no longer fit their machine, or have lived for half of their time."""
-    stored, tokens = read(wanted["secret"]), {}
-    for name, machine in wanted["machines"].items():
-        known = usable.get(hashlib.sha256(stored.get(name, "").rpartition(".")[2].encode()).hexdigest()[:12])
-        fits = known and (known["location"], known["hosts"]) == (machine["location"], machine["hosts"])
-        if fits and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
-            tokens[name] = stored[name]
-            continue
-        place = ["--zone" if wanted["role"] == "core" else "--region", machine["location"]]
-        place += [f"--host={host}" for host in machine["hosts"]]
-        tokens[name] = ctl(key, wanted["role"], "token", "--name", name, "--ttl", f"{TOKEN_DAYS}d", *place)["token"]
-    if tokens != stored:
-        write(wanted["secret"], tokens)
-        renewed = [name for name in tokens if tokens[name] != stored.get(name)]
-        print(f"The secret store has new tokens for {', '.join(renewed)}.")
-
-
-def forget_lost_disks(key, names):
-    """An edge with a new disk has a new id. Its earlier one cannot return, and queries would go on waiting for it."""
-    edges = [edge for edge in ctl(key, "edge", "list") if edge["name"] in names]
-    connected = {edge["name"] for edge in edges if edge["connected"]}
-    for edge in edges:
-        if edge["name"] in connected and not edge["connected"]:
-            ctl(key, "edge", "remove", edge["id"])
-            print(f"Queries no longer wait for an earlier disk of {edge['name']}.")
-
-
-def ctl(key, *words):
-    environment = {**os.environ, "TRIBUTARY_KEY": key, "TRIBUTARY_DATA": DATA}
-    done = subprocess.run([PROGRAM, "ctl", *words, "-o", "json"], env=environment, capture_output=True, text=True)
-    if done.returncode:
-        kind = KeyRefused if "'tributary ctl key recover'" in done.stderr else Failure
-        raise kind(f"'tributary ctl {' '.join(words[:2])}' has failed: {done.stderr.strip()}")
-    return json.loads(done.stdout)
+    if "tributary" not in [user.pw_name for user in pwd.getpwall()]:
+        run(*f"useradd --system --user-group --home-dir {DATA} --shell /usr/sbin/nologin tributary".split())
+    with open(os.open(f"{ETC}/{name}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640), "w") as file:
+        os.fchown(file.fileno(), 0, pwd.getpwnam("tributary").pw_gid)
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
+    os.replace(f"{ETC}/{name}.new", f"{ETC}/{name}")
