@@ -1,49 +1,59 @@
-# Checks the inputs that all four public modules have, and says which machines each region gets.
+# Checks the inputs that all four public modules have, and lays out the machines of each region.
 
 locals {
+  # The number of CPUs, the name of that size on AWS, and the gigabytes of the data disk.
   sizes = {
-    core = {
-      small  = { aws = "m6i.large", gcp = "e2-standard-2", disk_gb = 100 }
-      medium = { aws = "m6i.xlarge", gcp = "e2-standard-4", disk_gb = 500 }
-      large  = { aws = "m6i.2xlarge", gcp = "e2-standard-8", disk_gb = 2000 }
-    }
-    edge = {
-      small  = { aws = "c6i.large", gcp = "e2-standard-2", disk_gb = 30 }
-      medium = { aws = "c6i.xlarge", gcp = "e2-standard-4", disk_gb = 50 }
-      large  = { aws = "c6i.2xlarge", gcp = "e2-standard-8", disk_gb = 100 }
-    }
+    small  = { cpus = 2, aws = "large", core = 100, edge = 30 }
+    medium = { cpus = 4, aws = "xlarge", core = 500, edge = 50 }
+    large  = { cpus = 8, aws = "2xlarge", core = 2000, edge = 100 }
   }
-  default_cidr = { core = "10.200.0.0/20", edge = "10.201.0.0/20" }
-  sha256       = filesha256(var.archive)
+  families = {
+    aws = { amd64 = { core = "m6i", edge = "c6i" }, arm64 = { core = "m7g", edge = "c7g" } }
+    gcp = { amd64 = { core = "e2", edge = "e2" }, arm64 = { core = "c4a", edge = "c4a" } }
+  }
+  roles = {
+    core = { cidr = "10.200.0.0/20", zones = 3, balancer = "query", ports = [9090] }
+    edge = { cidr = "10.201.0.0/20", zones = 2, balancer = "otlp", ports = [4317, 4318] }
+  }
+
+  role         = local.roles[var.role]
+  is_url       = startswith(var.archive, "https://")
+  architecture = strcontains(basename(var.archive), "aarch64") ? "arm64" : "amd64"
+  family       = local.families[var.cloud][local.architecture][var.role]
+  types        = { for name, size in local.sizes : name => var.cloud == "aws" ? "${local.family}.${size.aws}" : "${local.family}-standard-${size.cpus}" }
 }
 
 output "regions" {
-  description = "For each region: the prefix of its resources' names, its machines, and its network."
-  value = { for region, given in var.regions : region => {
-    prefix       = var.role == "core" ? "${var.name}-core" : "${var.name}-edge-${region}"
-    nodes        = [for number in range(1, given.count + 1) : var.role == "core" ? "core-${number}" : "edge-${region}-${number}"]
-    machine_type = local.sizes[var.role][coalesce(given.size, var.size)][var.cloud]
-    disk_gb      = local.sizes[var.role][coalesce(given.size, var.size)].disk_gb
-    network      = given.network
-    cidr         = coalesce(given.cidr, local.default_cidr[var.role])
-    dns_names    = given.dns_names
-  } }
-
-  # Nothing is planned with a wrong input, so the message about it is the only one.
-  depends_on = [var.cidrs, var.tags]
-}
-
-output "settings" {
-  description = "The part of settings.json that cores and edges have in common."
-  value       = { sha256 = local.sha256, config = var.config, role = var.role, ssh_public_key = var.ssh_public_key }
+  description = "The layout of each region: its machines, its network and its load balancer."
+  value = { for region in var.regions : region.name => merge(region.machines, {
+    region        = region.name
+    prefix        = "${var.name}-${var.role}-${region.name}"
+    nodes         = [for number in range(region.machines.count) : "${var.role}-${region.name}-${number + 1}"]
+    min_zones     = min(region.machines.count, local.role.zones)
+    architecture  = local.architecture
+    instance_type = coalesce(region.machines.instance_type, local.types[region.machines.size])
+    disk_gb       = coalesce(region.machines.disk_gb, local.sizes[region.machines.size][var.role])
+    network       = merge(region.network, { cidr = coalesce(region.network.cidr, local.role.cidr) })
+    balancer      = { name = "${var.name}-${local.role.balancer}", ports = local.role.ports, public = var.public, clients = var.client_cidrs }
+    dns_names     = var.dns_names
+    ssh_cidrs     = var.ssh_cidrs
+    tags          = var.tags
+  }) }
 }
 
 output "release" {
-  description = "The name by which `tributary ctl upgrade status` knows this archive with this configuration."
-  value       = join("+", compact([substr(local.sha256, 0, 16), var.config == "" ? "" : substr(sha256(var.config), 0, 8)]))
-}
-
-output "archive" {
-  description = "The path of the archive, once it is known to exist."
-  value       = var.archive
+  description = "What the machines of all regions install, and what they need for it."
+  value = {
+    role           = var.role
+    name           = "${var.name}-${var.role}"
+    region         = var.regions[0].name
+    kms_key        = var.regions[0].machines.kms_key
+    path           = local.is_url ? null : var.archive
+    url            = local.is_url ? var.archive : null
+    sha256         = local.is_url ? var.archive_sha256 : filesha256(var.archive)
+    config         = var.config
+    tls_secret     = var.tls_secret
+    ssh_public_key = var.ssh_public_key
+    tags           = var.tags
+  }
 }

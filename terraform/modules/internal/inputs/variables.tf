@@ -24,8 +24,22 @@ variable "archive" {
   type = string
 
   validation {
-    condition     = try(fileexists(var.archive), false)
-    error_message = "There is no file \"${var.archive}\". The archive must be the path of the tributary-VERSION-x86_64.tar.gz that `make dist` makes."
+    condition     = startswith(var.archive, "https://") || try(fileexists(var.archive), false)
+    error_message = "There is no file \"${var.archive}\". The archive must be the path or the https:// URL of the tributary-VERSION-ARCHITECTURE.tar.gz that `make dist` makes."
+  }
+}
+
+variable "archive_sha256" {
+  type    = string
+  default = null
+
+  validation {
+    condition     = !startswith(var.archive, "https://") || can(regex("^[0-9a-f]{64}$", var.archive_sha256))
+    error_message = "An archive at a URL needs archive_sha256: its 64 digits from the file SHA256SUMS."
+  }
+  validation {
+    condition     = var.archive_sha256 == null || try(filesha256(var.archive) == var.archive_sha256, true)
+    error_message = "The archive does not have the SHA-256 in archive_sha256."
   }
 }
 
@@ -39,84 +53,98 @@ variable "config" {
   }
 }
 
-variable "size" {
-  type    = string
-  default = "small"
+variable "regions" {
+  description = "Each has a name, and the `machines` and the `network` that the public modules describe."
+  type        = any
 
   validation {
-    condition     = contains(["small", "medium", "large"], var.size)
+    condition = alltrue([
+      for region in var.regions : can(regex(var.cloud == "aws" ? "^[a-z]{2}-[a-z]+-[0-9]$" : "^[a-z]+-[a-z]+[0-9]{1,2}$", region.name))
+    ])
+    error_message = "A region must be named like ${var.cloud == "aws" ? "eu-west-1 on AWS" : "europe-west1 on Google Cloud"}. These were given: ${join(", ", var.regions[*].name)}."
+  }
+  validation {
+    condition     = length(var.regions) > 0 && length(distinct(var.regions[*].name)) == length(var.regions)
+    error_message = "Give at least one region, and each only once."
+  }
+  validation {
+    condition     = alltrue([for region in var.regions : contains(range(1, 10), region.machines.count)])
+    error_message = "The count of a region's machines must be a whole number from 1 to 9."
+  }
+  validation {
+    condition     = alltrue([for region in var.regions : contains(["small", "medium", "large"], region.machines.size)])
     error_message = "The instance size must be \"small\", \"medium\" or \"large\"."
   }
-}
-
-variable "regions" {
-  type = map(object({
-    count     = number
-    size      = optional(string)
-    network   = optional(object({ id = string, subnets = list(string) }))
-    cidr      = optional(string)
-    dns_names = optional(list(string), [])
-  }))
-
   validation {
     condition = alltrue([
-      for region in keys(var.regions) : can(regex(var.cloud == "aws" ? "^[a-z]{2}-[a-z]+-[0-9]$" : "^[a-z]+-[a-z]+[0-9]{1,2}$", region))
-    ])
-    error_message = "A region must be named like ${var.cloud == "aws" ? "eu-west-1 on AWS" : "europe-west1 on Google Cloud"}. These were given: ${join(", ", keys(var.regions))}."
-  }
-  validation {
-    condition     = alltrue([for given in var.regions : contains(range(1, 10), given.count)])
-    error_message = "The count of a region's edges must be a whole number from 1 to 9."
-  }
-  validation {
-    condition     = alltrue([for given in var.regions : contains(["small", "medium", "large"], coalesce(given.size, "small"))])
-    error_message = "The instance size of a region must be \"small\", \"medium\" or \"large\"."
-  }
-  validation {
-    condition = alltrue([
-      for given in var.regions : can(regex("^[0-9.]+/(1[6-9]|2[0-4])$", given.cidr)) && try(cidrsubnet(given.cidr, 0, 0) == given.cidr, false)
-      if given.cidr != null
+      for cidr in compact(var.regions[*].network.cidr) : can(regex("^[0-9.]+/(1[6-9]|2[0-4])$", cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)
     ])
     error_message = "The cidr of a new network must be an IPv4 range from /16 to /24 that begins at its first address, such as 10.201.0.0/20."
   }
   validation {
-    condition     = alltrue([for given in var.regions : given.network == null || given.cidr == null])
-    error_message = "Give either an existing network or the cidr of a new one, not both."
+    condition = alltrue([
+      for network in var.regions[*].network : length(network.subnets) == 0 ? network.id == null && !network.private : network.id != null && network.cidr == null
+    ])
+    error_message = "Give either the id and the subnets of an existing network, or at most the cidr of a new one. Only an existing network can be private."
   }
   validation {
-    condition = alltrue([
-      for given in var.regions :
-      var.cloud == "gcp" ? length(given.network.subnets) == 1 : length(given.network.subnets) >= (var.role == "core" ? 3 : 2)
-      if given.network != null
-    ])
-    error_message = "An existing network needs ${var.cloud == "gcp" ? "exactly one subnet" : "public subnets in at least ${var.role == "core" ? 3 : 2} zones"} of the region."
+    condition     = var.cloud == "aws" || alltrue([for network in var.regions[*].network : length(network.subnets) <= 1])
+    error_message = "On Google Cloud a subnet covers all zones of its region, so give exactly one."
+  }
+}
+
+variable "public" {
+  type    = bool
+  default = false
+
+  validation {
+    condition     = !var.public || length(var.client_cidrs) > 0
+    error_message = "A public load balancer needs the address ranges of its clients. For the whole internet, give { all = \"0.0.0.0/0\" }."
   }
   validation {
-    condition = alltrue([
-      for name in flatten(values(var.regions)[*].dns_names) : can(regex("^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$", name))
-    ])
+    condition     = !(var.public && var.cloud == "aws" && anytrue(var.regions[*].network.private))
+    error_message = "On AWS, a load balancer in private subnets cannot be public."
+  }
+}
+
+variable "client_cidrs" {
+  type    = map(string)
+  default = {}
+
+  validation {
+    condition     = alltrue([for cidr in concat(values(var.client_cidrs), values(var.ssh_cidrs)) : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "Each address range must be an IPv4 range that begins at its first address, such as 203.0.113.0/24 or 203.0.113.7/32."
+  }
+}
+
+variable "ssh_cidrs" {
+  type    = map(string)
+  default = {}
+}
+
+variable "ssh_public_key" {
+  type    = string
+  default = null
+}
+
+variable "dns_names" {
+  type    = list(string)
+  default = []
+
+  validation {
+    condition     = alltrue([for name in var.dns_names : can(regex("^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$", name))])
     error_message = "Each of dns_names must be a host name in lowercase without a scheme or a port, such as otlp.example.com."
   }
 }
 
-variable "cidrs" {
-  description = "Lists of address ranges, by the name of the input that they come from."
-  type        = map(list(string))
-  default     = {}
+variable "tls_secret" {
+  type    = string
+  default = null
 
   validation {
-    condition = alltrue([
-      for cidr in flatten(values(var.cidrs)) : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)
-    ])
-    error_message = "Each entry of ${join(", ", keys(var.cidrs))} must be an IPv4 range that begins at its first address, such as 203.0.113.0/24 or 203.0.113.7/32."
+    condition     = var.tls_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.tls_secret))
+    error_message = "The tls_secret must be ${var.cloud == "aws" ? "the ARN of a secret in Secrets Manager" : "the id of a secret, as in projects/PROJECT/secrets/NAME"}."
   }
-}
-
-variable "ssh_public_key" {
-  description = "A key that the machines install themselves, because their cloud does that only at the first boot."
-  type        = string
-  default     = ""
-  nullable    = false
 }
 
 variable "tags" {

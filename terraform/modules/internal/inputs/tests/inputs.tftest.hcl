@@ -1,86 +1,78 @@
 variables {
-  cloud   = "aws"
-  role    = "edge"
-  name    = "shop"
-  archive = "main.tf" # any file will do
-  regions = { "eu-west-1" = { count = 2 }, "us-east-1" = { count = 1, size = "large" } }
+  cloud    = "aws"
+  role     = "edge"
+  name     = "shop"
+  archive  = "main.tf" # any file will do
+  machines = { count = 2, size = "small", instance_type = null, disk_gb = null, kms_key = null }
+  network  = { cidr = null, id = null, subnets = [], private = false }
 }
 
 run "names_and_sizes" {
+  variables {
+    regions = [
+      { name = "eu-west-1", machines = var.machines, network = var.network },
+      { name = "us-east-1", machines = merge(var.machines, { size = "large", instance_type = "r7i.large" }), network = var.network },
+    ]
+  }
+
   assert {
     condition     = output.regions["eu-west-1"].nodes == ["edge-eu-west-1-1", "edge-eu-west-1-2"]
     error_message = "Edges are named after their region."
   }
   assert {
-    condition     = output.regions["eu-west-1"].disk_gb == 30 && output.regions["us-east-1"].disk_gb == 100
-    error_message = "A region's own size wins over that of the module."
-  }
-  assert {
-    condition     = output.release == substr(filesha256("main.tf"), 0, 16)
-    error_message = "Without a configuration, the release is named after the archive alone."
+    condition     = [for region in output.regions : [region.instance_type, region.disk_gb]] == [["c6i.large", 30], ["r7i.large", 100]]
+    error_message = "The size gives the defaults, and an instance type wins over it."
   }
 }
 
-run "release_with_a_configuration" {
+run "archive_for_arm64_at_a_url" {
   variables {
-    config = "log: {}"
+    regions        = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    archive        = "https://example.com/tributary-0.1.0-aarch64.tar.gz"
+    archive_sha256 = sha256("archive")
   }
 
   assert {
-    condition     = output.release == "${substr(filesha256("main.tf"), 0, 16)}+${substr(sha256(var.config), 0, 8)}"
-    error_message = "The configuration is a part of the release's name."
+    condition     = output.regions["eu-west-1"].instance_type == "c7g.large" && output.release.path == null
+    error_message = "The archive determines the architecture, and is not uploaded."
   }
 }
 
 run "refuses_a_missing_archive" {
   command = plan
   variables {
+    regions = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
     archive = "missing.tar.gz"
   }
 
   expect_failures = [var.archive]
 }
 
+run "refuses_a_url_without_a_hash" {
+  command = plan
+  variables {
+    regions = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    archive = "https://example.com/tributary.tar.gz"
+  }
+
+  expect_failures = [var.archive_sha256]
+}
+
 run "refuses_a_long_name" {
   command = plan
   variables {
-    name = "seventeen-letters"
+    regions = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    name    = "seventeen-letters"
   }
 
   expect_failures = [var.name]
-}
-
-run "refuses_a_reserved_name" {
-  command = plan
-  variables {
-    name = "internal-shop"
-  }
-
-  expect_failures = [var.name]
-}
-
-run "refuses_an_unknown_size" {
-  command = plan
-  variables {
-    size = "huge"
-  }
-
-  expect_failures = [var.size]
-}
-
-run "refuses_bad_yaml" {
-  command = plan
-  variables {
-    config = "log: ["
-  }
-
-  expect_failures = [var.config]
 }
 
 run "refuses_a_path_as_configuration" {
   command = plan
   variables {
-    config = "edge.yaml"
+    regions = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    config  = "edge.yaml"
   }
 
   expect_failures = [var.config]
@@ -89,82 +81,56 @@ run "refuses_a_path_as_configuration" {
 run "refuses_a_region_of_the_other_cloud" {
   command = plan
   variables {
-    regions = { "europe-west1" = { count = 2 } }
+    regions = [{ name = "us-east1", machines = var.machines, network = var.network }]
   }
 
   expect_failures = [var.regions]
 }
 
-run "refuses_a_region_without_edges" {
+run "refuses_a_region_without_machines" {
   command = plan
   variables {
-    regions = { "eu-west-1" = { count = 0 } }
+    regions = [{ name = "eu-west-1", machines = merge(var.machines, { count = 0 }), network = var.network }]
   }
 
   expect_failures = [var.regions]
 }
 
-run "refuses_an_unknown_size_of_a_region" {
+run "refuses_a_new_private_network" {
   command = plan
   variables {
-    regions = { "eu-west-1" = { count = 2, size = "huge" } }
+    regions = [{ name = "eu-west-1", machines = var.machines, network = merge(var.network, { private = true }) }]
   }
 
   expect_failures = [var.regions]
 }
 
-run "refuses_a_tiny_network" {
+run "refuses_a_public_balancer_without_clients" {
   command = plan
   variables {
-    regions = { "eu-west-1" = { count = 2, cidr = "10.0.0.0/28" } }
+    regions = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    public  = true
   }
 
-  expect_failures = [var.regions]
-}
-
-run "refuses_too_few_subnets" {
-  command = plan
-  variables {
-    regions = { "eu-west-1" = { count = 2, network = { id = "vpc-1", subnets = ["subnet-1"] } } }
-  }
-
-  expect_failures = [var.regions]
-}
-
-run "refuses_a_url_as_dns_name" {
-  command = plan
-  variables {
-    regions = { "eu-west-1" = { count = 2, dns_names = ["https://otlp.example.com"] } }
-  }
-
-  expect_failures = [var.regions]
-}
-
-run "refuses_an_address_without_a_length" {
-  command = plan
-  variables {
-    cidrs = { allowed_cidrs = ["203.0.113.7"] }
-  }
-
-  expect_failures = [var.cidrs]
+  expect_failures = [var.public]
 }
 
 run "refuses_a_range_with_host_bits" {
   command = plan
   variables {
-    cidrs = { allowed_cidrs = ["203.0.113.7/24"] }
+    regions      = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    client_cidrs = { office = "203.0.113.7/24" }
   }
 
-  expect_failures = [var.cidrs]
+  expect_failures = [var.client_cidrs]
 }
 
-run "refuses_capitals_in_google_labels" {
+run "refuses_a_url_as_dns_name" {
   command = plan
   variables {
-    cloud   = "gcp"
-    regions = {}
-    tags    = { Team = "shop" }
+    regions   = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    dns_names = ["https://otlp.example.com"]
   }
 
-  expect_failures = [var.tags]
+  expect_failures = [var.dns_names]
 }

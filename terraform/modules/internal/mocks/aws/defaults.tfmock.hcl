@@ -12,10 +12,6 @@ mock_resource "aws_eip" {
   defaults = { public_ip = "198.51.100.1" }
 }
 
-mock_resource "aws_ebs_volume" {
-  defaults = { id = "vol-0123" }
-}
-
 mock_resource "aws_iam_role" {
   defaults = { arn = "arn:aws:iam::123456789012:role/mock" }
 }
@@ -26,4 +22,8 @@ mock_resource "aws_lb" {
 
 mock_resource "aws_lb_target_group" {
   defaults = { arn = "arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/mock/1" }
+}
+
+mock_data "aws_caller_identity" {
+  defaults = { account_id = "123456789012" }
 }

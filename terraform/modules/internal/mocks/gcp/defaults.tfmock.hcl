@@ -1,7 +1,7 @@
 # For `terraform test`: the values that the modules compute with, or whose form the provider checks.
 
 mock_data "google_compute_zones" {
-  defaults = { names = ["zone-ai1a", "zone-b", "zone-c", "zone-d"] }
+  defaults = { names = ["zone-ai1a", "zone-b", "zone-c", "zone-d"], project = "example" }
 }
 
 mock_resource "google_compute_address" {

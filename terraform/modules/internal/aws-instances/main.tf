@@ -1,0 +1,65 @@
+# The instances of one region. Callers make them depend on all else, so Terraform deletes them first: an edge can then still
+# deliver its counts, and a protected core stops a destroy before it has done any harm.
+
+resource "aws_key_pair" "this" {
+  count      = var.release.ssh_public_key == null ? 0 : 1
+  region     = var.layout.region
+  key_name   = var.layout.prefix
+  public_key = var.release.ssh_public_key
+  tags       = var.layout.tags
+}
+
+resource "terraform_data" "volume" {
+  for_each         = toset(var.layout.nodes)
+  triggers_replace = var.parts[each.key].volume
+}
+
+resource "aws_instance" "this" {
+  for_each                = toset(var.layout.nodes)
+  region                  = var.layout.region
+  ami                     = var.parts[each.key].image
+  instance_type           = var.layout.instance_type
+  ebs_optimized           = true
+  iam_instance_profile    = var.release.instance_profile
+  key_name                = one(aws_key_pair.this[*].key_name)
+  disable_api_termination = var.deletion_protection
+  user_data               = templatefile("${path.module}/../boot.sh.tftpl", merge(var.release.boot, { name = each.key }))
+  tags                    = var.parts[each.key].tags
+
+  primary_network_interface {
+    network_interface_id = var.parts[each.key].interface
+  }
+
+  root_block_device {
+    volume_type = "gp3"
+    volume_size = 20
+    encrypted   = true
+    kms_key_id  = var.layout.kms_key
+  }
+
+  metadata_options {
+    http_endpoint               = "enabled"
+    http_tokens                 = "required"
+    http_put_response_hop_limit = 1
+  }
+
+  # A change of any of these would stop all machines at once. It reaches a machine when that one is replaced.
+  lifecycle {
+    ignore_changes       = [ami, instance_type, ebs_optimized, key_name, user_data, root_block_device]
+    replace_triggered_by = [terraform_data.volume[each.key]]
+  }
+}
+
+# The end of the instance detaches the volume. Terraform would detach it earlier, also from a protected instance.
+resource "aws_volume_attachment" "data" {
+  for_each     = toset(var.layout.nodes)
+  region       = var.layout.region
+  device_name  = "/dev/sdf"
+  volume_id    = var.parts[each.key].volume
+  instance_id  = aws_instance.this[each.key].id
+  skip_destroy = true
+}
+
+output "ids" {
+  value = { for node, instance in aws_instance.this : node => instance.id }
+}

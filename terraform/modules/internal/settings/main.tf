@@ -1,0 +1,43 @@
+# The file settings.json, which the machines read from their bucket. deploy/cloud/follow.py is its reader.
+
+locals {
+  # follow.py writes these files from the secret store.
+  backup = { key_file = "/etc/tributary/backup.key", credentials_file = "/etc/tributary/backup.env" }
+  tls    = { certificate = "/etc/tributary/tls.pem", key = "/etc/tributary/tls.pem" }
+
+  own = try(yamldecode(var.release.config), {})
+  added = merge(
+    { for backup in try(var.cluster.backup[*], []) : "backup" => merge(local.backup, { url = backup.url }) },
+    { for _ in var.release.tls_secret[*] : "listen" => { tls = local.tls } },
+  )
+  merged = merge(local.own, { for section, fields in local.added : section => merge(try(local.own[section], {}), fields) })
+  config = length(local.added) == 0 ? var.release.config : yamlencode(local.merged)
+
+  unreachable = flatten([for name, region in var.regions : [
+    for cidr in var.cluster.private_cidrs : "from ${name} to ${cidr}"
+    if !anytrue([for route in region.private_routes : cidrhost("${cidrhost(cidr, 0)}/${split("/", route)[1]}", 0) == cidrhost(route, 0)])
+  ]])
+}
+
+output "json" {
+  value = jsonencode({
+    role           = var.release.role
+    archive_url    = var.release.url
+    sha256         = var.release.sha256
+    config         = local.config
+    tls_secret     = var.release.tls_secret
+    ssh_public_key = var.release.ssh_public_key
+    machines       = merge(values(var.regions)[*].machines...)
+    cluster        = var.cluster
+    access         = var.access
+  })
+
+  precondition {
+    condition     = length(local.unreachable) == 0
+    error_message = "The cores have only private addresses, and there is no route ${join(", ", local.unreachable)}. Use a private network with a peering, a transit gateway or a VPN to that range."
+  }
+}
+
+output "release" {
+  value = join("+", compact([substr(var.release.sha256, 0, 16), local.config == "" ? "" : substr(sha256(local.config), 0, 8)]))
+}
