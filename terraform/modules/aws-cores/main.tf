@@ -1,95 +1,83 @@
-# Three cores in three zones of one AWS region.
+# Cores in one or more AWS regions.
 
 locals {
-  layout  = module.inputs.regions[var.region]
-  ports   = { udp = 7443, tcp = 7444 }
-  sources = merge(module.settings.node_cidrs, { for cidr in toset(var.allowed_cidrs) : cidr => cidr })
+  first     = var.regions[0].name
+  machines  = merge(values(module.region)[*].machines...)
+  cluster   = module.cluster.for_cores
+  query_url = "https://${module.region[local.first].host}:9090"
+  sources   = merge({ for name, core in local.cluster.cores : name => "${core.address}/32" }, var.allowed_cidrs)
+  ports     = { udp = 7443, tcp = 7444 }
 }
 
 module "inputs" {
-  source  = "../internal/inputs"
-  cloud   = "aws"
-  role    = "core"
-  name    = var.name
-  archive = var.archive
-  config  = var.config
-  size    = var.size
-  regions = { (var.region) = { count = 3, network = var.network, cidr = var.cidr, dns_names = var.dns_names } }
-  cidrs   = { allowed_cidrs = var.allowed_cidrs, query_cidrs = var.query_cidrs, ssh_cidrs = var.ssh_cidrs }
-  tags    = var.tags
-
-  ssh_public_key = var.ssh_public_key
-}
-
-module "network" {
-  source       = "../internal/aws-network"
-  prefix       = local.layout.prefix
-  region       = var.region
-  cidr         = local.layout.cidr
-  existing     = local.layout.network
-  machine_type = local.layout.machine_type
-  min_zones    = 3
-  tags         = var.tags
-}
-
-module "machines" {
-  source         = "../internal/aws-machines"
-  prefix         = local.layout.prefix
-  region         = var.region
-  nodes          = local.layout.nodes
-  machine_type   = local.layout.machine_type
-  disk_gb        = local.layout.disk_gb
-  network        = module.network.network
-  bucket         = module.bucket.bucket
+  source         = "../internal/inputs"
+  cloud          = "aws"
+  role           = "core"
+  name           = var.name
+  regions        = var.regions
+  archive        = var.archive
+  archive_sha256 = var.archive_sha256
+  config         = var.config
+  public         = var.query_public
+  client_cidrs   = var.query_cidrs
+  dns_names      = var.dns_names
+  tls_secret     = var.tls_secret
   ssh_public_key = var.ssh_public_key
   ssh_cidrs      = var.ssh_cidrs
   tags           = var.tags
 }
 
-module "balancer" {
-  source                 = "../internal/aws-balancer"
-  name                   = "${var.name}-query"
-  region                 = var.region
-  network                = module.network.network
-  ports                  = [9090]
-  public                 = var.query_public
-  client_cidrs           = var.query_cidrs
-  machines               = module.machines.machines
-  machine_security_group = module.machines.security_group
-  tags                   = var.tags
+module "region" {
+  source   = "../internal/aws-region"
+  for_each = module.inputs.regions
+  layout   = each.value
+}
+
+module "cluster" {
+  source            = "../internal/cluster"
+  name              = var.name
+  first_region      = local.first
+  cores             = merge(local.machines, var.gcp_cores[*].machines...)
+  secrets           = local.secrets
+  backup            = local.backup
+  restore           = local.restore
+  max_round_trip_ms = var.max_round_trip_ms
 }
 
 module "settings" {
-  source            = "../internal/core-settings"
-  common            = module.inputs.settings
-  release           = module.inputs.release
-  machines          = module.machines.machines
-  balancer          = module.balancer.host
-  dns_names         = var.dns_names
-  edges             = var.edges
-  operator_key      = local.secrets["operator-key"]
-  core_tokens       = local.secrets["core-tokens"]
-  edge_tokens       = local.edge_tokens
-  read_operator_key = local.read_operator_key
+  source  = "../internal/settings"
+  release = module.inputs.release
+  regions = module.region
+  cluster = local.cluster
 }
 
-module "bucket" {
-  source   = "../internal/aws-bucket"
-  prefix   = local.layout.prefix
-  region   = var.region
-  archive  = module.inputs.archive
+module "release" {
+  source   = "../internal/aws-release"
+  release  = module.inputs.release
   settings = module.settings.json
-  tags     = var.tags
 }
 
-# Nodes reach the cores at their public addresses, so even the packets of another core come from its public address.
 resource "aws_vpc_security_group_ingress_rule" "nodes" {
-  for_each          = { for pair in setproduct(keys(local.sources), keys(local.ports)) : join(" ", pair) => pair }
-  region            = var.region
-  security_group_id = module.machines.security_group
-  description       = each.value[0]
-  cidr_ipv4         = local.sources[each.value[0]]
-  ip_protocol       = each.value[1]
-  from_port         = local.ports[each.value[1]]
-  to_port           = local.ports[each.value[1]]
+  for_each          = { for rule in setproduct(var.regions[*].name, keys(local.sources), keys(local.ports)) : join(" ", rule) => rule }
+  region            = each.value[0]
+  security_group_id = module.region[each.value[0]].security_group_id
+  description       = each.value[1]
+  cidr_ipv4         = local.sources[each.value[1]]
+  ip_protocol       = each.value[2]
+  from_port         = local.ports[each.value[2]]
+  to_port           = local.ports[each.value[2]]
+}
+
+module "instances" {
+  source              = "../internal/aws-instances"
+  for_each            = module.inputs.regions
+  layout              = each.value
+  parts               = module.region[each.key].parts
+  release             = module.release.machines
+  deletion_protection = var.deletion_protection
+
+  depends_on = [
+    module.region, module.release,
+    aws_vpc_security_group_ingress_rule.nodes, aws_iam_role_policy.cores, aws_iam_role_policy.edges, aws_iam_role_policy.gcp_cores,
+  ]
 }

@@ -1,70 +1,101 @@
 # The secrets are created empty and the cores fill them, so no value passes through Terraform.
 
 locals {
-  secret_names = concat(["operator-key", "core-tokens"], [for region in keys(var.edges) : "edge-tokens-${region}"])
-  secrets      = { for name, secret in aws_secretsmanager_secret.this : name => { cloud = "aws", region = var.region, id = secret.arn } }
-  edge_tokens  = { for region in keys(var.edges) : region => local.secrets["edge-tokens-${region}"] }
+  prefix  = "${var.name}-core-${local.first}"
+  account = data.aws_caller_identity.this.account_id
+  secrets = { for name, secret in aws_secretsmanager_secret.this : name => secret.arn }
+  kms_key = var.regions[0].machines.kms_key
 
-  google_edges = { for region, group in var.edges : region => group if group.cloud == "gcp" }
-  audiences    = { for region in keys(local.google_edges) : region => "${var.name}-edge-${region}" }
-  tokens_for_edges = merge(local.edge_tokens, {
-    for region, role in aws_iam_role.google_edges :
-    region => merge(local.edge_tokens[region], { role_arn = role.arn, audience = local.audiences[region] })
+  edge_accounts = distinct(concat([local.account], var.edge_accounts))
+  aws_accounts  = [for id in local.edge_accounts : id if can(regex("^[0-9]+$", id))]
+  gcp_projects  = setsubtract(local.edge_accounts, local.aws_accounts)
+
+  cores_policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = concat(
+      [{ Effect = "Allow", Action = ["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"], Resource = values(local.secrets) }],
+      [for key in compact([local.kms_key, var.backup.kms_key]) : { Effect = "Allow", Action = ["kms:Decrypt", "kms:GenerateDataKey"], Resource = [key] }],
+      local.backup_statements,
+    )
   })
-
-  read_operator_key = "aws secretsmanager get-secret-value --region ${var.region} --secret-id ${local.secrets["operator-key"].id} --query SecretString --output text"
 }
 
+data "aws_caller_identity" "this" {}
+
 resource "aws_secretsmanager_secret" "this" {
-  for_each                = toset(local.secret_names)
-  region                  = var.region
+  for_each                = toset(["operator-key", "core-tokens", "edge-token"])
+  region                  = local.first
   name                    = "${var.name}/${each.key}"
+  kms_key_id              = local.kms_key
   recovery_window_in_days = 0
   tags                    = var.tags
 }
 
 resource "aws_iam_role_policy" "cores" {
-  name = "keep-secrets"
-  role = module.machines.identity.name
-  policy = jsonencode({
+  name   = "keep-secrets-and-backup"
+  role   = module.release.role.name
+  policy = local.cores_policy
+}
+
+# Edges assume this role in order to read their join token. It trusts the names that the modules for edges give their identities.
+resource "aws_iam_role" "edges" {
+  name = "${local.prefix}-edges"
+  tags = var.tags
+  assume_role_policy = jsonencode({
     Version = "2012-10-17"
-    Statement = [{
-      Effect   = "Allow"
-      Action   = ["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"]
-      Resource = [for secret in local.secrets : secret.id]
-    }]
+    Statement = concat(
+      [{
+        Effect    = "Allow"
+        Action    = "sts:AssumeRole"
+        Principal = { AWS = [for id in local.aws_accounts : "arn:aws:iam::${id}:root"] }
+        Condition = { ArnLike = { "aws:PrincipalArn" = "arn:aws:iam::*:role/${var.name}-edge-*" } }
+      }],
+      [for project in local.gcp_projects : {
+        Effect    = "Allow"
+        Action    = "sts:AssumeRoleWithWebIdentity"
+        Principal = { Federated = "accounts.google.com" }
+        Condition = {
+          StringEquals = { "accounts.google.com:oaud" = "${var.name}-edge" }
+          StringLike   = { "accounts.google.com:email" = "${var.name}-edge-*@${project}.iam.gserviceaccount.com" }
+        }
+      }],
+    )
   })
 }
 
 resource "aws_iam_role_policy" "edges" {
-  for_each = var.edges
-  name     = "read-tokens"
-  role     = each.value.cloud == "gcp" ? aws_iam_role.google_edges[each.key].name : each.value.identity.name
+  name = "read-join-token"
+  role = aws_iam_role.edges.name
   policy = jsonencode({
-    Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = local.edge_tokens[each.key].id }]
+    Version = "2012-10-17"
+    Statement = concat(
+      [{ Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = local.secrets["edge-token"] }],
+      [for key in local.kms_key[*] : {
+        Effect    = "Allow", Action = "kms:Decrypt", Resource = key
+        Condition = { StringEquals = { "kms:EncryptionContext:SecretARN" = local.secrets["edge-token"] } }
+      }],
+    )
   })
 }
 
-resource "aws_iam_role" "google_edges" {
-  for_each = local.google_edges
-  name     = "${var.name}-edge-${each.key}"
-  tags     = var.tags
+resource "aws_iam_role" "gcp_cores" {
+  count = var.gcp_cores == null ? 0 : 1
+  name  = "${local.prefix}-gcp"
+  tags  = var.tags
   assume_role_policy = jsonencode({
     Version = "2012-10-17"
     Statement = [{
       Effect    = "Allow"
       Action    = "sts:AssumeRoleWithWebIdentity"
       Principal = { Federated = "accounts.google.com" }
-
-      # AWS compares "aud" with the token's claim azp, which is the service account, and "oaud" with the token's audience.
-      Condition = {
-        StringEquals = {
-          "accounts.google.com:sub"  = each.value.identity.id
-          "accounts.google.com:aud"  = each.value.identity.id
-          "accounts.google.com:oaud" = local.audiences[each.key]
-        }
-      }
+      Condition = { StringEquals = { "accounts.google.com:sub" = var.gcp_cores.service_account, "accounts.google.com:oaud" = "${var.name}-core" } }
     }]
   })
+}
+
+resource "aws_iam_role_policy" "gcp_cores" {
+  count  = length(aws_iam_role.gcp_cores)
+  name   = "keep-secrets-and-backup"
+  role   = aws_iam_role.gcp_cores[0].name
+  policy = local.cores_policy
 }

@@ -5,96 +5,153 @@ variable "name" {
   nullable    = false
 }
 
+variable "regions" {
+  description = "The regions of the cores. The first one has the secrets, and cannot change. terraform/README.md describes the fields."
+  type = list(object({
+    name = string
+    machines = optional(object({
+      count         = optional(number, 3)
+      size          = optional(string, "small")
+      instance_type = optional(string)
+      zones         = optional(list(string), [])
+      image         = optional(string)
+      disk_gb       = optional(number)
+      disk_type     = optional(string)
+      disk_iops     = optional(number)
+      kms_key       = optional(string)
+    }), {})
+    network = optional(object({
+      cidr    = optional(string)
+      id      = optional(string)
+      subnets = optional(list(string), [])
+      private = optional(bool, false)
+      check   = optional(bool, true)
+    }), {})
+  }))
+}
+
 variable "archive" {
-  description = "The path of the archive that `make dist` makes. Another archive upgrades the machines one at a time."
+  description = "The path or the https:// URL of the release archive. Another one upgrades the machines one at a time."
   type        = string
 }
 
+variable "archive_sha256" {
+  description = "The SHA-256 of the archive. A URL needs it."
+  type        = string
+  default     = null
+}
+
 variable "config" {
-  description = "The configuration of the cores as YAML text (docs/reference/configuration.md). It must contain no secret."
+  description = "The configuration of the cores as YAML text. It must contain no secret."
   type        = string
   default     = ""
   nullable    = false
 }
 
-variable "size" {
-  description = "The instance size, which also sets the disk size: small, medium or large."
-  type        = string
-  default     = "small"
-  nullable    = false
-}
-
-variable "region" {
-  description = "The region of the three cores. It cannot change later."
-  type        = string
-}
-
-variable "edges" {
-  description = "The output `edges` of the modules for edges, merged."
-  type = map(object({
-    cloud    = string
-    identity = object({ name = string, id = string })
-    machines = map(object({ address = string, hosts = list(string) }))
-  }))
-  default  = {}
-  nullable = false
-}
-
 variable "allowed_cidrs" {
-  description = "Who may reach 7443/udp and 7444/tcp besides the nodes of these modules: on-premises sites and operators."
+  description = "Who may reach 7443/udp and 7444/tcp besides the cores, which edges and operators need: address ranges by name."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = alltrue([for cidr in var.allowed_cidrs : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "Each of allowed_cidrs must be an IPv4 range that begins at its first address, such as 203.0.113.0/24 or 203.0.113.7/32."
+  }
+}
+
+variable "edge_accounts" {
+  description = "The ids of other AWS accounts and of Google Cloud projects whose edges may join."
   type        = list(string)
   default     = []
   nullable    = false
+
+  validation {
+    condition     = alltrue([for id in var.edge_accounts : can(regex("^([0-9]{12}|[a-z][a-z0-9-]{4,29})$", id))])
+    error_message = "Each of edge_accounts must be the 12 digits of an AWS account, or the id of a Google Cloud project."
+  }
 }
 
 variable "query_cidrs" {
-  description = "Who may reach the query port 9090 through the balancer. By default the cores' own network may."
-  type        = list(string)
-  default     = []
+  description = "Who may reach the query port 9090: address ranges by name. By default each region's own network may."
+  type        = map(string)
+  default     = {}
   nullable    = false
 }
 
 variable "query_public" {
-  description = "Whether the balancer for queries has a public address instead of an internal one."
+  description = "Whether the load balancers for queries face the internet."
   type        = bool
   default     = false
   nullable    = false
-
-  validation {
-    condition     = !var.query_public || length(var.query_cidrs) > 0
-    error_message = "With query_public, query_cidrs must say who may connect. For the whole internet, that is [\"0.0.0.0/0\"]."
-  }
 }
 
-variable "network" {
-  description = "An existing VPC with public subnets in three zones. By default a VPC is created."
-  type        = object({ id = string, subnets = list(string) })
+variable "max_round_trip_ms" {
+  description = "The setting `cluster.max_round_trip`. The default is 100 for one region, and 250 for several."
+  type        = number
   default     = null
 }
 
-variable "cidr" {
-  description = "The address range of the network that is created. The default is 10.200.0.0/20."
+variable "gcp_cores" {
+  description = "The output `cores` of the module gcp-cores, for a cluster with cores in both clouds."
+  type        = any
+  default     = null
+}
+
+variable "backup" {
+  description = "The backup. Its `region` is by default another one of the same continent. `kms_key` encrypts its bucket and its key."
+  type        = object({ enabled = optional(bool, true), region = optional(string), kms_key = optional(string) })
+  default     = {}
+  nullable    = false
+}
+
+variable "restore_from" {
+  description = "The output `backup_url` of an earlier cluster in this account. A new cluster then starts from that backup."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.restore_from == null || can(regex("^s3://[a-z0-9-]+\\?region=[a-z0-9-]+$", var.restore_from))
+    error_message = "restore_from must be the output backup_url of the earlier cluster, such as s3://tributary-backup-1a2b3c4d?region=eu-central-1."
+  }
+}
+
+variable "restore_until" {
+  description = "The time to which `restore_from` goes back, such as 2026-03-01T14:05:00Z. The default is the end of the backup."
   type        = string
   default     = null
 }
 
+variable "deletion_protection" {
+  description = "Whether the cloud refuses to delete the cores. Apply `false` before you replace or destroy one."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
 variable "dns_names" {
-  description = "More names for the cores' certificates. You point them to the output `query_balancer`."
+  description = "More names for the cores' certificates. You point them to the load balancer."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
+variable "tls_secret" {
+  description = "The ARN of a secret with your own certificate chain and private key, as PEM text."
+  type        = string
+  default     = null
+}
+
 variable "ssh_public_key" {
-  description = "An SSH public key for the user admin. Running machines get it within a minute."
+  description = "An SSH public key for the user admin."
   type        = string
   default     = null
 }
 
 variable "ssh_cidrs" {
-  description = "Who may reach SSH. By default nobody may."
-  type        = list(string)
-  default     = []
+  description = "Who may reach SSH: address ranges by name. By default nobody may."
+  type        = map(string)
+  default     = {}
   nullable    = false
 }
 

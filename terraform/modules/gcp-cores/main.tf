@@ -1,88 +1,75 @@
-# Three cores in three zones of one Google Cloud region.
+# Cores in one or more Google Cloud regions.
 
 locals {
-  layout = module.inputs.regions[var.region]
+  first     = var.regions[0].name
+  machines  = merge(values(module.region)[*].machines...)
+  cluster   = local.is_first ? module.cluster[0].for_cores : var.aws_cores.cluster
+  query_url = "https://${module.region[local.first].host}:9090"
+  sources   = merge({ for name, core in local.cluster.cores : name => "${core.address}/32" }, var.allowed_cidrs)
+
+  # Whether the cluster has its secrets and its backup here, and not on AWS.
+  is_first = var.aws_cores == null
 }
 
 module "inputs" {
-  source  = "../internal/inputs"
-  cloud   = "gcp"
-  role    = "core"
-  name    = var.name
-  archive = var.archive
-  config  = var.config
-  size    = var.size
-  regions = { (var.region) = { count = 3, network = var.network, cidr = var.cidr, dns_names = var.dns_names } }
-  cidrs   = { allowed_cidrs = var.allowed_cidrs, query_cidrs = var.query_cidrs, ssh_cidrs = var.ssh_cidrs }
-  tags    = var.tags
-}
-
-module "network" {
-  source   = "../internal/gcp-network"
-  prefix   = local.layout.prefix
-  region   = var.region
-  cidr     = local.layout.cidr
-  existing = local.layout.network
-}
-
-module "machines" {
-  source         = "../internal/gcp-machines"
-  prefix         = local.layout.prefix
-  region         = var.region
-  nodes          = local.layout.nodes
-  machine_type   = local.layout.machine_type
-  disk_gb        = local.layout.disk_gb
-  network        = module.network.network
-  bucket         = module.bucket.bucket
+  source         = "../internal/inputs"
+  cloud          = "gcp"
+  role           = "core"
+  name           = var.name
+  regions        = var.regions
+  archive        = var.archive
+  archive_sha256 = var.archive_sha256
+  config         = var.config
+  public         = var.query_public
+  client_cidrs   = var.query_cidrs
+  dns_names      = var.dns_names
+  tls_secret     = var.tls_secret
   ssh_public_key = var.ssh_public_key
   ssh_cidrs      = var.ssh_cidrs
   tags           = var.tags
 }
 
-module "balancer" {
-  source          = "../internal/gcp-balancer"
-  name            = "${var.name}-query"
-  region          = var.region
-  network         = module.network.network
-  ports           = [9090]
-  public          = var.query_public
-  client_cidrs    = var.query_cidrs
-  groups          = module.machines.groups
-  service_account = module.machines.identity.name
-  tags            = var.tags
+module "region" {
+  source          = "../internal/gcp-region"
+  for_each        = module.inputs.regions
+  layout          = each.value
+  service_account = module.release.service_account.email
+}
+
+module "cluster" {
+  source            = "../internal/cluster"
+  count             = local.is_first ? 1 : 0
+  name              = var.name
+  first_region      = local.first
+  cores             = local.machines
+  secrets           = local.secrets
+  backup            = local.backup
+  restore           = local.restore
+  max_round_trip_ms = var.max_round_trip_ms
 }
 
 module "settings" {
-  source            = "../internal/core-settings"
-  common            = module.inputs.settings
-  release           = module.inputs.release
-  machines          = module.machines.machines
-  balancer          = module.balancer.host
-  dns_names         = var.dns_names
-  edges             = var.edges
-  operator_key      = local.secrets["operator-key"]
-  core_tokens       = local.secrets["core-tokens"]
-  edge_tokens       = local.edge_tokens
-  read_operator_key = local.read_operator_key
+  source  = "../internal/settings"
+  release = module.inputs.release
+  regions = module.region
+  cluster = local.cluster
+  access  = local.is_first ? {} : var.aws_cores.access
 }
 
-module "bucket" {
-  source   = "../internal/gcp-bucket"
-  prefix   = local.layout.prefix
-  region   = var.region
-  archive  = module.inputs.archive
+module "release" {
+  source   = "../internal/gcp-release"
+  release  = module.inputs.release
   settings = module.settings.json
-  tags     = var.tags
 }
 
-# Nodes reach the cores at their public addresses, so even the packets of another core come from its public address.
 resource "google_compute_firewall" "nodes" {
-  name                    = "${local.layout.prefix}-nodes"
-  project                 = module.network.network.project
-  network                 = module.network.network.id
+  for_each                = module.inputs.regions
+  name                    = "${each.value.prefix}-nodes"
+  project                 = module.region[each.key].network.project
+  network                 = module.region[each.key].network.id
   priority                = 900
-  source_ranges           = concat(values(module.settings.node_cidrs), var.allowed_cidrs)
-  target_service_accounts = [module.machines.identity.name]
+  source_ranges           = values(local.sources)
+  target_service_accounts = [module.release.service_account.email]
 
   allow {
     protocol = "udp"
@@ -93,4 +80,19 @@ resource "google_compute_firewall" "nodes" {
     protocol = "tcp"
     ports    = ["7444"]
   }
+}
+
+module "instances" {
+  source              = "../internal/gcp-instances"
+  for_each            = module.inputs.regions
+  layout              = each.value
+  parts               = module.region[each.key].parts
+  release             = module.release.machines
+  deletion_protection = var.deletion_protection
+
+  depends_on = [
+    module.region, module.release,
+    google_compute_firewall.nodes, google_secret_manager_secret_iam_member.cores, google_secret_manager_secret_iam_member.aws_edges,
+    google_storage_bucket_iam_member.backup, google_iam_workload_identity_pool_provider.aws,
+  ]
 }

@@ -1,74 +1,47 @@
-# Edges behind a load balancer, in any number of Google Cloud regions.
+# Edges behind a load balancer in one Google Cloud region.
 
 module "inputs" {
-  source  = "../internal/inputs"
-  cloud   = "gcp"
-  role    = "edge"
-  name    = var.name
-  archive = var.archive
-  config  = var.config
-  size    = var.size
-  regions = var.regions
-  cidrs   = { client_cidrs = var.client_cidrs, ssh_cidrs = var.ssh_cidrs }
-  tags    = var.tags
-}
-
-module "network" {
-  source   = "../internal/gcp-network"
-  for_each = module.inputs.regions
-  prefix   = each.value.prefix
-  region   = each.key
-  cidr     = each.value.cidr
-  existing = each.value.network
-}
-
-module "machines" {
-  source         = "../internal/gcp-machines"
-  for_each       = module.inputs.regions
-  prefix         = each.value.prefix
-  region         = each.key
-  nodes          = each.value.nodes
-  machine_type   = each.value.machine_type
-  disk_gb        = each.value.disk_gb
-  network        = module.network[each.key].network
-  bucket         = module.bucket.bucket
+  source         = "../internal/inputs"
+  cloud          = "gcp"
+  role           = "edge"
+  name           = var.cluster.name
+  regions        = [{ name = var.region, machines = var.machines, network = var.network }]
+  archive        = var.archive
+  archive_sha256 = var.archive_sha256
+  config         = var.config
+  public         = var.otlp_public
+  client_cidrs   = var.client_cidrs
+  dns_names      = var.dns_names
+  tls_secret     = var.tls_secret
   ssh_public_key = var.ssh_public_key
   ssh_cidrs      = var.ssh_cidrs
   tags           = var.tags
 }
 
-module "balancer" {
-  source          = "../internal/gcp-balancer"
-  for_each        = module.inputs.regions
-  name            = "${var.name}-otlp-${each.key}"
-  region          = each.key
-  network         = module.network[each.key].network
-  ports           = [4317, 4318]
-  public          = var.otlp_public
-  client_cidrs    = var.client_cidrs
-  groups          = module.machines[each.key].groups
-  service_account = module.machines[each.key].identity.name
-  tags            = var.tags
+module "region" {
+  source          = "../internal/gcp-region"
+  layout          = module.inputs.regions[var.region]
+  service_account = module.release.service_account.email
 }
 
 module "settings" {
-  source  = "../internal/edge-settings"
-  cloud   = "gcp"
-  common  = module.inputs.settings
+  source  = "../internal/settings"
+  release = module.inputs.release
+  regions = { (var.region) = { machines = module.region.machines, private_routes = module.region.private_routes } }
   cluster = var.cluster
-  regions = { for region, layout in module.inputs.regions : region => {
-    identity  = module.machines[region].identity
-    machines  = module.machines[region].machines
-    balancer  = module.balancer[region].host
-    dns_names = layout.dns_names
-  } }
+  access  = local.access
 }
 
-module "bucket" {
-  source   = "../internal/gcp-bucket"
-  prefix   = "${var.name}-edge"
-  region   = try(keys(module.inputs.regions)[0], "us")
-  archive  = module.inputs.archive
+module "release" {
+  source   = "../internal/gcp-release"
+  release  = module.inputs.release
   settings = module.settings.json
-  tags     = var.tags
+}
+
+module "instances" {
+  source     = "../internal/gcp-instances"
+  layout     = module.inputs.regions[var.region]
+  parts      = module.region.parts
+  release    = module.release.machines
+  depends_on = [module.region, module.release]
 }

@@ -1,19 +1,34 @@
-output "edges" {
-  description = "What the module for cores needs: each region's identity and machines."
-  value       = module.settings.edges
+output "otlp_endpoints" {
+  description = "The URLs for OTLP over gRPC and over HTTP."
+  value       = { grpc = "https://${module.region.host}:4317", http = "https://${module.region.host}:4318" }
 }
 
-output "otlp_endpoints" {
-  description = "For each region, the URLs for OTLP over gRPC and HTTP, and the balancer to which DNS names must point."
-  value       = module.settings.otlp_endpoints
+output "load_balancer" {
+  description = "The load balancer's `id` and `address`, for a DNS record."
+  value       = module.region.balancer
+}
+
+output "source_cidrs" {
+  description = "The edges' addresses as ranges by name, for `allowed_cidrs` of the cores. Behind NAT, give the addresses of the NAT instead."
+  value       = { for name, machine in module.region.machines : name => "${machine.address}/32" }
+}
+
+output "network_id" {
+  description = "The id of the network."
+  value       = module.region.network.id
+}
+
+output "instance_ids" {
+  description = "The id of each instance, by the name of its edge."
+  value       = module.instances.ids
+}
+
+output "service_account_email" {
+  description = "The email address of the machines' service account."
+  value       = module.release.service_account.email
 }
 
 output "release" {
-  description = "The name of this archive with this configuration, for `tributary ctl upgrade status --wait --edges`."
-  value       = module.inputs.release
-}
-
-output "network_ids" {
-  description = "The id of each region's network, for a peering."
-  value       = { for region, network in module.network : region => network.network.id }
+  description = "The name of this archive with this configuration in `tributary ctl upgrade status`."
+  value       = module.settings.release
 }

@@ -1,62 +1,94 @@
-variable "name" {
-  description = "The name of the cluster, with which the names of all resources begin. It cannot change later."
+variable "cluster" {
+  description = "The output `cluster` of the cores, which can be in either cloud. It contains no secret."
+  type = object({
+    name          = string
+    cloud         = string
+    join          = list(string)
+    private_cidrs = list(string)
+    edge_token    = string
+    edge_access   = string
+    edge_accounts = list(string)
+  })
+}
+
+variable "region" {
+  description = "The region, which is also the edges' label `region`. A project can have one group of a cluster's edges in each."
   type        = string
-  default     = "tributary"
-  nullable    = false
 }
 
 variable "archive" {
-  description = "The path of the archive that `make dist` makes. Another archive upgrades the machines one at a time."
+  description = "The path or the https:// URL of the release archive. Another one upgrades the machines one at a time."
   type        = string
 }
 
+variable "archive_sha256" {
+  description = "The SHA-256 of the archive. A URL needs it."
+  type        = string
+  default     = null
+}
+
 variable "config" {
-  description = "The configuration of the edges as YAML text (docs/reference/configuration.md). It must contain no secret."
+  description = "The configuration of the edges as YAML text. It must contain no secret."
   type        = string
   default     = ""
   nullable    = false
 }
 
-variable "size" {
-  description = "The instance size, which also sets the disk size: small, medium or large."
-  type        = string
-  default     = "small"
-  nullable    = false
+variable "machines" {
+  description = "The number of edges and their instances. terraform/README.md describes the fields."
+  type = object({
+    count         = optional(number, 2)
+    size          = optional(string, "small")
+    instance_type = optional(string)
+    zones         = optional(list(string), [])
+    image         = optional(string)
+    disk_gb       = optional(number)
+    disk_type     = optional(string)
+    disk_iops     = optional(number)
+    kms_key       = optional(string)
+  })
+  default  = {}
+  nullable = false
 }
 
-variable "regions" {
-  description = "The regions that have edges. Each may have its own instance size, an existing network or the range of a new one, and DNS names."
-  type = map(object({
-    count     = optional(number, 2)
-    size      = optional(string)
-    network   = optional(object({ id = string, subnets = list(string) }))
-    cidr      = optional(string)
-    dns_names = optional(list(string), [])
-  }))
-}
-
-variable "cluster" {
-  description = "The output `cluster` of the module for cores."
-  type        = object({ cloud = string, join = list(string), tokens = map(map(string)) })
+variable "network" {
+  description = "An existing network, or the address range of a new one. terraform/README.md describes the fields."
+  type = object({
+    cidr    = optional(string)
+    id      = optional(string)
+    subnets = optional(list(string), [])
+    private = optional(bool, false)
+    check   = optional(bool, true)
+  })
+  default  = {}
+  nullable = false
 }
 
 variable "client_cidrs" {
-  description = "Who may send OTLP to the balancers. By default each region's own network may."
+  description = "Who may send OTLP: address ranges by name. By default the subnet's ranges may."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "otlp_public" {
+  description = "Whether the load balancer faces the internet."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "dns_names" {
+  description = "More names for the edges' certificates. You point them to the load balancer. An edge gets them only when it joins."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
-variable "otlp_public" {
-  description = "Whether the balancers have public addresses instead of internal ones."
-  type        = bool
-  default     = false
-  nullable    = false
-
-  validation {
-    condition     = !var.otlp_public || length(var.client_cidrs) > 0
-    error_message = "With otlp_public, client_cidrs must say who may connect. For the whole internet, that is [\"0.0.0.0/0\"]."
-  }
+variable "tls_secret" {
+  description = "The id of a secret with your own certificate chain and private key, as PEM text."
+  type        = string
+  default     = null
 }
 
 variable "ssh_public_key" {
@@ -66,9 +98,9 @@ variable "ssh_public_key" {
 }
 
 variable "ssh_cidrs" {
-  description = "Who may reach SSH. By default nobody may."
-  type        = list(string)
-  default     = []
+  description = "Who may reach SSH: address ranges by name. By default nobody may."
+  type        = map(string)
+  default     = {}
   nullable    = false
 }
 

@@ -4,99 +4,56 @@ mock_provider "google" {
 
 variables {
   archive       = "main.tf" # any file will do
-  allowed_cidrs = ["203.0.113.0/24"]
-  dns_names     = ["metrics.example.com"]
-  region        = "europe-west1"
-  edges = {
-    "us-central1" = {
-      cloud    = "gcp"
-      identity = { name = "gcp-1", id = "101" }
-      machines = { "edge-us-central1-1" = { address = "192.0.2.1", hosts = ["otlp.example.com"] } }
-    }
-    "us-east1" = {
-      cloud    = "gcp"
-      identity = { name = "gcp-2", id = "102" }
-      machines = { "edge-us-east1-1" = { address = "192.0.2.2", hosts = ["otlp.example.com"] } }
-    }
+  regions       = [{ name = "europe-west1" }]
+  allowed_cidrs = { office = "203.0.113.0/24" }
+  config        = "backup: { every: 1m }"
+}
+
+run "one_region" {
+  assert {
+    condition     = length(distinct(values(jsondecode(module.settings.json).cluster.cores)[*].location)) == 3 && jsondecode(module.settings.json).cluster.max_round_trip_ms == 100
+    error_message = "The cores are in three zones."
+  }
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).backup.url == output.backup_url && yamldecode(jsondecode(module.settings.json).config).backup.every == "1m"
+    error_message = "The backup is added to the user's configuration."
+  }
+  assert {
+    condition     = local.backup_region == "europe-west4"
+    error_message = "The backup is in another region."
+  }
+  assert {
+    condition     = google_compute_firewall.nodes["europe-west1"].source_ranges == toset(["198.51.100.2/32", "203.0.113.0/24"])
+    error_message = "Only the cores and allowed_cidrs reach the cores."
+  }
+  assert {
+    condition     = yamldecode(output.grafana_data_source).datasources[*].url == [output.query_url, output.query_url]
+    error_message = "Grafana has a data source for a tenant and one for the system."
   }
 }
 
-run "cores" {
+run "several_regions_without_a_backup" {
+  variables {
+    regions = [{ name = "europe-west1", machines = { count = 1 } }, { name = "us-east1", machines = { count = 2 } }]
+    backup  = { enabled = false }
+  }
+
   assert {
-    condition     = toset(values(jsondecode(module.settings.json).machines)[*].location) == toset(["zone-b", "zone-c", "zone-d"])
-    error_message = "The cores are in three zones that offer their machine type."
+    condition     = values(jsondecode(module.settings.json).cluster.cores)[*].location == ["europe-west1", "us-east1", "us-east1"] && jsondecode(module.settings.json).cluster.max_round_trip_ms == 250
+    error_message = "Each region is one failure domain."
   }
   assert {
-    condition     = jsondecode(module.settings.json).machines["core-1"].hosts == ["198.51.100.2", "198.51.100.2", "metrics.example.com"]
-    error_message = "A core's hosts are its public address, the balancer and the DNS names."
-  }
-  assert {
-    condition     = jsondecode(module.settings.json).token_secrets[*].role == ["core", "edge", "edge"]
-    error_message = "The cores and each region have a secret for their tokens."
-  }
-  assert {
-    condition     = yamldecode(output.grafana_data_source).datasources[0].url == "https://metrics.example.com:9090"
-    error_message = "Grafana asks the cores by their DNS name."
-  }
-  assert {
-    condition     = toset([for rule in google_compute_firewall.nodes.allow : "${join(",", rule.ports)}/${rule.protocol}"]) == toset(["7443/udp", "7444/tcp"])
-    error_message = "Only 7443/udp and 7444/tcp are open."
-  }
-  assert {
-    condition     = google_compute_firewall.nodes.source_ranges == toset(["198.51.100.2/32", "192.0.2.1/32", "192.0.2.2/32", "203.0.113.0/24"])
-    error_message = "Only the nodes and allowed_cidrs reach the cores."
-  }
-  assert {
-    condition = alltrue([
-      for region, grant in google_secret_manager_secret_iam_member.edges :
-      grant.role == "roles/secretmanager.secretAccessor" && grant.secret_id == google_secret_manager_secret.this["edge-tokens-${region}"].id
-    ])
-    error_message = "An edge can only read, and only the secret of its region."
+    condition     = jsondecode(module.settings.json).config == var.config && output.backup_url == null
+    error_message = "The configuration is left as it is."
   }
 }
 
-run "shared_vpc" {
+run "refuses_a_continent_without_a_default_for_the_backup" {
   command   = plan
-  state_key = "shared"
+  state_key = "new"
   variables {
-    network = { id = "projects/host/global/networks/main", subnets = ["projects/host/regions/europe-west1/subnetworks/main"] }
+    regions = [{ name = "africa-south1" }]
   }
 
-  override_data {
-    target = module.network.data.google_compute_subnetwork.existing[0]
-    values = { ip_cidr_range = "10.0.0.0/20", secondary_ip_range = [{ range_name = "pods", ip_cidr_range = "10.4.0.0/14" }] }
-  }
-
-  assert {
-    condition     = google_compute_firewall.nodes.project == "host"
-    error_message = "Firewall rules belong to the project of the network."
-  }
-  assert {
-    condition     = toset(module.network.network.cidrs) == toset(["10.0.0.0/20", "10.4.0.0/14"])
-    error_message = "Pods in a secondary range belong to the network."
-  }
-}
-
-run "refuses_a_public_query_port_without_clients" {
-  command = plan
-  variables {
-    query_public = true
-  }
-
-  expect_failures = [var.query_public]
-}
-
-run "refuses_edges_on_aws" {
-  command = plan
-  variables {
-    edges = {
-      "us-east-1" = {
-        cloud    = "aws"
-        identity = { name = "aws-1", id = "101" }
-        machines = { "edge-us-east-1-1" = { address = "192.0.2.1", hosts = ["otlp.example.com"] } }
-      }
-    }
-  }
-
-  expect_failures = [var.edges]
+  expect_failures = [terraform_data.backup]
 }
