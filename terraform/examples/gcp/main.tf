@@ -1,42 +1,26 @@
-# Cores and edges on Google Cloud.
+# Three cores in one Google Cloud region, and two edges in each of `edge_regions`.
 
 provider "google" {
   project = var.project
 }
 
-locals {
-  public_cidrs = var.public ? var.allowed_cidrs : []
-  ssh_cidrs    = var.ssh_public_key == null ? [] : var.allowed_cidrs
-}
-
 module "cores" {
-  source         = "../../modules/gcp-cores"
-  name           = var.name
-  archive        = var.archive
-  config         = var.core_config
-  size           = var.size
-  region         = var.core_region
-  edges          = module.edges.edges
-  network        = var.core_network
-  allowed_cidrs  = var.allowed_cidrs
-  query_public   = var.public
-  query_cidrs    = concat(local.public_cidrs, var.query_cidrs)
-  ssh_public_key = var.ssh_public_key
-  ssh_cidrs      = local.ssh_cidrs
-  tags           = var.tags
+  source              = "../../modules/gcp-cores"
+  archive             = var.archive
+  regions             = [{ name = "europe-west1" }]
+  allowed_cidrs       = merge(var.allowed_cidrs, values(module.edges)[*].source_cidrs...)
+  query_public        = true
+  query_cidrs         = var.allowed_cidrs
+  deletion_protection = var.deletion_protection
+  restore_from        = var.restore_from
 }
 
 module "edges" {
-  source         = "../../modules/gcp-edges"
-  name           = var.name
-  archive        = var.archive
-  config         = var.edge_config
-  size           = var.size
-  regions        = var.edge_regions
-  cluster        = module.cores.cluster
-  otlp_public    = var.public
-  client_cidrs   = concat(local.public_cidrs, var.client_cidrs)
-  ssh_public_key = var.ssh_public_key
-  ssh_cidrs      = local.ssh_cidrs
-  tags           = var.tags
+  source       = "../../modules/gcp-edges"
+  for_each     = var.edge_regions
+  cluster      = module.cores.cluster
+  region       = each.key
+  archive      = var.archive
+  otlp_public  = true
+  client_cidrs = var.allowed_cidrs
 }

@@ -1,6 +1,16 @@
-output "otlp_endpoints" {
-  description = "For each region, the URLs for OTLP over gRPC and HTTP, and the balancer to which DNS names must point."
-  value       = module.edges.otlp_endpoints
+output "cluster" {
+  description = "What edges in other states need."
+  value       = module.cores.cluster
+}
+
+output "admin_addresses" {
+  description = "For connect.sh."
+  value       = module.cores.admin_addresses
+}
+
+output "operator_secret_id" {
+  description = "For connect.sh."
+  value       = module.cores.operator_secret_id
 }
 
 output "query_url" {
@@ -8,27 +18,22 @@ output "query_url" {
   value       = module.cores.query_url
 }
 
-output "network_ids" {
-  description = "The networks of the cores and of each region's edges, for a peering."
-  value       = { cores = module.cores.network_id, edges = module.edges.network_ids }
+output "backup_url" {
+  description = "The URL of the backup, for restore_from."
+  value       = module.cores.backup_url
+}
+
+output "release" {
+  description = "For `tributary ctl upgrade status --wait --cores`."
+  value       = module.cores.release
+}
+
+output "otlp_endpoints" {
+  description = "For each region, the URLs for OTLP."
+  value       = { for region, edges in module.edges : region => edges.otlp_endpoints }
 }
 
 output "grafana_data_source" {
-  description = "A provisioning file for Grafana. It contains no secret."
+  description = "A provisioning file for Grafana."
   value       = module.cores.grafana_data_source
-}
-
-output "fetch_operator_key" {
-  description = "Shell commands that write ./ca.pem and prepare the shell for `tributary ctl`."
-  value       = module.cores.fetch_operator_key
-}
-
-output "add_on_premises_edge" {
-  description = "The command that prints the install command for an edge at an on-premises site."
-  value       = module.cores.add_on_premises_edge
-}
-
-output "upgrade_status" {
-  description = "The command that waits until this archive and configuration are running."
-  value       = "${module.cores.upgrade_status} --edges ${module.edges.release}"
 }

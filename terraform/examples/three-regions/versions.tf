@@ -3,6 +3,6 @@ terraform {
 
   required_providers {
     aws    = { source = "hashicorp/aws", version = ">= 6.10, < 7" }
-    google = { source = "hashicorp/google", version = ">= 7.0, < 8" }
+    google = { source = "hashicorp/google", version = ">= 7.33, < 9" }
   }
 }

@@ -1,0 +1,88 @@
+# One core in each of three regions, two on AWS and one on Google Cloud. The cluster survives the loss of any of them.
+
+variable "project" {
+  description = "The id of the Google Cloud project."
+  type        = string
+}
+
+variable "archive" {
+  description = "The path of the archive that `make dist` makes."
+  type        = string
+}
+
+variable "allowed_cidrs" {
+  description = "The public addresses of operators, clients and other edges, by name."
+  type        = map(string)
+}
+
+variable "deletion_protection" {
+  description = "Apply `false` before you replace or destroy a core."
+  type        = bool
+  default     = true
+}
+
+provider "aws" {
+  region = "eu-west-1"
+}
+
+provider "google" {
+  project = var.project
+}
+
+module "cores" {
+  source              = "../../modules/aws-cores"
+  archive             = var.archive
+  regions             = [for name in ["eu-west-1", "us-east-1"] : { name = name, machines = { count = 1 } }]
+  gcp_cores           = module.gcp_cores.cores
+  edge_accounts       = [var.project]
+  allowed_cidrs       = var.allowed_cidrs
+  query_public        = true
+  query_cidrs         = var.allowed_cidrs
+  deletion_protection = var.deletion_protection
+}
+
+module "gcp_cores" {
+  source              = "../../modules/gcp-cores"
+  archive             = var.archive
+  regions             = [{ name = "us-west1", machines = { count = 1 } }]
+  aws_cores           = module.cores.for_gcp_cores
+  allowed_cidrs       = var.allowed_cidrs
+  query_public        = true
+  query_cidrs         = var.allowed_cidrs
+  deletion_protection = var.deletion_protection
+}
+
+output "cluster" {
+  description = "What edges in other states need."
+  value       = module.cores.cluster
+}
+
+output "admin_addresses" {
+  description = "For connect.sh."
+  value       = module.cores.admin_addresses
+}
+
+output "operator_secret_id" {
+  description = "For connect.sh."
+  value       = module.cores.operator_secret_id
+}
+
+output "query_url" {
+  description = "The URL of the web UI and of the Prometheus API."
+  value       = module.cores.query_url
+}
+
+output "backup_url" {
+  description = "The URL of the backup, for restore_from."
+  value       = module.cores.backup_url
+}
+
+output "release" {
+  description = "For `tributary ctl upgrade status --wait --cores`."
+  value       = module.cores.release
+}
+
+output "load_balancers" {
+  description = "The load balancer of each region, for a DNS name that fails over."
+  value       = merge(module.cores.load_balancers, module.gcp_cores.load_balancers)
+}
