@@ -1,12 +1,10 @@
 """Spans and queries that go through the Services during a change, and the figures that result."""
 
 import contextlib
-import http.client
 import itertools
 import os
 import subprocess
 import sys
-import threading
 import time
 
 from testing.harness import otlp, ports, processes
@@ -14,6 +12,7 @@ from testing.harness.client import CALLS, by_label
 from testing.harness.kubernetes import TENANT_KEY
 from testing.harness.peers.collector import collector
 from testing.harness.peers.exporters import HERE, CollectorWithLoad, Exporters, Sdk
+from testing.harness.probe import Probe
 from testing.harness.waiting import eventually
 
 SDK_SPANS_PER_SECOND = 100
@@ -98,34 +97,6 @@ class Load(Exporters):
     def _query(self):
         if warnings := self.cores.api("query", query=f"sum({CALLS})").get("warnings"):
             self.warnings.append(warnings)
-
-
-class Probe:
-    """Repeats a request in a thread, and records its failures and the times of its successes."""
-
-    def __init__(self, request, every):
-        self.successes, self.failures, self.over = [], [], threading.Event()
-        self.began = self.ended = time.monotonic()
-        self.thread = threading.Thread(target=self._run, args=(request, every), daemon=True)
-        self.thread.start()
-
-    def stop(self):
-        self.over.set()
-        self.thread.join()
-
-    def __str__(self):
-        pause = max(later - earlier for earlier, later in itertools.pairwise([self.began, *self.successes, self.ended]))
-        total = len(self.successes) + len(self.failures)
-        return f"{len(self.failures)} of {total} failed, longest pause {pause:.1f} s {self.failures[:3]}"
-
-    def _run(self, request, every):
-        while not self.over.wait(every):
-            try:
-                request()
-                self.successes.append(time.monotonic())
-            except (AssertionError, OSError, http.client.HTTPException) as error:
-                self.failures.append(f"{time.strftime('%X')} {error!s:.200}")
-        self.ended = time.monotonic()
 
 
 @contextlib.contextmanager

@@ -13,12 +13,12 @@ from testing.harness.waiting import eventually
 
 # The release of Debian and the packages of each kind of machine. On-premises machines have no Python.
 IMAGES = {
-    "cloud": ("bookworm", "curl,ca-certificates,python3,e2fsprogs"),
+    "cloud": ("trixie", "curl,ca-certificates,python3,e2fsprogs"),
     "on-premises": ("bookworm", "curl,sudo"),
     "ssh": ("bookworm", "curl,sudo,python3,openssh-server"),
     "old": ("bullseye", "wget,sudo"),
 }
-# The addresses of the test itself on the bridge. All machines are in 198.18.0.0/15.
+# The addresses of the test itself on the bridge. All public addresses are in 198.18.0.0/15.
 GATEWAY, METADATA = "198.19.255.254", "169.254.169.254"
 LIMITS = "--ulimit nofile=1024:4096 --ulimit nproc=10000:10000"
 BOOT_UNIT = "[Service]\nType=oneshot\nExecStart=/bin/bash /boot-script\n[Install]\nWantedBy=multi-user.target\n"
@@ -47,12 +47,21 @@ def ip(*commands):
         run(["ip", *command.split()])
 
 
+def is_private(address):
+    return address.startswith("10.")
+
+
+def in_network_of(address, host):
+    """Another address of the same private network."""
+    return ".".join([*address.split(".")[:2], host])
+
+
 class Site(contextlib.ExitStack):
     """The bridge, with all machines and disks. Use it inside `faults.isolated`."""
 
     def __init__(self, folder):
         super().__init__()
-        self.folder, self.machines, self.count = folder, {}, 0
+        self.folder, self.machines, self.bridges, self.count = folder, {}, set(), 0
         self.podman = (
             f"podman --root {folder}/podman --runroot /run/containers/run --tmpdir /run/containers/tmp".split()
         )
@@ -68,13 +77,24 @@ class Site(contextlib.ExitStack):
             machine.destroy()
         return super().__exit__(*details)
 
-    def connect(self, namespace, address):
-        """Creates a network namespace that has this address on the bridge."""
-        ip(f"netns add {namespace}", f"link add {namespace} type veth peer name eth0 netns {namespace}")
-        ip(f"link set {namespace} master bridge0 up", f"-n {namespace} link set lo up")
+    def connect(self, namespace, address, device="eth0"):
+        """Gives a network namespace this address. Each range 10.N.0.0/16 is a private network with its own bridge."""
+        bridge, length = "bridge0", 15
+        if is_private(address):
+            bridge, length = f"private{address.split('.')[1]}", 16
+            if bridge not in self.bridges:
+                self.bridges.add(bridge)
+                ip(f"link add {bridge} address 02:00:00:00:00:01 up type bridge")
+                ip(f"addr add {in_network_of(address, '255.254')}/16 dev {bridge}")
+        if device == "eth0":
+            ip(f"netns add {namespace}", f"-n {namespace} link set lo up")
+        outside = namespace + device.removeprefix("eth0")
+        ip(f"link add {outside} type veth peer name {device} netns {namespace}")
+        ip(f"link set {outside} master {bridge} up")
         # A machine that replaces another has its MAC address too, so that its neighbours find it at once.
         mac = "02:01:" + ":".join(f"{int(part):02x}" for part in address.split("."))
-        ip(f"-n {namespace} link set eth0 address {mac} up", f"-n {namespace} addr add {address}/15 dev eth0")
+        ip(f"-n {namespace} link set {device} address {mac} up")
+        ip(f"-n {namespace} addr add {address}/{length} dev {device}")
 
     def disk(self):
         """Returns the device of a blank disk."""

@@ -1,24 +1,26 @@
 """moto, with what the modules need and it lacks. `stand_ins.py` starts it as `aws_server.py HOST PORT`."""
 
+import inspect
 import itertools
 import json
 import logging
 import sys
 import threading
-import uuid
 
+from moto.core.common_models import CloudFormationModel
 from moto.ec2.models import amis, ec2_backends, elastic_ip_addresses, instances, security_groups
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
+from moto.s3.models import FakeBucket
+from moto.secretsmanager.models import secretsmanager_backends
 from werkzeug import Request, Response, run_simple
 
 addresses = (f"198.18.{number // 250}.{number % 250 + 2}" for number in itertools.count())
-policies = {}
 
 
 def debian(version):
     return {
         "ami_id": f"ami-{version:017d}",
-        "name": f"debian-12-amd64-{version}-1",
+        "name": f"debian-13-amd64-{version}-1",
         "owner_id": "136693071363",
         "public": True,
         "architecture": "x86_64",
@@ -28,18 +30,27 @@ def debian(version):
     }
 
 
-def lifecycle_policies(request):
-    """Data Lifecycle Manager: policies are created, read, changed and deleted, and take no snapshots."""
-    name = request.path.removeprefix("/policies").strip("/")
-    if request.method == "POST":
-        name = f"policy-{uuid.uuid4().hex[:17]}"
-        policies[name] = {**request.get_json(force=True), "PolicyId": name, "PolicyArn": f"arn:aws:dlm:::policy/{name}"}
-        return {"PolicyId": name}
-    if not name:
-        return {"Policies": list(policies.values())}
-    if request.method == "PATCH":
-        policies[name].update(request.get_json(force=True))
-    return {"Policy": policies.pop(name) if request.method == "DELETE" else policies[name]}
+class StackSecret(CloudFormationModel):
+    """A secret as a resource of CloudFormation."""
+
+    __module__ = "moto.secretsmanager"  # moto files each model under the service in this name.
+    physical_resource_id = "secret"
+    cloudformation_name_type = staticmethod(lambda: "Name")
+    cloudformation_type = staticmethod(lambda: "AWS::SecretsManager::Secret")
+    has_cfn_attr = staticmethod(lambda _: False)
+
+    @classmethod
+    def create_from_cloudformation_json(cls, name, _, account, region, **__):
+        create = secretsmanager_backends[account][region].create_secret
+        create(**dict.fromkeys(inspect.signature(create).parameters) | {"name": name, "replica_regions": []})
+        return cls()
+
+
+def create_bucket(name, resource, *place, in_moto=FakeBucket.create_from_cloudformation_json, **options):
+    """moto ignores the versioning of a stack's bucket."""
+    bucket = in_moto(name, resource, *place, **options)
+    bucket.versioning_status = resource["Properties"].get("VersioningConfiguration", {}).get("Status")
+    return bucket
 
 
 def publish_image(request):
@@ -51,8 +62,11 @@ def publish_image(request):
 
 
 def terminate(instance, in_moto=instances.Instance.terminate):
-    """AWS detaches the network interfaces of a machine that ends, and moto does not."""
+    """AWS detaches the network interfaces and the volumes of a machine that ends, and moto does not."""
     state = in_moto(instance)
+    for volume in instance.ec2_backend.volumes.values():
+        if volume.attachment and volume.attachment.instance is instance:
+            volume.attachment = None
     for interface in instance.nics.values():
         if interface.instance is instance:
             interface.instance = interface.attachment_id = interface.attach_time = interface.device_index = None
@@ -62,6 +76,7 @@ def terminate(instance, in_moto=instances.Instance.terminate):
 
 def main(host, port):
     instances.Instance.terminate = terminate
+    FakeBucket.create_from_cloudformation_json = staticmethod(create_bucket)
     # moto returns the description of a rule only if the rule names addresses.
     security_groups.SecurityGroupRule.description = property(
         lambda rule: (rule.ip_range or rule.source_group).get("Description")
@@ -74,18 +89,10 @@ def main(host, port):
 
     def application(environ, start_response):
         request = Request(environ)
-        if "/dlm/aws4_request" in request.headers.get("Authorization", ""):
-            handler = lifecycle_policies
-        elif request.path == "/stand-in/publish-image":
-            handler = publish_image
-        else:
-            with lock:
-                return moto(environ, start_response)
-        try:
-            response = Response(json.dumps(handler(request)), mimetype="application/json")
-        except KeyError:
-            response = Response("{}", 404, {"X-Amzn-Errortype": "ResourceNotFoundException"})
-        return response(environ, start_response)
+        if request.path == "/stand-in/publish-image":
+            return Response(json.dumps(publish_image(request)))(environ, start_response)
+        with lock:
+            return moto(environ, start_response)
 
     logging.getLogger("werkzeug").setLevel(logging.WARNING)
     run_simple(host, int(port), application, threaded=True)

@@ -1,4 +1,4 @@
-"""Enough of Google's REST APIs for the real provider to apply the modules. It validates nothing."""
+"""Enough of Google's REST APIs for the real provider to apply the modules. It enforces only deletion protection."""
 
 import base64
 import hashlib
@@ -10,7 +10,7 @@ import threading
 import urllib.parse
 
 COMPUTE = "https://www.googleapis.com"
-REGIONS = ["europe-west1", "europe-west4", "us-central1", "us-east1", "asia-east1", "northamerica-northeast1"]
+REGIONS = ["europe-west1", "europe-west4", "us-central1", "us-east1", "us-west1", "northamerica-northeast1"]
 ENDPOINTS = {
     "COMPUTE": "compute/v1/",
     "STORAGE": "storage/v1/",
@@ -47,9 +47,13 @@ class GoogleServer(http.server.ThreadingHTTPServer):
                 self.policies[policy[1]] = body.get("policy", body)
             return {**self.policies.get(policy[1], {}), "etag": "AA=="}
         if path.startswith("/compute/"):
-            return self.compute(method, path, body)
-        if path.endswith(("/serviceAccounts", "/o", "/anywhereCaches")) and method == "GET":
-            return {"items" if path.startswith("/storage") else "accounts": self.below(path)}
+            return self.compute(method, path, query, body)
+        if path.endswith(("/o", "/anywhereCaches")) and method == "GET":
+            return {"items": self.below(path)}
+        if path.endswith(":listAttestationRules"):
+            return {}
+        if "/workloadIdentityPools" in path and method != "GET":
+            return self.change_pool(method, path, query, body)
         if method == "POST":
             return self.create(path, query, body)
         if method == "DELETE":
@@ -59,9 +63,21 @@ class GoogleServer(http.server.ThreadingHTTPServer):
         self.resources[path].update(body.get("serviceAccount", body))
         return self.resources[path]
 
-    def has_role(self, path, role, account):
+    def change_pool(self, method, path, query, body):
+        """Creates or deletes a workload identity pool, or one of its providers."""
+        if method == "POST":
+            path += "/" + (query.get("workloadIdentityPoolId") or query["workloadIdentityPoolProviderId"])
+            name = re.sub(r".*/locations/", "projects/1/locations/", path)
+            self.resources[path] = body | {"name": name, "state": "ACTIVE"}
+        return {
+            "name": "operation",
+            "done": True,
+            "response": (self.resources.get if body else self.resources.pop)(path),
+        }
+
+    def has_role(self, path, roles, member):
         bindings = self.policies.get(path, {}).get("bindings", [])
-        return any(one["role"] == role and f"serviceAccount:{account}" in one["members"] for one in bindings)
+        return any(one["role"].removeprefix("roles/") in roles and member in one["members"] for one in bindings)
 
     def below(self, path):
         return [resource for at, resource in self.resources.items() if at.rpartition("/")[0] == path]
@@ -108,12 +124,14 @@ class GoogleServer(http.server.ThreadingHTTPServer):
         self.contents[f"{path}/{body['name']}"] = bytes(content)
         return self.create(path, {}, body), {}
 
-    def compute(self, method, path, body):
+    def compute(self, method, path, query, body):
         parent, _, last = path.rpartition("/")
         if method == "GET":
             if last == "zones":
                 url = f"{COMPUTE}{parent}/regions/"
                 return {"items": [{"name": f"{at}-{zone}", "region": url + at} for at in REGIONS for zone in "abc"]}
+            if last == "routers":
+                return {"items": self.below(path)}
             if "/global/images/" in path or re.search(r"/(projects|zones|diskTypes|machineTypes)$", parent):
                 return {"name": last, "selfLink": COMPUTE + path}
             return self.resources[path]
@@ -123,6 +141,8 @@ class GoogleServer(http.server.ThreadingHTTPServer):
             self.delete(path)
         elif method in ("PUT", "PATCH"):
             self.resources[path].update(body)
+        elif last == "setDeletionProtection":
+            self.resources[parent]["deletionProtection"] = query["deletionProtection"] == "true"
         elif parent in self.resources:
             self.change(self.resources[parent], last, body)
         else:
@@ -136,7 +156,10 @@ class GoogleServer(http.server.ThreadingHTTPServer):
         if place := re.search(r"/(zone|region)s/[^/]+$", scope):
             body[place[1]] = COMPUTE + scope
         if kind == "addresses":
-            network = "10.200" if body.get("addressType") == "INTERNAL" else "198.19"
+            network = "198.19"
+            if body.get("addressType") == "INTERNAL":
+                subnet = self.resources["/compute/v1/projects/" + body["subnetwork"].partition("projects/")[2]]
+                network = subnet["ipCidrRange"].rsplit(".", 2)[0]
             body["address"] = f"{network}.{number // 256}.{number % 256}"
         if kind == "instances":
             boot = body["disks"][0]
@@ -154,7 +177,11 @@ class GoogleServer(http.server.ThreadingHTTPServer):
 
     def delete(self, path):
         if "/instances/" in path:
+            if self.resources[path].get("deletionProtection"):
+                raise PermissionError("Resource cannot be deleted if it's protected against deletion.")
             del self.resources[path.replace("/instances/", "/disks/")]
+            for group in self.below(path.rpartition("/instances/")[0] + "/instanceGroups"):
+                self.change(group, "removeInstances", {"instances": [{"instance": path}]})
         del self.resources[path]
 
     def change(self, resource, verb, body):
@@ -163,10 +190,6 @@ class GoogleServer(http.server.ThreadingHTTPServer):
             named = [{"instance": f"{COMPUTE}/compute/v1/projects/{path}"} for path in paths]
             others = [member for member in resource.get("members", []) if member not in named]
             resource["members"] = others + (named if verb == "addInstances" else [])
-        elif verb == "removeResourcePolicies":
-            resource.pop("resourcePolicies", None)
-        elif verb == "createSnapshot":
-            self.insert(re.sub(r"/zones/.*", "/global/snapshots", resource["selfLink"].removeprefix(COMPUTE)), body)
         else:
             resource.update(body)
 
@@ -186,6 +209,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 answer = json.dumps(answer)
         except KeyError as missing:
             status, answer = 404, json.dumps({"error": {"code": 404, "message": f"{missing} was not found"}})
+        except PermissionError as error:
+            status, answer = 400, json.dumps({"error": {"code": 400, "message": str(error)}})
         self.send_response(status)
         for header in {"Content-Type": "application/json", **headers}.items():
             self.send_header(*header)
