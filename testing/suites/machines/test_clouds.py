@@ -1,22 +1,33 @@
 """The Terraform examples, with machines that run the boot scripts which Terraform has rendered."""
 
-import json
+import base64
+import hashlib
 import os
 import re
-import shlex
+import time
 import urllib.parse
 
 import pytest
 
-from testing.harness import ROOT, ports, processes, tools, write_file
+from testing.harness import ROOT, otlp, ports, processes, tools, write_file
+from testing.harness.client import CALLS
 from testing.harness.peers.collector import collector_binary
 from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.peers.exporters import Exporters
+from testing.harness.probe import Probe
 from testing.harness.waiting import eventually
 from testing.suites.machines.clouds import stand_ins
-from testing.suites.machines.clouds.apis import OWNER, CloudApis, metadata_mock
-from testing.suites.machines.clouds.network import LINK_PORT, Network
-from testing.suites.machines.machine import GATEWAY, PATIENCE_SECONDS, Machine, run, send_and_await, tls_client
+from testing.suites.machines.clouds.apis import DOWNLOADS, metadata_mock
+from testing.suites.machines.clouds.deployment import OPERATOR, Deployment
+from testing.suites.machines.clouds.distance import distant
+from testing.suites.machines.clouds.google_apis import OWNER
+from testing.suites.machines.clouds.network import LINK_PORT
+from testing.suites.machines.clouds.stand_ins import PROJECT, State
+from testing.suites.machines.machine import GATEWAY, PATIENCE_SECONDS, ip, is_private, run, send_and_await, tls_client
+
+AWS_ACCOUNT = "123456789012"
+# The region of each example's cores, and that of its edges.
+REGIONS = {"aws": ("eu-west-1", "eu-central-1"), "gcp": ("europe-west1", "us-central1")}
 
 pytestmark = pytest.mark.root("starts containers")
 
@@ -46,8 +57,9 @@ def programs():
 @pytest.mark.long(minutes=3)
 @pytest.mark.parametrize("cloud", ["aws", "gcp"])
 def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(programs, site, archives, cloud):
-    deployment = Deployment(site, archives, cloud, exempt=[], allowed_cidrs=[f"{GATEWAY}/32"])
-    example, network = deployment.example, deployment.network
+    deployment = Deployment(site, archives)
+    example, network = deployment.example(cloud, allowed_cidrs=OPERATOR), deployment.network
+    deployment.apply(example)
     hosts = deployment.apis.files("operator")["/etc/hosts"]
     hosts += "".join(f"{address} {host}\n" for host, address in network.balancers.items())
     run(["mount", "--bind", write_file(site.folder, "hosts", hosts), "/etc/hosts"])
@@ -55,10 +67,10 @@ def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(progr
     environment = {name: value for name, value in example.environment.items() if "PROXY" not in name} | {
         "PATH": ":".join(map(str, folders)),
         "CLOUDSDK_AUTH_ACCESS_TOKEN": OWNER,
-        "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE": deployment.apis.certificate,
+        "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE": deployment.apis.ca,
         "CLOUDSDK_CORE_CHECK_GCE_METADATA": "false",
     }
-    # The first block writes the variables and applies them, as `Deployment` has done.
+    # The first block writes the variables and applies them, as has been done here.
     quick_start = (ROOT / "terraform/README.md").read_text().split("## Quick start")[1].split("\n## ")[0]
     script = "".join(re.findall(r"```sh\n(.*?)```", quick_start, re.S)[1:])
     printed = run(["bash", "-ec", script], cwd=example.folder, env=environment, timeout=300).stdout
@@ -66,162 +78,228 @@ def test_quick_start_works_for_the_operator_and_a_stranger_reaches_nothing(progr
     assert '"service_name":"shop"' in printed
     assert "<title>" in run(["curl", "--fail", "--cacert", example.folder / "ca.pem", web_ui]).stdout
 
-    query, [otlp] = urllib.parse.urlsplit(web_ui).hostname, example.outputs()["otlp_endpoints"].values()
+    [endpoints] = example.outputs()["otlp_endpoints"].values()
+    query, edges = (urllib.parse.urlsplit(url).hostname for url in (web_ui, endpoints["http"]))
     expected = {(name, port) for name in deployment.names("core") for port in (LINK_PORT, ports.ADMIN)}
-    expected |= {(query, ports.API), (otlp["balancer"], ports.OTLP_GRPC), (otlp["balancer"], ports.OTLP_HTTP)}
+    expected |= {(query, ports.API), (edges, ports.OTLP_GRPC), (edges, ports.OTLP_HTTP)}
     eventually(lambda: network.open_ports() >= expected)
     assert network.open_ports() == expected
     site.connect("stranger", "198.19.254.200")
     assert network.open_ports("/run/netns/stranger") == set()
-    assert example.plan() == {}
+    deployment.assert_settled_and_safe()
 
 
-def test_cores_on_aws_count_the_spans_of_edges_in_both_clouds(site, archives):
-    Deployment.running(site, archives, "aws-gcp", {"eu-central-1": 1, "us-central1": 1}).assert_secrets_are_safe()
+@pytest.mark.long(minutes=5)
+@pytest.mark.parametrize(("cloud", "other"), [("aws", "gcp"), ("gcp", "aws")])
+def test_edges_of_both_clouds_join_from_states_of_their_own(site, archives, cloud, other):
+    """The edges of the other cloud are in private subnets. Those on Google Cloud have a project of their own."""
+    deployment = Deployment(site, archives)
+    network = State.network(deployment.clouds, other, REGIONS[other][1]).outputs()
+    cores = deployment.example(cloud, allowed_cidrs=OPERATOR | {"nat": network["nat"]}, edge_regions=[])
+    deployment.apply(cores.edit("cores", edge_accounts=["team-project" if cloud == "aws" else AWS_ACCOUNT]))
+
+    def edges(kind, **variables):
+        variables |= {"project": "team-project"} if kind == "gcp" else {}
+        return deployment.example(
+            f"{kind}-edges", cluster=cores.outputs()["cluster"], region=REGIONS[kind][1], **variables
+        )
+
+    private = edges(other, network=network["network"]).edit("edges", machines={"count": 1})
+    public = edges(cloud).edit("edges", machines={"count": 1}, otlp_public=True, client_cidrs=OPERATOR)
+    deployment.apply(private)
+    deployment.apply(public)
+    assert [is_private(one.address) for one in private.machines().values()] == [True]
+    deployment.apply(cores, allowed_cidrs=cores.variables["allowed_cidrs"] | public.outputs()["source_cidrs"])
+    deployment.connect(cores)
+    endpoints = [state.outputs()["otlp_endpoints"] for state in (private, public)]
+    assert deployment.regions_with_spans(endpoints, cores, "both") == {"eu-central-1", "us-central1"}
+    deployment.assert_settled_and_safe()
+
+    # The edge that is destroyed signs off, so queries do not wait for it.
+    before = {machine.name: machine.process_id() for machine in deployment.machines("")}
+    deployment.destroy(public)
+    assert deployment.regions_with_spans(endpoints[:1], cores, "one") == {REGIONS[other][1]}
+    assert all(machine.process_id() == before[machine.name] for machine in deployment.machines(""))
+    assert cores.plan() == private.plan() == {}
+
+
+@pytest.mark.long(minutes=5)
+def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archives):
+    deployment = Deployment(site, archives)
+    cores = deployment.example("three-regions", allowed_cidrs=OPERATOR)
+    cores.apply()
+    edges = deployment.example("gcp-edges", cluster=cores.outputs()["cluster"], region="us-west1")
+    edges.edit("edges", machines={"count": 1}, otlp_public=True, client_cidrs=OPERATOR).apply()
+    deployment.apply(cores, allowed_cidrs=OPERATOR | edges.outputs()["source_cidrs"])
+    round_trips = {("eu-west-1", "us-east-1"): 90, ("us-east-1", "us-west1"): 80, ("eu-west-1", "us-west1"): 150}
+    placed = [(machine, deployment.described[machine.name].region) for machine in deployment.machines("")]
+    site.enter_context(distant(placed, round_trips))
+    deployment.connect(cores)
+    assert deployment.ctl("settings", "show")["cluster.max_round_trip"] == "250ms"
+    assert {core["zone"] for core in deployment.ctl("status")["cores"]} == {region for _, region in placed}
+    assert deployment.regions_with_spans([edges.outputs()["otlp_endpoints"]], cores, "first") == {"us-west1"}
+    deployment.ctl("backup", "create")
+    deployment.assert_settled_and_safe()
+    print(deployment.tributary("ctl", "status"))
+
+    edge = deployment.client(edges.outputs()["otlp_endpoints"]["http"])
+    core = deployment.client(cores.outputs()["load_balancers"]["us-east-1"]["dns_name"])
+    total = f'sum({CALLS}{{service_name="load"}})'
+
+    def send():
+        otlp.send(edge, [span for number in range(100) for span in otlp.spans(1, "load", f"op-{number}")])
+
+    def query():
+        assert not core.api("query", query=total).get("warnings")
+
+    def await_progress():
+        sent = 100 * len(writes.successes)
+        eventually(lambda: sum(core.query(total).values()) > sent)
+
+    writes, queries = Probe(send, 0.1), Probe(query, 0.1)
+    await_progress()
+    lost, began = deployment.machines("core")[0], time.monotonic()
+    ip(f"-n {lost.id} link set eth0 down", f"-n {lost.id} link set far down")
+    lost.power_off()
+    await_progress()
+    print(f"Spans from after the loss were answered {time.monotonic() - began:.1f} s later")
+    writes.stop()
+    core.await_total(total, 100 * len(writes.successes))
+    queries.stop()
+    print(f"{100 * len(writes.successes)} spans. Writes: {writes}. Queries: {queries}")
+    assert not writes.failures and queries.longest_pause() < 15
+
+
+@pytest.mark.long(minutes=8)
+@pytest.mark.parametrize("cloud", REGIONS)
+def test_protected_cluster_stays_and_a_destroyed_one_is_restored(site, archives, cloud):
+    deployment = Deployment(site, archives)
+    example = deployment.example(cloud, allowed_cidrs=OPERATOR).edit("edges", machines={"count": 1})
+    deployment.apply(example)
+    deployment.connect(example)
+    deployment.regions_with_spans(example.outputs()["otlp_endpoints"].values(), example, "earlier")
+
+    before = example.resources().keys()
+    with pytest.raises(AssertionError, match=r"disableApiTermination|Deletion\s+Protection"):
+        example.destroy()
+    assert all(re.search("volume_attachment|group_membership", gone) for gone in before - example.resources().keys())
+    example.apply(deletion_protection=False)
+    backup, old_edges = example.outputs()["backup_url"], deployment.ctl("edge", "list")
+    deployment.ctl("backup", "create")
+    deployment.destroy(example)
+    for secret in [id for id in deployment.apis.google.versions if "backup" not in id]:
+        del deployment.apis.google.versions[secret]
+
+    deployment.apply(example, restore_from=backup)
+    deployment.connect(example)
+    assert example.outputs()["backup_url"] != backup
+    for edge in old_edges:
+        deployment.tributary("ctl", "edge", "remove", edge["id"])
+    deployment.regions_with_spans(example.outputs()["otlp_endpoints"].values(), example, "later")
+    deployment.client(example.outputs()["query_url"]).await_total(f'sum({CALLS}{{span_name="earlier"}})', 1)
+    deployment.ctl("backup", "create")
+    deployment.assert_settled_and_safe()
 
 
 @pytest.mark.long(minutes=4)
-def test_on_google_cloud_a_revoked_operator_key_and_a_lost_disk_are_replaced(site, archives):
-    deployment = Deployment.running(site, archives, "gcp", {"us-central1": 1})
-    revoked = deployment.operator["key"]
-    site.machines["core-2"].sh("tributary ctl key recover")
-    eventually(lambda: deployment.operator_secret()["key"] != revoked, every=2)
-    deployment.operator = deployment.operator_secret()
+@pytest.mark.parametrize("cloud", REGIONS)
+def test_no_machine_needs_a_public_address(site, archives, cloud):
+    """The archive is at a URL, and the edge has a certificate of the team's own CA."""
+    deployment, region = Deployment(site, archives), REGIONS[cloud][0]
+    apis, network = deployment.apis, State.network(deployment.clouds, cloud, region).outputs()["network"]
+    apis.downloads["/tributary.tar.gz?a=1&b=2"] = archives.first
+    if cloud == "aws":
+        manager = deployment.clouds.aws("secretsmanager", region)
+        secret = manager.create_secret(Name="tls", SecretString=apis.pem.read_text())["ARN"]
+    else:
+        secret = f"projects/{PROJECT}/secrets/tls"
+        deployment.clouds.google.resources[f"/secrets/v1/{secret}"] = {}
+        apis.google.versions[secret] = [{"data": base64.b64encode(apis.pem.read_bytes()).decode()}]
+    url, sha256 = (
+        f"https://{DOWNLOADS}/tributary.tar.gz?a=1&b=2",
+        hashlib.sha256(archives.first.read_bytes()).hexdigest(),
+    )
+    example = deployment.example(cloud, archive=url, allowed_cidrs={"vpn": "10.0.0.0/8"}, edge_regions=[region])
+    example.edit("cores", regions=[{"name": region, "network": network}], query_public=False, archive_sha256=sha256)
+    example.edit(
+        "edges", network=network, machines={"count": 1}, otlp_public=False, archive_sha256=sha256, tls_secret=secret
+    )
+    deployment.apply(example)
+    assert all(is_private(machine.address) for machine in deployment.machines(""))
+    deployment.connect(example)
 
-    # The edge rejoins under its name, and queries stop waiting for the lost disk.
-    [name], [before] = deployment.names("edge"), deployment.ctl("edge", "list")
-    deployment.replace(deployment.described[name].disk_resource)
-    send_and_await(deployment.clients("edge"), deployment.clients("core")[0], "new-disk")
-    eventually(lambda: [one["id"] == before["id"] for one in deployment.ctl("edge", "list")] == [False], 300, every=2)
-    deployment.assert_secrets_are_safe()
+    host = deployment.client(example.outputs()["otlp_endpoints"][region]["http"]).host
+    edge = tls_client(host, deployment.key, apis.ca.read_text())
+    send_and_await([edge], deployment.client(example.outputs()["query_url"]), "private")
+    deployment.assert_settled_and_safe()
+
+
+@pytest.mark.long(minutes=4)
+def test_on_google_cloud_a_revoked_operator_key_and_an_edges_disk_are_replaced(site, archives):
+    deployment = Deployment(site, archives)
+    example = deployment.example("gcp", allowed_cidrs=OPERATOR).edit("edges", machines={"count": 1})
+    deployment.apply(example)
+    deployment.connect(example)
+    endpoints, secrets = example.outputs()["otlp_endpoints"].values(), deployment.apis.secrets
+    deployment.regions_with_spans(endpoints, example, "first")
+    deployment.machines("core")[1].sh("tributary ctl key recover")
+    eventually(lambda: deployment.operator["key"] not in secrets()[example.outputs()["operator_secret_id"]], every=2)
+    deployment.connect(example)
+
+    [name] = deployment.names("edge")
+    deployment.apply(example, [deployment.described[name].disk_resource])
+    deployment.regions_with_spans(endpoints, example, "new-disk")
+    deployment.assert_settled_and_safe()
 
 
 @pytest.mark.long(minutes=12)
 def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archives, haproxy):
-    deployment = Deployment.running(site, archives, "aws-gcp", {"eu-central-1": 2, "us-central1": 1})
-    assert deployment.roll_out(edge_config="edge: { grace: 1s }\n") == deployment.names("edge")
+    deployment = Deployment(site, archives, exempt=[GATEWAY])
+    example = deployment.example("aws", deletion_protection=False)
+    write_file(example.folder, "edges.tf", 'output "edge_release" { value = one(values(module.edges)).release }')
+    deployment.apply(example)
+    deployment.connect(example)
+    send_and_await(deployment.clients("edge"), deployment.clients("core")[-1], "first")
 
-    first, second = (one.address for name, one in deployment.described.items() if "edge" in name and one.cloud == "aws")
+    def roll_out(fails=False, **variables):
+        """Applies, waits for the release, and returns the nodes that have restarted."""
+        before = {machine.name: machine.process_id() for machine in deployment.machines("")}
+        example.apply(**variables)
+        releases = "--cores", example.outputs()["release"], "--edges", example.outputs()["edge_release"]
+        deployment.tributary("ctl", "upgrade", "status", "--wait", *releases, fails=fails)
+        for machine in deployment.machines(""):
+            machine.sh("systemctl start tributary-follow", fails=None)  # as its timer would
+        deployment.ctl("status", "--wait")
+        return [machine.name for machine in deployment.machines("") if machine.process_id() != before[machine.name]]
+
+    example.edit("edges", config="edge: { grace: 1s }\n")
+    assert roll_out() == deployment.names("edge")
+
+    first, second = (machine.address for machine in deployment.machines("edge"))
     config = re.sub(".*edge-3.*", "", (ROOT / "deploy/balancers/haproxy.cfg").read_text())
     config = write_file(site.folder, "haproxy.cfg", config.replace("10.0.0.11", first).replace("10.0.0.12", second))
     site.enter_context(processes.background([haproxy, "-f", config], site.folder / "haproxy.log"))
     eventually(lambda: ports.OTLP_HTTP in ports.taken())
-    balancer = tls_client("127.0.0.1", deployment.key, deployment.operator["ca"])
+    balancer = deployment.client("127.0.0.1")
     exporters = site.enter_context(Exporters(site.folder))
     for protocol in ("grpc", "http"):
         exporters.add_sdk("python", protocol, balancer, key=deployment.key, ca_file=deployment.ca_file)
         exporters.add_collector(protocol, balancer, deployment.ca_file, bearertokenauth={"token": deployment.key})
 
-    assert deployment.roll_out(archive=archives.next()) == deployment.names("")
+    assert roll_out(archive=archives.next()) == deployment.names("")
     # Only one core tries a bad archive, and only once.
-    assert deployment.roll_out(fails=True, archive=archives.truncated()) == []
-    assert len(deployment.roll_out(fails=True, archive=archives.failing())) == 1
-    assert deployment.roll_out(archive=archives.next()) == []
+    assert roll_out(fails=True, archive=archives.truncated()) == []
+    assert len(roll_out(fails=True, archive=archives.failing())) == 1
+    assert roll_out(archive=archives.next()) == []
     assert sum(len(node["failures"]) for node in deployment.ctl("upgrade", "status")["nodes"]) == 2
 
+    name = deployment.names("core")[0]
     for resource, keeps_id in (("instance_resource", True), ("disk_resource", False)):
         before = deployment.ctl("status")
-        deployment.replace(getattr(deployment.described["core-1"], resource))
-        eventually(lambda: "runs release" in site.machines["core-1"].log(), PATIENCE_SECONDS, every=1)
+        deployment.apply(example, [getattr(deployment.described[name], resource)])
+        eventually(lambda: "runs release" in site.machines[name].log(), PATIENCE_SECONDS, every=1)
         after = deployment.ctl("status", "--wait")
         assert after["cluster"] == before["cluster"] and len(after["cores"]) == 3
         assert (after["node"] == before["node"]) == keeps_id
     assert_all_counted(exporters, [balancer], deployment.clients("core"))
-    deployment.assert_secrets_are_safe()
-
-
-class Deployment:
-    """Applies an example and boots its machines. No firewall applies to the addresses in `exempt`."""
-
-    def __init__(self, site, archives, name, exempt, **variables):
-        self.site, self.archives, self.described, self.disks = site, archives, {}, {}
-        clouds = site.enter_context(stand_ins.Clouds(site.folder))
-        self.example = stand_ins.Example(clouds, name, site.folder, archive=archives.first, **variables)
-        self.example.apply()
-        self.apis, self.network = CloudApis(site, clouds, self.example), Network(site, self.example, exempt)
-        self.boot()
-
-    @classmethod
-    def running(cls, site, archives, name, edges):
-        """Also waits until a span of each region can be queried. The test itself reaches every port."""
-        regions = {at: {"count": edges[at]} for at in edges}
-        self = cls(site, archives, name, [GATEWAY], edge_regions=regions)
-        self.operator = eventually(self.operator_secret, PATIENCE_SECONDS, every=2)
-        self.ca_file = write_file(site.folder, "ca.pem", self.operator["ca"])
-        self.key = self.ctl("key", "create", "all", "--tenant", "default", "--scope", "write,read")["key"]
-        answer = send_and_await(self.clients("edge"), self.clients("core")[-1], "first")
-        assert {dict(labels)["region"] for labels in answer} == set(regions)
-        eventually(lambda: len(self.ctl("status", "--wait")["cores"]) == 3)
-        return self
-
-    def boot(self):
-        """Boots each machine that Terraform has created or replaced."""
-        new = []
-        for name, wanted in self.example.machines().items():
-            if name in self.described:
-                if self.described[name].instance_id == wanted.instance_id:
-                    continue
-                self.site.machines[name].shut_down()
-                self.site.machines[name].destroy()
-            if wanted.disk_id not in self.disks:
-                self.disks[wanted.disk_id] = self.site.disk()
-            files, disk = self.apis.files(name) | {"/boot-script": wanted.boot_script}, self.disks[wanted.disk_id]
-            machine = Machine(self.site, name, wanted.address, "cloud", files, (disk, wanted.disk))
-            self.apis.give_identity(machine, wanted)
-            self.described[name] = wanted
-            new.append(machine)
-        self.network.update(self.described)
-        for machine in new:
-            machine.boot()
-
-    def replace(self, resource):
-        self.example.apply(replace=[resource])
-        self.boot()
-
-    def operator_secret(self):
-        return next((value for name, value in self.apis.secrets(self.example).items() if "operator" in name), None)
-
-    def names(self, role):
-        return sorted(name for name in self.described if name.startswith(role))
-
-    def clients(self, role):
-        return [tls_client(self.described[name].address, self.key, self.operator["ca"]) for name in self.names(role)]
-
-    def tributary(self, *words, fails=False):
-        environment = {"TRIBUTARY_KEY": self.operator["key"], "TRIBUTARY_CA": self.ca_file}
-        environment["TRIBUTARY_ADDRESS"] = f"{self.described['core-1'].address}:{ports.ADMIN}"
-        return run([self.archives.program, *words], fails, env=environment, timeout=900).stdout
-
-    def ctl(self, *words):
-        return json.loads(self.tributary("ctl", *words, "-o", "json"))
-
-    def roll_out(self, fails=False, **variables):
-        """Applies, waits with the command of the output `upgrade_status`, and returns the nodes that have restarted."""
-        before = {name: machine.process_id() for name, machine in self.site.machines.items()}
-        self.example.apply(**variables)
-        self.tributary(*shlex.split(self.example.outputs()["upgrade_status"])[1:], fails=fails)
-        for machine in self.site.machines.values():
-            machine.sh("systemctl start tributary-follow", fails=None)  # as its timer would
-        self.ctl("status", "--wait")
-        return [name for name in self.names("") if self.site.machines[name].process_id() != before[name]]
-
-    def assert_secrets_are_safe(self):
-        """The policies allow all that machines need, no secret is in the state or a log, and edges cannot read them."""
-        assert not self.apis.refused
-        texts = [json.dumps(self.example.state())]
-        texts += [machine.sh("journalctl --no-pager; ps axww") for machine in self.site.machines.values()]
-        for secret in self.apis.secrets(self.example).values():
-            values = [value.rpartition(".")[2] for value in secret.values() if "BEGIN" not in value]
-            assert not [value for value in values for text in texts if value in text]
-
-        def python(name, statement, **options):
-            script = f"""cd /opt/tributary/good/cloud && python3 -B -c "import json, follow, secret_store
-machine = json.load(open('/etc/tributary/machine.json'))
-settings = json.loads(follow.CLOUDS[machine['cloud']].read_object(machine, 'settings.json'))
-{statement}" """
-            return self.site.machines[name].sh(script, **options)
-
-        operator = python("core-1", "print(settings['operator_key']['id'])")
-        for name in self.names("edge"):
-            read = f"secret_store.read(settings['machines'][machine['name']]['tokens'] | dict(id='{operator}'))"
-            assert "403" in python(name, read, fails=True)
+    deployment.assert_settled_and_safe()

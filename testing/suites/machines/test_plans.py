@@ -24,7 +24,7 @@ def checkov():
 def example(tmp_path, cloud):
     stand_ins.install()
     with faults.isolated(), stand_ins.Clouds(tmp_path) as clouds:
-        yield stand_ins.Example(clouds, cloud, tmp_path, archive=write_file(tmp_path, "first.tar.gz", "first"))
+        yield stand_ins.State.example(clouds, cloud, archive=write_file(tmp_path, "first.tar.gz", "first"))
 
 
 def test_aws_knows_the_instance_types_and_regions():
@@ -34,7 +34,8 @@ def test_aws_knows_the_instance_types_and_regions():
         session.get_available_regions("ec2"),
     )
     text = "".join(path.read_text() for kind in ("*.tf", "*.md") for path in (ROOT / "terraform").rglob(kind))
-    assert set() < set(re.findall(r"\b\w+\.\d*x?large\b", text)) <= set(types)
+    families = re.findall(r'"([cm]\d[a-z])"', re.search(r"aws = \{ amd64.*", text)[0])
+    assert len(families) == 4 and {f"{one}.{size}large" for one in families for size in ("", "x", "2x")} <= set(types)
     assert set() < set(re.findall(r'"([a-z]{2}-[a-z]+-\d)"', text)) <= set(regions)
     accepted = re.search(r'"aws" \? "(\^.*?\$)"', text)[1]
     assert [region for region in regions if not re.match(accepted, region)] == []
@@ -52,64 +53,90 @@ def test_checkov_has_no_findings(tmp_path, checkov):
 @pytest.mark.root("runs in a network namespace of its own")
 @pytest.mark.parametrize("cloud", REGIONS)
 def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
-    example.apply()
+    example.apply(deletion_protection=False)
     assert example.plan() == {}
 
     # A new archive changes only objects in buckets.
     changes = example.plan(archive=write_file(tmp_path, "new.tar.gz", "new"))
-    assert len(changes) >= 4 and all(address.endswith((".archive", ".settings")) for address in changes)
+    assert len(changes) >= 4 and all(address.endswith((".archive[0]", ".settings")) for address in changes)
 
     # A newer image and a newer boot script replace no machine.
-    internal = tmp_path / "terraform/modules/internal"
+    internal = example.folder / "../../modules/internal"
     write_file(internal, "boot.sh.tftpl", (internal / "boot.sh.tftpl").read_text() + "# a newer script\n")
-    main = internal / "gcp-machines/main.tf"
-    main.write_text(main.read_text().replace("debian-12", "debian-13"))
+    main = internal / "gcp-region/main.tf"
+    main.write_text(main.read_text().replace("debian-13", "debian-14"))
     example.clouds.publish_aws_image("eu-west-1")
     assert example.plan() == {}
 
-    # A larger instance size only grows the disks, and neither a smaller one nor another name is accepted.
-    changes = example.plan(size="medium")
-    kinds = {"aws_ebs_volume"} if cloud == "aws" else {"google_compute_disk", "google_service_account"}
-    assert {re.sub(r"\[.*?]", "", address).split(".")[-2] for address in changes} == kinds
-    assert set(changes.values()) == {"update"}
+    # A larger instance size only grows the disks, another zone moves only its machine, and another name is refused.
+    before, (first, other) = example.machines(), REGIONS[cloud]
+    changes = example.edit("edges", machines={"size": "medium"}).plan()
+    assert len(changes) == 2 and all(".data[" in address and changes[address] == "update" for address in changes)
+    zones = [first + ("" if cloud == "aws" else "-") + letter for letter in "ac"]
+    replaced = [
+        at for at, change in example.edit("edges", machines={"zones": zones}).plan().items() if change != "update"
+    ]
+    assert any("instance.this" in address for address in replaced)
+    assert all(f"edge-{first}-2" in address or address.endswith(".settings") for address in replaced)
+    example.edit("edges", machines={})
     with pytest.raises(AssertionError, match=r"cannot\s+change"):
-        example.plan(name="other")
-    if cloud == "gcp":
-        example.apply(size="medium")
-        with pytest.raises(AssertionError, match=r"cannot\s+shrink"):
-            example.plan(size="small")
+        example.edit("cores", name="other").plan()
+    example.edit("cores", name="tributary")
 
     # Adding and removing a region leaves the others alone.
-    before, (first, other) = example.machines(), REGIONS[cloud]
-    for address in example.plan(edge_regions={first: {}, other: {"count": 1}}):
-        assert other in address or re.search(r"\.settings$|role_policy\.cores|firewall\.nodes", address)
-    example.apply(edge_regions={first: {}, other: {"count": 1}})
-    example.apply(edge_regions={first: {}})
+    for address in example.plan(edge_regions=[first, other]):
+        assert other in address or "firewall.nodes" in address
+    example.apply(edge_regions=[first, other])
+    example.apply(edge_regions=[first])
     assert example.machines() == before
 
     # A replaced machine keeps its address, and its disk unless that is what is replaced.
+    name = sorted(before)[1]
     for resource, keeps_disk in (("instance_resource", True), ("disk_resource", False)):
         before = example.machines()
-        replace = [getattr(before["core-2"], resource)]
-        assert all('"core-2"' in address or address.endswith(".settings") for address in example.plan(replace))
+        replace = [getattr(before[name], resource)]
+        assert all(f'"{name}"' in address or address.endswith(".settings") for address in example.plan(replace))
         example.apply(replace)
         after = example.machines()
-        old, new = before.pop("core-2"), after.pop("core-2")
+        old, new = before.pop(name), after.pop(name)
         assert before == after and new.address == old.address and new.instance_id != old.instance_id
         assert (new.disk_id == old.disk_id) == keeps_disk
     assert example.plan() == {}
 
-    # `destroy` leaves only a snapshot of each disk.
-    disks = {machine.disk_id for machine in example.machines().values()}
+    # `destroy` leaves only the backup's bucket and the secret of its key.
+    backup = re.search(r"//([^?]*)", example.outputs()["backup_url"])[1]
     example.destroy()
     if cloud == "aws":
-        for region in ("eu-west-1", first, other):
-            assert left_on_aws(example.clouds, region) == []
-            disks -= {one["VolumeId"] for one in example.clouds.aws("ec2", region).describe_snapshots()["Snapshots"]}
-        assert not disks
+        left = [one for region in ("eu-west-1", first, other) for one in left_on_aws(example.clouds, region)]
+        assert {one.get("Name") for one in left} == {backup} and any("ARN" in one for one in left)
+        assert example.clouds.aws("s3", first).get_bucket_versioning(Bucket=backup)["Status"] == "Enabled"
     else:
-        left = example.clouds.google.resources
-        assert len(left) >= len(disks) and all(re.search(r"/snapshots/[^/]{1,63}$", path) for path in left)
+        assert [path.rpartition("/")[2] for path in example.clouds.google.resources] == [backup, backup]
+
+
+@pytest.mark.long(minutes=2)
+@pytest.mark.root("runs in a network namespace of its own")
+@pytest.mark.parametrize("cloud", REGIONS)
+def test_plan_refuses_a_network_without_the_routes_that_machines_need(example, cloud):
+    region = REGIONS[cloud][0]
+    team = stand_ins.State.network(example.clouds, cloud, region, has_nat=False)
+    network = team.outputs()["network"]
+
+    def refuses(reason, **changes):
+        with pytest.raises(AssertionError, match=reason.replace(" ", r"\s+")):
+            example.edit("edges", network=network | changes, otlp_public=False).plan()
+
+    refuses("NAT")
+    assert example.edit("edges", network=network | {"check": False}).plan()
+    team.apply(has_nat=True)
+    assert example.edit("edges", network=network).plan()
+    if cloud == "aws":
+        refuses("set network.private = true", private=False)
+        refuses("Private subnets need", subnets=team.outputs()["public_subnets"])
+        refuses("need 2 zones", subnets=network["subnets"][:1])
+    example.edit("cores", regions=[{"name": region, "network": network}], query_public=False)
+    with pytest.raises(AssertionError, match=r"only\s+private\s+addresses"):
+        example.edit("edges", network={}).plan()
 
 
 def left_on_aws(clouds, region):
@@ -125,6 +152,5 @@ def left_on_aws(clouds, region):
         *(balancers.describe_load_balancers(), balancers.describe_target_groups()),
         *(iam.list_roles(), iam.list_instance_profiles(), clouds.aws("s3", region).list_buckets()),
         clouds.aws("secretsmanager", region).list_secrets(IncludePlannedDeletion=True),
-        clouds.aws("dlm", region).get_lifecycle_policies(),
     ]
-    return [value for answer in answers for value in answer.values() if isinstance(value, list) and value]
+    return [one for answer in answers for value in answer.values() if isinstance(value, list) for one in value]

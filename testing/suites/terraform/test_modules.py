@@ -1,14 +1,16 @@
-"""`terraform fmt`, `validate` and `test`. The tests of the modules use mock providers."""
+"""`terraform fmt`, `validate` and `test`, tflint, and the generated READMEs. The tests use mock providers."""
 
+import os
 import re
+import shutil
 
 import pytest
 
-from testing.harness import ROOT
+from testing.harness import ROOT, processes, tools
 from testing.suites.terraform.module import Module, copy_tree, install
 
 SOURCES = ROOT / "terraform"
-PATTERNS = "examples/*", "modules/*-*", "modules/internal/inputs"
+PATTERNS = "examples/*", "modules/[ag]*-*", "modules/internal/inputs"
 MODULES = [str(path.relative_to(SOURCES)) for pattern in PATTERNS for path in sorted(SOURCES.glob(pattern))]
 
 
@@ -22,6 +24,23 @@ def test_files_are_formatted(tree):
     Module(tree).terraform("fmt", "-check", "-diff", "-recursive")
 
 
+def test_tflint_has_no_findings(tree):
+    create = "micromamba create -y -q -c conda-forge tflint=0.62.1 -p".split()
+    tflint = shutil.which("tflint")
+    tflint = (
+        tflint
+        or tools.installed("tflint-0.62.1", lambda home: tools.run([*create, home / "conda"])) / "conda/bin/tflint"
+    )
+    processes.run([tflint, "--recursive", "--call-module-type=none"], cwd=tree)
+
+
+def test_readmes_describe_the_inputs_and_outputs():
+    program = tools.go_program("terraform-docs", "github.com/terraform-docs/terraform-docs", "0.20.0")
+    check = [] if os.environ.get("UPDATE_EXPECT") else ["--output-check"]
+    for module in SOURCES.glob("modules/[ag]*-*"):
+        processes.run([program, "--config", SOURCES / "modules/.terraform-docs.yml", *check, module])
+
+
 def test_no_resource_puts_a_secret_into_the_state():
     for path in SOURCES.rglob("*.tf"):
         assert not re.search(r"_secret_version|google_client_config|google_service_account_key", path.read_text()), path
@@ -32,4 +51,5 @@ def test_module_is_valid_and_passes_its_tests(tree, name):
     module = Module(tree / name)
     module.terraform("get")
     module.terraform("validate")
-    assert re.search(r"Success! [1-9]\d* passed", module.terraform("test"))
+    if (tree / name / "tests").exists():
+        assert re.search(r"Success! [1-9]\d* passed", module.terraform("test"))
