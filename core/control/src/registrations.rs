@@ -189,9 +189,12 @@ impl Registrations {
         check_location_and_hosts(region, hosts)?;
         let state = self.cluster.node.state();
         let cores = state.registrations.nodes.iter().filter(|(name, _)| name.is_core());
+        let tokens = state.registrations.tokens.values().filter(|token| token.is_for_cores);
         let addresses = self.cluster.node.membership().addresses();
         let reserved: Vec<_> = cores
-            .flat_map(|(_, core)| core.hosts.iter().map(String::as_str))
+            .flat_map(|(_, core)| &core.hosts)
+            .chain(tokens.flat_map(|token| &token.hosts))
+            .map(String::as_str)
             .chain(addresses.iter().filter_map(|core| Some(core.admin.rsplit_once(':')?.0)))
             .map(canonical_host)
             .collect();

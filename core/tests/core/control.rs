@@ -84,9 +84,11 @@ async fn a_token_for_any_region_grants_no_host_of_a_core() {
     create("any", any).await.unwrap();
     let hosts = vec!["metrics.example.com".into(), "192.0.2.1".into()];
     create("core", TokenInfo { is_for_cores: true, hosts, ..TokenInfo::default() }).await.unwrap();
+    assert!(matches!(join("any", "eu", "192.0.2.1").await, ControlError::Invalid(_)));
 
     // This core has no CA, which it notices only after it has registered a node.
     assert!(matches!(join("core", "", "").await, ControlError::NoCa));
+    control.tokens.revoke(&format!("{:.12}", Fingerprint::of("core").to_string())).await.unwrap();
     assert!(matches!(join("any", "eu", "otlp.example.com").await, ControlError::NoCa));
     for host in
         ["Metrics.example.com.", "::ffff:192.0.2.1", "localhost", "127.0.0.2", "*.example.com"]
