@@ -22,6 +22,7 @@ def for_aws(region, access):
     """Returns the id of the key, the key, and the session's token."""
     if "role_arn" not in access:
         return of_aws_machine()
+    region = region if "audience" in access else ask_aws_metadata("placement/region")
     url, headers = f"https://sts.{region}.amazonaws.com/", FORM
     form = {"Version": "2011-06-15", "RoleArn": access["role_arn"], "RoleSessionName": "tributary"}
     if "audience" in access:

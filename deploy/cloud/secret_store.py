@@ -59,7 +59,14 @@ def provide_backup_credentials(access):
 def provide_backup_key(store, cluster, is_first):
     """The first core fills an empty secret: with its own key if the backup has moved, or that of a restored one."""
     secret, restore = cluster["backup"]["key"], cluster["restore"]
-    if not (key := store.read_text(secret)):
+    try:
+        key = store.read_text(secret)
+    except Failure:
+        # An outage of the backup's region must not hold up an upgrade.
+        if read_for_node("backup.key"):
+            return
+        raise
+    if not key:
         if not is_first:
             raise Failure(f"the secret store has no key for the backup yet, which {cluster['first']} puts there")
         key = read_for_node("backup.key") or (store.read_text(restore["key"]) if restore else secrets.token_hex(32))

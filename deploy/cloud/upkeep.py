@@ -70,13 +70,14 @@ def is_revoked(key, cores):
 def renew_tokens(store, key, secret, role, wanted):
     """Replaces the tokens that are used up or revoked, no longer fit their machine, or are past half of their time."""
     usable = {token["id"]: token for token in ctl(key, "token", "list")}
-    stored, tokens = store.read(secret), {}
+    stored, tokens, replaced = store.read(secret), {}, []
     for name, machine in wanted.items():
         known = usable.get(hashlib.sha256(stored.get(name, "").rpartition(".")[2].encode()).hexdigest()[:12])
         fits = known and (known["location"], known["hosts"]) == (machine["location"], machine["hosts"])
         if fits and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
             tokens[name] = stored[name]
             continue
+        replaced += [known["id"]] if known else []
         options = ["--name", name, "--zone"] if role == "core" else [f"--uses={EDGE_TOKEN_USES}", "--region"]
         options += [machine["location"], *(f"--host={host}" for host in machine["hosts"])]
         tokens[name] = ctl(key, role, "token", "--ttl", f"{TOKEN_DAYS}d", *options)["token"]
@@ -84,6 +85,8 @@ def renew_tokens(store, key, secret, role, wanted):
         store.write(secret, tokens)
         renewed = [name for name in tokens if tokens[name] != stored.get(name)]
         print(f"The secret store has new tokens for {', '.join(renewed)}.")
+    for token in replaced:
+        ctl(key, "token", "revoke", token)
 
 
 def ctl(key, *words):

@@ -21,6 +21,12 @@ variable "deletion_protection" {
   default     = true
 }
 
+variable "restore_from" {
+  description = "The output backup_url of an earlier cluster."
+  type        = string
+  default     = null
+}
+
 provider "aws" {
   region = "eu-west-1"
 }
@@ -34,6 +40,7 @@ module "cores" {
   archive             = var.archive
   regions             = [for name in ["eu-west-1", "us-east-1"] : { name = name, machines = { count = 1 } }]
   gcp_cores           = module.gcp_cores.cores
+  restore_from        = var.restore_from
   edge_accounts       = [var.project]
   allowed_cidrs       = var.allowed_cidrs
   query_public        = true

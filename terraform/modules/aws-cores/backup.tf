@@ -3,7 +3,7 @@
 locals {
   backup_regions = {
     eu = ["eu-central-1", "eu-west-1"], us = ["us-east-2", "us-west-2"]
-    ap = ["ap-southeast-1", "ap-northeast-1"], ca = ["ca-central-1", "ca-west-1"]
+    ap = ["ap-southeast-1", "ap-northeast-1"]
   }
   backup_region = try(coalesce(var.backup.region), [for region in local.backup_regions[split("-", local.first)[0]] : region if region != local.first][0], null)
   backup_name   = one([for suffix in terraform_data.backup : "${var.name}-backup-${substr(suffix.id, 0, 8)}"])
@@ -32,6 +32,10 @@ locals {
       Action   = ["s3:ListBucket", "s3:GetObject", "secretsmanager:GetSecretValue"]
       Resource = ["arn:aws:s3:::${old.name}", "arn:aws:s3:::${old.name}/*", "${local.restore.key}*"]
     }],
+    [for old in local.restored : {
+      Effect    = "Allow", Action = ["kms:Decrypt"], Resource = ["arn:aws:kms:${old.region}:*:key/*"]
+      Condition = { StringEquals = { "kms:ViaService" = [for service in ["s3", "secretsmanager"] : "${service}.${old.region}.amazonaws.com"] } }
+    }],
   )
 }
 
@@ -44,6 +48,10 @@ resource "terraform_data" "backup" {
     precondition {
       condition     = local.backup_region != null
       error_message = "There is no default for the backup of cores in ${local.first}. Choose another region in backup.region."
+    }
+    precondition {
+      condition     = var.backup.kms_key == null || var.backup.region != null
+      error_message = "With backup.kms_key, also set backup.region to the region of that key."
     }
   }
 }
@@ -58,12 +66,12 @@ resource "aws_cloudformation_stack" "backup" {
     Resources = {
       Key = {
         Type           = "AWS::SecretsManager::Secret"
-        DeletionPolicy = "Retain"
+        DeletionPolicy = "RetainExceptOnCreate"
         Properties     = merge({ Name = local.backup_name }, [for key in var.backup.kms_key[*] : { KmsKeyId = key }]...)
       }
       Bucket = {
         Type           = "AWS::S3::Bucket"
-        DeletionPolicy = "Retain"
+        DeletionPolicy = "RetainExceptOnCreate"
         Properties = merge({
           BucketName                     = local.backup_name
           VersioningConfiguration        = { Status = "Enabled" }

@@ -27,6 +27,11 @@ module "inputs" {
   tags           = var.tags
 }
 
+module "fixed" {
+  source = "../internal/fixed"
+  values = { first_region = local.first }
+}
+
 module "region" {
   source   = "../internal/aws-region"
   for_each = module.inputs.regions

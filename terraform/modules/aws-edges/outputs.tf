@@ -9,7 +9,7 @@ output "load_balancer" {
 }
 
 output "source_cidrs" {
-  description = "The edges' addresses as ranges by name, for `allowed_cidrs` of the cores. Behind NAT, give the addresses of the NAT instead."
+  description = "The edges' addresses as ranges by name, for `allowed_cidrs` of the cores. If private edges reach public cores, give the addresses of their NAT instead."
   value       = { for name, machine in module.region.machines : name => "${machine.address}/32" }
 }
 

@@ -25,6 +25,10 @@ resource "terraform_data" "backup" {
       condition     = local.backup_region != null
       error_message = "There is no default for the backup of cores in ${local.first}. Choose another region in backup.region."
     }
+    precondition {
+      condition     = var.backup.kms_key == null || var.backup.region != null
+      error_message = "With backup.kms_key, also set backup.region to the region of that key."
+    }
   }
 }
 

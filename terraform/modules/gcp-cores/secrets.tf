@@ -9,9 +9,10 @@ locals {
   )
   secrets = { for name, secret in google_secret_manager_secret.this : name => secret.id }
 
-  # The second role adds versions and destroys earlier ones.
+  # The cores destroy the earlier versions of a secret, and must not be able to destroy the backup's key.
   grants = merge(
-    { for pair in setproduct(keys(local.places), ["secretAccessor", "secretVersionManager"]) : join(" ", pair) => { id = local.secrets[pair[0]], role = pair[1] } },
+    { for name in keys(local.places) : "read ${name}" => { id = local.secrets[name], role = "secretAccessor" } },
+    { for name in keys(local.places) : "write ${name}" => { id = local.secrets[name], role = name == "backup" ? "secretVersionAdder" : "secretVersionManager" } },
     { for _ in var.restore_from[*] : "restore" => { id = local.restore.key, role = "secretAccessor" } },
   )
   aws_accounts = toset(local.is_first ? var.edge_accounts : [])

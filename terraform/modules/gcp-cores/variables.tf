@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The name of the cluster, with which the names of all resources begin. It cannot change later."
+  description = "The name of the cluster, with which the names of all resources begin: 3 to 16 characters. It cannot change later."
   type        = string
   default     = "tributary"
   nullable    = false
@@ -56,7 +56,7 @@ variable "allowed_cidrs" {
 
   validation {
     condition     = alltrue([for cidr in var.allowed_cidrs : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
-    error_message = "Each of allowed_cidrs must be an IPv4 range that begins at its first address, such as 203.0.113.0/24 or 203.0.113.7/32."
+    error_message = "Each of allowed_cidrs must be an IPv4 range that begins at its first address, such as 203.0.113.0/24 or 203.0.113.7/32. These were given: ${jsonencode(var.allowed_cidrs)}."
   }
 }
 
@@ -68,7 +68,7 @@ variable "edge_accounts" {
 
   validation {
     condition     = alltrue([for id in var.edge_accounts : can(regex("^[0-9]{12}$", id))])
-    error_message = "Each of edge_accounts must be the 12 digits of an AWS account."
+    error_message = "Each of edge_accounts must be the 12 digits of an AWS account. Google Cloud projects need no entry."
   }
 }
 

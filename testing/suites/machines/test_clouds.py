@@ -125,11 +125,13 @@ def test_edges_of_both_clouds_join_from_states_of_their_own(site, archives, clou
 
 @pytest.mark.long(minutes=5)
 def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archives):
-    deployment = Deployment(site, archives)
+    """With windows of one second, the edge's longest wait for an acknowledgement is the pause of writes to the cores."""
+    deployment = Deployment(site, archives, exempt=[GATEWAY])
     cores = deployment.example("three-regions", allowed_cidrs=OPERATOR)
     cores.apply()
     edges = deployment.example("gcp-edges", cluster=cores.outputs()["cluster"], region="us-west1")
-    edges.edit("edges", machines={"count": 1}, otlp_public=True, client_cidrs=OPERATOR).apply()
+    edges.edit("edges", machines={"count": 1}, otlp_public=True, client_cidrs=OPERATOR)
+    edges.edit("edges", config="edge: { window: 1s }").apply()
     deployment.apply(cores, allowed_cidrs=OPERATOR | edges.outputs()["source_cidrs"])
     round_trips = {("eu-west-1", "us-east-1"): 90, ("us-east-1", "us-west1"): 80, ("eu-west-1", "us-west1"): 150}
     placed = [(machine, deployment.described[machine.name].region) for machine in deployment.machines("")]
@@ -143,7 +145,9 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
     print(deployment.tributary("ctl", "status"))
 
     edge = deployment.client(edges.outputs()["otlp_endpoints"]["http"])
-    core = deployment.client(cores.outputs()["load_balancers"]["us-east-1"]["dns_name"])
+    # The loss of the core that the edge is connected to is the worst case.
+    lost = site.machines[deployment.ctl("edge", "list")[0]["core"]]
+    core = deployment.client(next(one for one in deployment.machines("core") if one != lost).address)
     total = f'sum({CALLS}{{service_name="load"}})'
 
     def send():
@@ -158,7 +162,9 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
 
     writes, queries = Probe(send, 0.1), Probe(query, 0.1)
     await_progress()
-    lost, began = deployment.machines("core")[0], time.monotonic()
+    metrics = tls_client(deployment.machines("edge")[0].address, deployment.operator["key"], deployment.operator["ca"])
+    before = metrics.counters_by("tributary_edge_ack_seconds_bucket", "le")
+    began = time.monotonic()
     ip(f"-n {lost.id} link set eth0 down", f"-n {lost.id} link set far down")
     lost.power_off()
     await_progress()
@@ -166,8 +172,11 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
     writes.stop()
     core.await_total(total, 100 * len(writes.successes))
     queries.stop()
-    print(f"{100 * len(writes.successes)} spans. Writes: {writes}. Queries: {queries}")
-    assert not writes.failures and queries.longest_pause() < 15
+    after = metrics.counters_by("tributary_edge_ack_seconds_bucket", "le")
+    added = {float(bound): count - before[bound] for bound, count in after.items()}
+    pause = min(bound for bound, count in added.items() if count == max(added.values()))
+    print(f"Without {lost.name}, the edge waited at most {pause} s. Clients' writes: {writes}. Queries: {queries}")
+    assert not writes.failures and not queries.failures and pause <= 10
 
 
 @pytest.mark.long(minutes=8)
@@ -180,9 +189,9 @@ def test_protected_cluster_stays_and_a_destroyed_one_is_restored(site, archives,
     deployment.regions_with_spans(example.outputs()["otlp_endpoints"].values(), example, "earlier")
 
     before = example.resources().keys()
-    with pytest.raises(AssertionError, match=r"disableApiTermination|Deletion\s+Protection"):
+    with pytest.raises(AssertionError, match=r"disableApiTermination|PREVENT"):
         example.destroy()
-    assert all(re.search("volume_attachment|group_membership", gone) for gone in before - example.resources().keys())
+    assert all("volume_attachment" in gone for gone in before - example.resources().keys())
     example.apply(deletion_protection=False)
     backup, old_edges = example.outputs()["backup_url"], deployment.ctl("edge", "list")
     deployment.ctl("backup", "create")

@@ -81,7 +81,10 @@ def test_later_plans_change_only_what_they_must(tmp_path, example, cloud):
     example.edit("edges", machines={})
     with pytest.raises(AssertionError, match=r"cannot\s+change"):
         example.edit("cores", name="other").plan()
-    example.edit("cores", name="tributary")
+    home = next(machine.region for machine in before.values() if machine.region != first)
+    with pytest.raises(AssertionError, match="first_region"):
+        example.edit("cores", name="tributary", regions=[{"name": other}, {"name": home}]).plan()
+    example.edit("cores", regions=[{"name": home}])
 
     # Adding and removing a region leaves the others alone.
     for address in example.plan(edge_regions=[first, other]):

@@ -2,6 +2,11 @@ mock_provider "aws" {
   source = "../../modules/internal/mocks/aws"
 }
 
+override_resource {
+  target = module.edges["eu-central-1"].module.region.aws_eip.this["edge-eu-central-1-2"]
+  values = { public_ip = "198.51.100.2" }
+}
+
 variables {
   archive       = "main.tf" # any file will do
   allowed_cidrs = { office = "203.0.113.0/24" }

@@ -1,14 +1,6 @@
 # The instances of one region. Callers make them depend on all else, so Terraform deletes them first: an edge can then still
 # deliver its counts, and a protected core stops a destroy before it has done any harm.
 
-resource "aws_key_pair" "this" {
-  count      = var.release.ssh_public_key == null ? 0 : 1
-  region     = var.layout.region
-  key_name   = var.layout.prefix
-  public_key = var.release.ssh_public_key
-  tags       = var.layout.tags
-}
-
 resource "terraform_data" "volume" {
   for_each         = toset(var.layout.nodes)
   triggers_replace = var.parts[each.key].volume
@@ -21,7 +13,6 @@ resource "aws_instance" "this" {
   instance_type           = var.layout.instance_type
   ebs_optimized           = true
   iam_instance_profile    = var.release.instance_profile
-  key_name                = one(aws_key_pair.this[*].key_name)
   disable_api_termination = var.deletion_protection
   user_data               = templatefile("${path.module}/../boot.sh.tftpl", merge(var.release.boot, { name = each.key }))
   tags                    = var.parts[each.key].tags
@@ -45,7 +36,7 @@ resource "aws_instance" "this" {
 
   # A change of any of these would stop all machines at once. It reaches a machine when that one is replaced.
   lifecycle {
-    ignore_changes       = [ami, instance_type, ebs_optimized, key_name, user_data, root_block_device]
+    ignore_changes       = [ami, instance_type, ebs_optimized, user_data, root_block_device]
     replace_triggered_by = [terraform_data.volume[each.key]]
   }
 }

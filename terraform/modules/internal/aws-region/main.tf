@@ -28,7 +28,11 @@ resource "aws_network_interface" "this" {
   security_groups = [aws_security_group.machines.id]
   tags            = each.value.tags
 
+  # Other subnets would replace all machines at once. A machine moves only with its zone.
   lifecycle {
+    ignore_changes       = [subnet_id]
+    replace_triggered_by = [aws_ebs_volume.data[each.key].availability_zone]
+
     precondition {
       condition     = length(distinct(local.zones)) >= var.layout.min_zones && length(setsubtract(local.zones, keys(local.subnets))) == 0
       error_message = "The machines need ${var.layout.min_zones} zones with a subnet each. Their zones are ${join(", ", local.zones)}, and there are subnets in ${join(", ", keys(local.subnets))}. Give other zones or subnets."

@@ -3,7 +3,6 @@
 locals {
   given  = var.layout.network
   create = length(local.given.subnets) == 0
-  fixed  = jsonencode({ prefix = var.layout.prefix, cidr = local.given.cidr, id = local.given.id, private = local.given.private })
   tags   = merge(var.layout.tags, { Name = var.layout.prefix })
 
   vpc_id   = local.create ? aws_vpc.this[0].id : local.given.id
@@ -21,17 +20,9 @@ locals {
   ])]
 }
 
-# Another value for one of these would replace all machines of the region in one apply.
-resource "terraform_data" "fixed" {
-  input = local.fixed
-
-  lifecycle {
-    ignore_changes = [input]
-    postcondition {
-      condition     = self.input == local.fixed
-      error_message = "The name, region and network of existing machines cannot change. Go back to ${self.input}, or remove the machines first."
-    }
-  }
+module "fixed" {
+  source = "../fixed"
+  values = { name = var.layout.prefix, architecture = var.layout.architecture, cidr = local.given.cidr, id = local.given.id, private = local.given.private }
 }
 
 # Machines keep their zones when AWS adds one, or offers the instance type in more of them.

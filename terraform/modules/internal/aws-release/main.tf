@@ -60,6 +60,10 @@ resource "aws_iam_role_policy" "read" {
     Statement = concat(
       [{ Effect = "Allow", Action = "s3:GetObject", Resource = "${aws_s3_bucket.this.arn}/*" }],
       [for secret in var.release.tls_secret[*] : { Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = secret }],
+      [for secret in var.release.tls_secret[*] : {
+        Effect    = "Allow", Action = "kms:Decrypt", Resource = "arn:aws:kms:*:*:key/*"
+        Condition = { StringEquals = { "kms:EncryptionContext:SecretARN" = secret } }
+      }],
       [for key in var.release.kms_key[*] : { Effect = "Allow", Action = "kms:Decrypt", Resource = key }],
     )
   })
@@ -78,8 +82,7 @@ output "role" {
 output "machines" {
   description = "What an instance needs in order to find the release."
   value = {
-    boot             = { cloud = "aws", region = local.region, bucket = aws_s3_bucket.this.bucket }
+    boot             = { cloud = "aws", region = local.region, bucket = aws_s3_bucket.this.bucket, ssh_public_key = join("", var.release.ssh_public_key[*]) }
     instance_profile = aws_iam_instance_profile.this.name
-    ssh_public_key   = var.release.ssh_public_key
   }
 }

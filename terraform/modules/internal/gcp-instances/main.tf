@@ -65,13 +65,13 @@ resource "google_compute_instance" "this" {
   }
 }
 
-# The end of the instance removes it from its group. Terraform would remove it earlier, also if it is protected.
+# Terraform deletes it before the instance, so it needs protection too.
 resource "google_compute_instance_group_membership" "this" {
   for_each        = toset(var.layout.nodes)
   zone            = var.parts[each.key].zone
   instance_group  = var.parts[each.key].group
   instance        = google_compute_instance.this[each.key].self_link
-  deletion_policy = "ABANDON"
+  deletion_policy = var.deletion_protection ? "PREVENT" : "DELETE"
 
   lifecycle {
     replace_triggered_by = [google_compute_instance.this[each.key].instance_id]

@@ -33,6 +33,19 @@ resource "google_compute_address" "machine" {
   labels       = var.layout.tags
 }
 
+# The provider shrinks disks by replacing them all. A plan cannot know their present size, but it knows the first one.
+resource "terraform_data" "first_disk_gb" {
+  input = var.layout.disk_gb
+
+  lifecycle {
+    ignore_changes = [input]
+    postcondition {
+      condition     = self.input <= var.layout.disk_gb
+      error_message = "Disks cannot shrink. Set disk_gb to their present size, which is at least ${self.input}."
+    }
+  }
+}
+
 resource "google_compute_disk" "data" {
   for_each         = local.nodes
   name             = "${each.value.name}-data"

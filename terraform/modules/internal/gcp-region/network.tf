@@ -3,7 +3,6 @@
 locals {
   given  = var.layout.network
   create = length(local.given.subnets) == 0
-  fixed  = jsonencode({ prefix = var.layout.prefix, cidr = local.given.cidr, id = local.given.id, subnets = local.given.subnets, private = local.given.private })
 
   # A Shared VPC and its firewall rules belong to another project than the machines.
   project = try(regex("projects/([^/]+)/", local.given.id)[0], null)
@@ -12,17 +11,9 @@ locals {
   cidrs   = local.create ? [local.given.cidr] : flatten([for subnet in data.google_compute_subnetwork.existing : [subnet.ip_cidr_range, subnet.secondary_ip_range[*].ip_cidr_range]])
 }
 
-# Another value for one of these would replace all machines of the region in one apply.
-resource "terraform_data" "fixed" {
-  input = local.fixed
-
-  lifecycle {
-    ignore_changes = [input]
-    postcondition {
-      condition     = self.input == local.fixed
-      error_message = "The name, region and network of existing machines cannot change. Go back to ${self.input}, or remove the machines first."
-    }
-  }
+module "fixed" {
+  source = "../fixed"
+  values = { name = var.layout.prefix, architecture = var.layout.architecture, cidr = local.given.cidr, id = local.given.id, subnets = local.given.subnets, private = local.given.private }
 }
 
 data "google_compute_network" "existing" {

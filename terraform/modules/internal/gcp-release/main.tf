@@ -81,7 +81,7 @@ output "service_account" {
 output "machines" {
   description = "What an instance needs in order to find the release."
   value = {
-    boot            = { cloud = "gcp", region = var.release.region, bucket = google_storage_bucket.this.name }
+    boot            = { cloud = "gcp", region = var.release.region, bucket = google_storage_bucket.this.name, ssh_public_key = "" }
     service_account = google_service_account.this.email
     ssh_public_key  = var.release.ssh_public_key
   }

@@ -49,7 +49,7 @@ variable "config" {
 
   validation {
     condition     = var.config == "" || can(keys(yamldecode(var.config)))
-    error_message = "The config must be empty, or the text of a YAML mapping as in docs/reference/configuration.md, for example file(\"edge.yaml\")."
+    error_message = "The config must be empty, or the text of a YAML mapping as in docs/reference/configuration.md, for example file(\"${var.role}.yaml\")."
   }
 }
 
@@ -91,6 +91,12 @@ variable "regions" {
     condition     = var.cloud == "aws" || alltrue([for network in var.regions[*].network : length(network.subnets) <= 1])
     error_message = "On Google Cloud a subnet covers all zones of its region, so give exactly one."
   }
+  validation {
+    condition = alltrue([for region in var.regions : alltrue([
+      for key in region.machines.kms_key[*] : can(regex(var.cloud == "aws" ? "^arn:aws:kms:${region.name}:[0-9]+:key/" : "^projects/[^/]+/locations/${region.name}/keyRings/", key))
+    ])])
+    error_message = "A kms_key must be the ${var.cloud == "aws" ? "ARN" : "id"} of a key in the region of its machines, and not an alias."
+  }
 }
 
 variable "public" {
@@ -99,7 +105,7 @@ variable "public" {
 
   validation {
     condition     = !var.public || length(var.client_cidrs) > 0
-    error_message = "A public load balancer needs the address ranges of its clients. For the whole internet, give { all = \"0.0.0.0/0\" }."
+    error_message = "A public load balancer needs the address ranges of its clients in ${var.role == "core" ? "query_cidrs" : "client_cidrs"}. For the whole internet, give { all = \"0.0.0.0/0\" }."
   }
   validation {
     condition     = !(var.public && var.cloud == "aws" && anytrue(var.regions[*].network.private))

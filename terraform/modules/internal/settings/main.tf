@@ -14,7 +14,7 @@ locals {
   config = length(local.added) == 0 ? var.release.config : yamlencode(local.merged)
 
   unreachable = flatten([for name, region in var.regions : [
-    for cidr in var.cluster.private_cidrs : "from ${name} to ${cidr}"
+    for cidr in distinct(var.cluster.private_cidrs) : "from ${name} to ${cidr}"
     if !anytrue([for route in region.private_routes : cidrhost("${cidrhost(cidr, 0)}/${split("/", route)[1]}", 0) == cidrhost(route, 0)])
   ]])
 }
@@ -34,7 +34,7 @@ output "json" {
 
   precondition {
     condition     = length(local.unreachable) == 0
-    error_message = "The cores have only private addresses, and there is no route ${join(", ", local.unreachable)}. Use a private network with a peering, a transit gateway or a VPN to that range."
+    error_message = "The cores have only private addresses, and there is no route ${join(", ", local.unreachable)}. Use a private network with a peering, a transit gateway or a VPN to that range. If the route is yet to come, set network.check = false."
   }
 }
 

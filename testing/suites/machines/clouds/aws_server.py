@@ -7,8 +7,10 @@ import logging
 import sys
 import threading
 
+from moto.cloudformation.parsing import ResourceMap
 from moto.core.common_models import CloudFormationModel
 from moto.ec2.models import amis, ec2_backends, elastic_ip_addresses, instances, security_groups
+from moto.ec2.responses.instances import InstanceResponse
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
 from moto.s3.models import FakeBucket
 from moto.secretsmanager.models import secretsmanager_backends
@@ -53,6 +55,13 @@ def create_bucket(name, resource, *place, in_moto=FakeBucket.create_from_cloudfo
     return bucket
 
 
+def delete_stack(resources, in_moto=ResourceMap.delete):
+    """moto knows only the deletion policy Retain."""
+    for resource in resources._resource_json_map.values():
+        resource["DeletionPolicy"] = resource["DeletionPolicy"].removesuffix("ExceptOnCreate")
+    in_moto(resources)
+
+
 def publish_image(request):
     """Not a part of AWS: Debian publishes a newer image in the region."""
     backend = ec2_backends["123456789012"][request.args["region"]]
@@ -74,8 +83,17 @@ def terminate(instance, in_moto=instances.Instance.terminate):
     return state
 
 
+def run_instances(response, in_moto=InstanceResponse.run_instances):
+    """moto ignores the protection of a new machine."""
+    before, result = set(response.ec2_backend.all_instances()), in_moto(response)
+    for instance in set(response.ec2_backend.all_instances()) - before:
+        instance.disable_api_termination = response._get_param("DisableApiTermination", False)
+    return result
+
+
 def main(host, port):
-    instances.Instance.terminate = terminate
+    instances.Instance.terminate, ResourceMap.delete = terminate, delete_stack
+    InstanceResponse.run_instances = run_instances
     FakeBucket.create_from_cloudformation_json = staticmethod(create_bucket)
     # moto returns the description of a rule only if the rule names addresses.
     security_groups.SecurityGroupRule.description = property(

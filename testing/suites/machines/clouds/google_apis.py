@@ -84,7 +84,8 @@ class GoogleApis:
         secret, number, verb = re.fullmatch(form, request.path.removesuffix("?alt=json")).groups()
         method, role = ("GET", "secretAccessor") if verb == "access" else ("POST", "secretVersionManager")
         assert request.command == method
-        self.require(request, f"/secrets/v1/{secret}", f"secretmanager.{role}")
+        adders = ["secretmanager.secretVersionAdder"] if verb == "addVersion" else []
+        self.require(request, f"/secrets/v1/{secret}", f"secretmanager.{role}", *adders)
         versions = self.versions.setdefault(secret, [])
         if verb == "addVersion":
             versions.append(json.loads(request.body)["payload"])

@@ -188,6 +188,8 @@ class GoogleServer(http.server.ThreadingHTTPServer):
         if verb in ("addInstances", "removeInstances"):
             paths = [one["instance"].partition("projects/")[2] for one in body["instances"]]
             named = [{"instance": f"{COMPUTE}/compute/v1/projects/{path}"} for path in paths]
+            if verb == "addInstances" and any(one in resource.get("members", []) for one in named):
+                raise PermissionError("memberAlreadyExists")
             others = [member for member in resource.get("members", []) if member not in named]
             resource["members"] = others + (named if verb == "addInstances" else [])
         else:
