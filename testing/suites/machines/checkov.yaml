@@ -2,10 +2,9 @@ framework: [terraform]
 skip-download: true
 output: json
 skip-check:
-  # The machines need public addresses: nodes in other clouds and at on-premises sites connect to the cores, whose firewall knows the edges by theirs.
+  # Machines in a network that the modules create have public addresses. Those in a private network have none.
   - CKV_GCP_40
-  # Disks, objects and secrets are encrypted with the cloud's own keys. A key of the modules would be destroyed with them, and the last
-  # snapshots would be unreadable. On AWS, disks use the account's default key, which may be the customer's.
+  # Disks, objects and secrets are encrypted with the cloud's own keys, unless the user gives kms_key.
   - CKV_AWS_145
   - CKV_AWS_149
   - CKV_AWS_189
@@ -13,7 +12,7 @@ skip-check:
   - CKV_GCP_38
   # The cores replace the tokens themselves, and only the cluster can make an operator key.
   - CKV2_AWS_57
-  # A bucket has two objects, which Terraform can write again from its inputs. So it needs no versions, replicas, expiry or events.
+  # The bucket of a release has two objects, which Terraform can write again from its inputs. So it needs no versions, replicas, expiry or events.
   - CKV_AWS_21
   - CKV_AWS_144
   - CKV2_AWS_61
@@ -36,3 +35,9 @@ skip-check:
   - CKV2_GCP_18
   # At most three zones are used, and subnets and disks ignore later changes of the list.
   - CKV_AWS_394
+  # The addresses belong to the instances' network interfaces, which checkov does not follow.
+  - CKV2_AWS_19
+  # The backup's stack changes only when Terraform changes it.
+  - CKV_AWS_124
+  # This is for providers that trust GitHub, and ours trust roles on AWS.
+  - CKV_GCP_125
