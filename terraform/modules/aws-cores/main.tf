@@ -82,7 +82,7 @@ module "instances" {
   deletion_protection = var.deletion_protection
 
   depends_on = [
-    module.region, module.release,
+    module.fixed, module.region, module.release,
     aws_vpc_security_group_ingress_rule.nodes, aws_iam_role_policy.cores, aws_iam_role_policy.edges, aws_iam_role_policy.gcp_cores,
   ]
 }

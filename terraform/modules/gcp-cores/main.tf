@@ -96,7 +96,7 @@ module "instances" {
   deletion_protection = var.deletion_protection
 
   depends_on = [
-    module.region, module.release,
+    module.fixed, module.region, module.release,
     google_compute_firewall.nodes, google_secret_manager_secret_iam_member.cores, google_secret_manager_secret_iam_member.aws_edges,
     google_storage_bucket_iam_member.backup, google_iam_workload_identity_pool_provider.aws,
   ]

@@ -6,6 +6,9 @@ locals {
   ports       = { for port in local.balancer.ports : tostring(port) => port }
   clients     = length(local.balancer.clients) == 0 ? { network = local.vpc_cidr } : local.balancer.clients
   backend     = merge(local.ports, { health = local.health_port })
+
+  # The provider replaces a balancer that loses a subnet, and the new one has a name that no certificate has.
+  balancer_zones = concat(terraform_data.default_zones.input, local.zones)
 }
 
 resource "aws_lb" "this" {
@@ -13,7 +16,7 @@ resource "aws_lb" "this" {
   name               = local.balancer.name
   load_balancer_type = "network"
   internal           = !local.balancer.public
-  subnets            = [for zone in distinct(local.zones) : local.subnets[zone].id]
+  subnets            = [for zone, subnet in local.subnets : subnet.id if contains(local.balancer_zones, zone)]
   security_groups    = [aws_security_group.balancer.id]
   tags               = var.layout.tags
 
