@@ -80,6 +80,17 @@ impl SegmentLog {
         self.segments.iter().map(|segment| segment.len).sum()
     }
 
+    /// The bytes from a record on. It may include some of those before it.
+    pub fn bytes_from(&self, index: Index) -> u64 {
+        let later = self.segments.iter().filter(|segment| segment.next > index);
+        later.map(|segment| segment.len.saturating_sub(segment.start_for(index))).sum()
+    }
+
+    /// The index after the records of the oldest segment.
+    pub fn end_of_first_segment(&self) -> Index {
+        self.segments.front().map_or(self.next, |segment| segment.next)
+    }
+
     /// Appends a batch. All records are durable on return. After an error none of them counts; they
     /// can be appended again, and then get the same indexes.
     pub async fn append(&mut self, records: Vec<Bytes>) -> Result<Range<Index>> {
@@ -148,9 +159,9 @@ impl SegmentLog {
 
     /// Removes all segments that have only records below `before`. Other records below it stay.
     pub async fn trim(&mut self, before: Index) -> Result<()> {
-        if self.may_close(before) {
-            self.write::<Bytes>(&[], true).await?;
-        }
+        // On a full disk no segment can be begun, and the others still have to go.
+        let closed =
+            if self.may_close(before) { self.write::<Bytes>(&[], true).await } else { Ok(()) };
         while self.segments.len() > 1 && self.segments[0].next <= before {
             self.files.remove(&self.segments[0].path).await?;
             // Sync after each removal, so that a crash cannot bring back an older segment without
@@ -158,13 +169,21 @@ impl SegmentLog {
             self.files.sync_dir(&self.dir).await?;
             self.segments.pop_front();
         }
-        Ok(())
+        closed
     }
 
     /// A reader for the records from `index` up to the last durable one.
     pub fn read_from(&self, index: Index) -> LogReader {
         let from = self.segments.iter().filter(|segment| segment.next > index);
         LogReader::new(from.cloned().collect(), index.max(self.first_index()))
+    }
+
+    /// The same up to the end of that record's segment, which it returns too. It keeps no other file from being deleted.
+    pub fn read_segment_from(&self, index: Index) -> (LogReader, Index) {
+        let segment = self.segments.iter().find(|segment| segment.next > index);
+        let reader =
+            LogReader::new(segment.into_iter().cloned().collect(), index.max(self.first_index()));
+        (reader, segment.map_or(self.next, |segment| segment.next))
     }
 
     /// Writes one batch, with the header if it begins a segment, and syncs it.
