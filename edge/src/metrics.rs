@@ -43,9 +43,10 @@ pub struct EdgeMetrics {
     pub journal_records_damaged: Gauge,
     pub journal_bytes_damaged: Gauge,
     pub journal_deltas_dropped: Gauge,
-    /// Items of unsupported signals: metric points and log records.
+    /// Items of the signals that no destination takes.
     pub rejected_data_points: Counter,
     pub rejected_log_records: Counter,
+    pub rejected_profiles: Counter,
     pub flushes: Counter,
     pub batches_acked: Counter,
     pub batches_rejected: Counter,
@@ -204,6 +205,7 @@ impl EdgeMetrics {
         vec![
             self.rejected_data_points.labelled(REJECTED, REJECTED_HELP, &[("signal", "metrics")]),
             self.rejected_log_records.labelled(REJECTED, REJECTED_HELP, &[("signal", "logs")]),
+            self.rejected_profiles.labelled(REJECTED, REJECTED_HELP, &[("signal", "profiles")]),
         ]
     }
 

@@ -1,4 +1,4 @@
-//! Counts the data points or log records of a request that is rejected as a whole, for its `partial_success`.
+//! Counts the data points or log records of a request that is forwarded, or rejected as a whole.
 //!
 //! The request is scanned without building it in memory, so a request of many tiny parts costs no memory. Only the
 //! levels above the counted items are parsed: an error inside an item is not found.
@@ -45,14 +45,20 @@ pub fn data_points(bytes: &[u8], encoding: Encoding) -> Result<u64, String> {
     count(bytes, encoding, PATH, "metrics")
 }
 
+const LOG_RECORDS: &[PathSegment] = &[
+    PathSegment::list(&[1], &["resourceLogs"]),
+    PathSegment::list(&[2], &["scopeLogs"]),
+    PathSegment::list(&[2], &["logRecords"]),
+];
+
 /// Counts the records of an `ExportLogsServiceRequest`.
 pub fn log_records(bytes: &[u8], encoding: Encoding) -> Result<u64, String> {
-    const PATH: &[PathSegment] = &[
-        PathSegment::list(&[1], &["resourceLogs"]),
-        PathSegment::list(&[2], &["scopeLogs"]),
-        PathSegment::list(&[2], &["logRecords"]),
-    ];
-    count(bytes, encoding, PATH, "logs")
+    count(bytes, encoding, LOG_RECORDS, "logs")
+}
+
+/// Counts the spans, log records or profiles of a request in protobuf, which all have the same field numbers.
+pub fn in_scopes(bytes: &[u8], signal: &str) -> Result<u64, String> {
+    count(bytes, Encoding::Protobuf, LOG_RECORDS, signal)
 }
 
 fn count(

@@ -44,7 +44,7 @@ impl Key {
         Key(field << 3 | wire_type)
     }
 
-    pub(crate) fn field(self) -> u32 {
+    pub fn field(self) -> u32 {
         self.0 >> 3
     }
 
@@ -62,7 +62,7 @@ impl<'a> Cursor<'a> {
         Cursor(message)
     }
 
-    pub(crate) fn rest(self) -> &'a [u8] {
+    pub fn rest(self) -> &'a [u8] {
         self.0
     }
 

@@ -12,6 +12,7 @@ use tributary_proto::Clock;
 use crate::ingest_error::IngestError;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
+use crate::signal::Signal;
 
 /// Takes the OTLP requests that the receivers have authorized, read and decompressed.
 ///
@@ -24,6 +25,16 @@ pub trait Consumer: Send + Sync + 'static {
 
     /// Checks whether there is room for another request of this tenant. It is called before the body is read.
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
+
+    /// Whether requests should come with [`ExportRequest::gzip`].
+    fn wants_gzip(&self) -> bool {
+        false
+    }
+
+    /// Whether the consumer has accepted this request before, and would now answer it as a retry.
+    fn has_accepted(&self, _request: &ExportRequest) -> bool {
+        false
+    }
 
     /// Does the work that needs the body, and returns a future that ends when the result is durable.
     ///
@@ -42,15 +53,10 @@ pub struct ExportRequest {
     pub encoding: Encoding,
     /// The decompressed message. It counts against the receivers' memory for bodies until its last clone is dropped.
     pub body: Bytes,
+    /// The message as it arrived, if that was one gzip member and the consumer wants it. It counts with `body`.
+    pub gzip: Option<Bytes>,
     /// The address at the other end of the connection, unless the headers show that it is a proxy.
     pub sender: Option<IpAddr>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signal {
-    Traces,
-    Metrics,
-    Logs,
 }
 
 /// The number of spans, data points or log records that were rejected in an accepted request, and why.

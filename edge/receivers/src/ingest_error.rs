@@ -18,6 +18,8 @@ pub enum IngestError {
     Memory { used_bytes: usize, limit_bytes: usize },
     #[error("the journal cannot take the request now: {0}; try again")]
     Journal(String),
+    #[error("the forwarding queue cannot take the request now: {0}; try again")]
+    Queue(String),
     /// The request repeats one that was in progress, and that one failed.
     #[error("the same request was already in progress, and failed; try again")]
     Unfinished,

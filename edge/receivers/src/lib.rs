@@ -20,8 +20,10 @@ mod memory_limits;
 mod metrics;
 #[cfg(feature = "server")]
 pub mod serving;
+mod signal;
 
-pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess, Signal};
+pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess};
 pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
+pub use signal::Signal;

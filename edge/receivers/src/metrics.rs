@@ -19,6 +19,7 @@ pub struct ReceiverMetrics {
     pub refused_cancelled: Counter,
     pub refused_overload: Counter,
     pub refused_journal: Counter,
+    pub refused_queue: Counter,
     pub refused_unfinished: Counter,
     pub refused_memory: Counter,
     /// The request had no valid API key for what it asked.
@@ -47,6 +48,7 @@ impl ReceiverMetrics {
             IngestError::Overload { .. } | IngestError::Stopping => &self.refused_overload,
             IngestError::Memory { .. } => &self.refused_memory,
             IngestError::Journal(_) => &self.refused_journal,
+            IngestError::Queue(_) => &self.refused_queue,
             IngestError::Unfinished => &self.refused_unfinished,
             IngestError::OverLimit(_) => &self.refused_tenant_limit,
         };
@@ -75,6 +77,7 @@ impl ReceiverMetrics {
             refused(&self.refused_cancelled, "cancelled"),
             refused(&self.refused_overload, "overload"),
             refused(&self.refused_journal, "journal"),
+            refused(&self.refused_queue, "forwarding_queue"),
             refused(&self.refused_unfinished, "unfinished"),
             refused(&self.refused_memory, "memory"),
             refused(&self.refused_key, "key"),

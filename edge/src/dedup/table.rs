@@ -83,16 +83,21 @@ impl DedupTable {
         }
     }
 
+    pub(crate) fn lookup(&mut self, fingerprint: Fingerprint, now: Uptime) -> Option<TraceAnswer> {
+        self.advance_clock(now);
+        self.history
+            .find(fingerprint)
+            .filter(|known| !self.has_expired(known.uptime))
+            .map(|known| known.answer)
+    }
+
     pub(crate) fn lookup_or_register(
         &mut self,
         fingerprint: Fingerprint,
         now: Uptime,
     ) -> LookupResult {
-        self.advance_clock(now);
-        if let Some(known) = self.history.find(fingerprint)
-            && !self.has_expired(known.uptime)
-        {
-            return LookupResult::Known(known.answer);
+        if let Some(answer) = self.lookup(fingerprint, now) {
+            return LookupResult::Known(answer);
         }
         let (key, hash) = (self.key, fingerprint.hash_with(self.key));
         if self.in_flight.find(hash, |other| *other == fingerprint).is_some() {

@@ -1,4 +1,4 @@
-//! The edge as a consumer of OTLP requests: it counts spans, and rejects metrics and logs.
+//! The edge as a consumer of OTLP requests: it counts spans, and rejects the other signals.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use tributary_receivers::{
 };
 
 use crate::input::answer::TraceAnswer;
-use crate::input::ingest::{EdgeHandle, TraceRequest};
+use crate::input::ingest::{EdgeHandle, TraceRequest, fingerprint};
 
 impl Consumer for EdgeHandle {
     fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
@@ -27,8 +27,13 @@ impl Consumer for EdgeHandle {
         self.admit_spans(tenant)
     }
 
+    fn has_accepted(&self, request: &ExportRequest) -> bool {
+        request.signal == Signal::Traces
+            && self.dedup.is_known(fingerprint(&request.tenant, &request.body), self.running.now())
+    }
+
     fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        let ExportRequest { signal, tenant, encoding, body, sender } = request;
+        let ExportRequest { signal, tenant, encoding, body, sender, .. } = request;
         let (items, counter, name, reason) = match signal {
             Signal::Traces => {
                 let begun = self.begin(TraceRequest { tenant, encoding, body }, sender);
@@ -45,6 +50,12 @@ impl Consumer for EdgeHandle {
                 &self.metrics.rejected_log_records,
                 "logs",
                 "otlp_logs",
+            ),
+            Signal::Profiles => (
+                items::in_scopes(&body, "profiles"),
+                &self.metrics.rejected_profiles,
+                "profiles",
+                "otlp_profiles",
             ),
         };
         let answer = items
@@ -76,7 +87,7 @@ impl EdgeHandle {
     ) -> Option<PartialSuccess> {
         counter.add(rejected);
         (rejected > 0).then(|| {
-            let message = format!("this edge accepts only traces: send {signal} elsewhere");
+            let message = format!("this edge accepts only traces, unless it has a destination for {signal}: add one, or send them elsewhere");
             self.tenants.access.account(tenant).reject(reason, rejected, &message);
             PartialSuccess { rejected, message }
         })

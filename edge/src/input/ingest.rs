@@ -368,7 +368,7 @@ async fn wait_for_sync(synced: SyncReceiver) -> Result<(), IngestError> {
 }
 
 /// A 128-bit hash of the body, with the tenant's name as its seed.
-fn fingerprint(tenant: &Tenant, body: &[u8]) -> Fingerprint {
+pub(crate) fn fingerprint(tenant: &Tenant, body: &[u8]) -> Fingerprint {
     let seed = xxh3_64(tenant.as_str().as_bytes());
     Fingerprint(XxHash3_128::oneshot_with_seed(seed, body))
 }

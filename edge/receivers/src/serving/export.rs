@@ -13,9 +13,10 @@ use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
 use super::options::Limits;
 use super::reject_reason::RejectReason;
 use super::response::ExportResponse;
-use crate::consumer::{Consumer, Context, ExportRequest, Signal};
+use crate::consumer::{Consumer, Context, ExportRequest};
 use crate::memory_limits::LARGE_BYTES;
 use crate::metrics::ReceiverMetrics;
+use crate::signal::Signal;
 
 #[derive(Clone)]
 pub(crate) struct ExportHandler {
@@ -94,7 +95,11 @@ impl ExportHandler {
         coding: Coding,
         declared_len: Option<u64>,
     ) -> Result<Unpacker, RejectReason> {
-        unpacker(&admission.budget, self.request_bytes, coding, declared_len)
+        let mut unpacker = unpacker(&admission.budget, self.request_bytes, coding, declared_len)?;
+        if coding == Coding::Gzip && self.consumer.wants_gzip() {
+            unpacker.keep_gzip();
+        }
+        Ok(unpacker)
     }
 
     /// Creates a body decoder with its own size limit, for requests that are not exports.
@@ -116,8 +121,9 @@ impl ExportHandler {
         signal: Signal,
         Origin { tenant, sender }: Origin,
         encoding: Encoding,
-        body: DecodedBody,
+        mut body: DecodedBody,
     ) -> Result<ExportResponse, RejectReason> {
+        let gzip = body.gzip.take();
         let body = Bytes::from_owner(body);
         // The permit is held only while the bytes are read. Many requests wait for the journal's
         // sync together.
@@ -126,7 +132,7 @@ impl ExportHandler {
             _ => None,
         };
         let consumed = off_runtime_if_large(body.len(), || {
-            self.consumer.consume(ExportRequest { signal, tenant, encoding, body, sender })
+            self.consumer.consume(ExportRequest { signal, tenant, encoding, body, gzip, sender })
         });
         drop(processing_permit);
         Ok(ExportResponse { signal, partial: consumed.await? })

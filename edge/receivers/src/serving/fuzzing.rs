@@ -59,7 +59,7 @@ pub async fn unpack(
             unpacker.take(part).await?;
             record_reserved();
         }
-        let DecodedBody { bytes, permit } = unpacker.finish()?;
+        let DecodedBody { bytes, permit, .. } = unpacker.finish()?;
         record_reserved();
         assert!(permit.bytes() >= bytes.len(), "every buffered byte is reserved");
         Ok(bytes)

@@ -42,7 +42,6 @@ mod reject_reason;
 mod response;
 mod server;
 mod service;
-mod signal;
 mod slots;
 mod status;
 
@@ -97,5 +96,4 @@ impl Receivers {
 pub use body::compress;
 #[cfg(feature = "testing")]
 pub use grpc::health;
-#[cfg(feature = "testing")]
 pub use status::{RetryInfo, RpcStatus};

@@ -8,7 +8,8 @@ use prost::Message;
 use serde_json::json;
 use tributary_model::Encoding;
 
-use crate::consumer::{PartialSuccess, Signal};
+use crate::consumer::PartialSuccess;
+use crate::signal::Signal;
 
 /// An `Export*ServiceResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ impl ExportResponse {
         }
     }
 
-    /// The responses of all three signals have the same field numbers and types.
+    /// The responses of all signals have the same field numbers and types.
     fn protobuf(self) -> Vec<u8> {
         let partial_success = self.partial.map(|partial| ExportTracePartialSuccess {
             rejected_spans: i64::try_from(partial.rejected).unwrap_or(i64::MAX),
@@ -42,6 +43,7 @@ impl ExportResponse {
             Signal::Traces => "rejectedSpans",
             Signal::Metrics => "rejectedDataPoints",
             Signal::Logs => "rejectedLogRecords",
+            Signal::Profiles => "rejectedProfiles",
         };
         let partial = json!({ rejected_items: rejected.to_string(), "errorMessage": message });
         json!({ "partialSuccess": partial }).to_string()

@@ -122,7 +122,7 @@ async fn all_metrics_and_logs_are_rejected_by_partial_success() {
     let reply = send(rig.http, "POST /v1/metrics", &[JSON], metrics).await;
     assert_eq!(reply.status, 200, "{reply:?}");
     let partial = &serde_json::from_slice::<Value>(&reply.body).unwrap()["partialSuccess"];
-    let message = "this edge accepts only traces: send metrics elsewhere";
+    let message = "this edge accepts only traces, unless it has a destination for metrics: add one, or send them elsewhere";
     assert_eq!(*partial, json!({ "rejectedDataPoints": "3", "errorMessage": message }));
 
     let logs = br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{},{"body":{}}]}]}]}"#;

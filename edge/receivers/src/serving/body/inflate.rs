@@ -16,6 +16,7 @@ const WINDOW_BITS: u8 = 15;
 pub(crate) struct Inflate {
     stream: Stream,
     is_gzip: bool,
+    pub(crate) has_several_members: bool,
 }
 
 #[derive(Debug)]
@@ -30,12 +31,16 @@ enum Stream {
 impl Inflate {
     pub(crate) fn gzip(output: &mut Output) -> Result<Self, RejectReason> {
         output.permit().grow(STATE_BYTES)?;
-        Ok(Inflate { stream: Stream::Decoding(Decompress::new_gzip(WINDOW_BITS)), is_gzip: true })
+        Ok(Inflate {
+            stream: Stream::Decoding(Decompress::new_gzip(WINDOW_BITS)),
+            is_gzip: true,
+            has_several_members: false,
+        })
     }
 
     pub(crate) fn deflate(output: &mut Output) -> Result<Self, RejectReason> {
         output.permit().grow(STATE_BYTES)?;
-        Ok(Inflate { stream: Stream::Deflate(None), is_gzip: false })
+        Ok(Inflate { stream: Stream::Deflate(None), is_gzip: false, has_several_members: false })
     }
 
     pub(crate) fn decode(
@@ -67,6 +72,7 @@ impl Inflate {
                 return Ok(DecodeProgress { consumed: 0, has_more: false });
             }
             Stream::Ended if self.is_gzip => {
+                self.has_several_members = true;
                 self.stream = Stream::Decoding(Decompress::new_gzip(WINDOW_BITS));
                 return Ok(DecodeProgress { consumed: 0, has_more: true });
             }

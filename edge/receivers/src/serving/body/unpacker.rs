@@ -22,6 +22,8 @@ const YIELD_BYTES: usize = 256 << 10;
 /// A complete, decompressed body and its reservation in the memory budget.
 pub(crate) struct DecodedBody {
     pub(crate) bytes: Bytes,
+    /// The body as it arrived, if it was kept and is one gzip member.
+    pub(crate) gzip: Option<Bytes>,
     pub(crate) permit: BodyPermit,
 }
 
@@ -41,6 +43,8 @@ impl fmt::Debug for DecodedBody {
 pub(crate) struct Unpacker {
     decoder: Decoder,
     output: Output,
+    /// The compressed bytes so far, if they are kept.
+    gzip: Option<Vec<u8>>,
     since_yield: usize,
     budget: BodyBudget,
 }
@@ -68,12 +72,24 @@ impl Unpacker {
             Coding::Deflate => Decoder::Inflate(Box::new(Inflate::deflate(&mut output)?)),
             Coding::Zstd => Decoder::Unzstd(Box::new(Unzstd::new(&mut output)?)),
         };
-        Ok(Unpacker { decoder, output, since_yield: 0, budget: budget.clone() })
+        Ok(Unpacker { decoder, output, gzip: None, since_yield: 0, budget: budget.clone() })
+    }
+
+    pub(crate) fn keep_gzip(&mut self) {
+        self.gzip = Some(Vec::new());
     }
 
     pub(crate) async fn take(&mut self, mut part: Bytes) -> Result<(), RejectReason> {
         if let Decoder::Identity = self.decoder {
             return self.output.push(part);
+        }
+        if let Some(gzip) = &mut self.gzip {
+            if part.len() > gzip.capacity() - gzip.len() {
+                let capacity = (gzip.len() + part.len()).max(2 * gzip.capacity());
+                self.output.permit().grow(capacity - gzip.capacity())?;
+                gzip.reserve_exact(capacity - gzip.len());
+            }
+            gzip.extend_from_slice(&part);
         }
         let mut processing_permit = None;
         loop {
@@ -100,14 +116,17 @@ impl Unpacker {
     }
 
     pub(crate) fn finish(self) -> Result<DecodedBody, RejectReason> {
-        let Unpacker { decoder, mut output, .. } = self;
+        let Unpacker { decoder, mut output, mut gzip, .. } = self;
         match decoder {
             Decoder::Identity => {}
-            Decoder::Inflate(inflate) => inflate.finish(&mut output)?,
+            Decoder::Inflate(inflate) => {
+                gzip = gzip.filter(|_| !inflate.has_several_members);
+                inflate.finish(&mut output)?;
+            }
             Decoder::Unzstd(unzstd) => unzstd.finish(&mut output)?,
         }
         let (bytes, permit) = output.finish();
-        Ok(DecodedBody { bytes, permit })
+        Ok(DecodedBody { bytes, gzip: gzip.map(Bytes::from), permit })
     }
 }
 

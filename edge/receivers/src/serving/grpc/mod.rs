@@ -14,7 +14,6 @@ use prost::Message;
 use tonic::{Code, Status};
 use tributary_model::Encoding;
 
-use crate::consumer::Signal;
 use crate::serving::body::{Body, Coding, DecodedBody, Unpacker};
 use crate::serving::http as otlp_http;
 use crate::serving::http::encoding_of;
@@ -22,6 +21,7 @@ use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::service::{CallOutcome, Service, catch_panic};
 use crate::serving::status::RpcStatus;
+use crate::signal::Signal;
 
 mod frame;
 pub mod health;

@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::Encoding;
 
-use crate::consumer::Signal;
 use crate::serving::body::{Body, Coding, DecodedBody};
 use crate::serving::export::Origin;
 use crate::serving::read_timeout::BodyReadTimeout;
@@ -23,6 +22,7 @@ use crate::serving::reject_reason::RejectReason;
 use crate::serving::response::ExportResponse;
 use crate::serving::service::{CallOutcome, Service, catch_panic};
 use crate::serving::status::RpcStatus;
+use crate::signal::Signal;
 
 mod tasks;
 

@@ -1,6 +1,6 @@
 //! The two ports of the receivers.
 
-use crate::consumer::Signal;
+use crate::signal::Signal;
 
 /// The protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,44 @@
+//! The signals of OTLP, and the paths to which clients export each.
+
+use serde::{Deserialize, Serialize};
+
+/// The forwarding queue stores their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Signal {
+    Traces = 0,
+    Metrics = 1,
+    Logs = 2,
+    Profiles = 3,
+}
+
+impl Signal {
+    pub const ALL: [Signal; 4] = [Signal::Traces, Signal::Metrics, Signal::Logs, Signal::Profiles];
+
+    pub fn name(self) -> &'static str {
+        ["traces", "metrics", "logs", "profiles"][self as usize]
+    }
+
+    pub fn grpc_path(self) -> &'static str {
+        match self {
+            Signal::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            Signal::Metrics => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+            Signal::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+            Signal::Profiles => {
+                "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export"
+            }
+        }
+    }
+
+    pub fn http_path(self) -> &'static str {
+        ["/v1/traces", "/v1/metrics", "/v1/logs", "/v1development/profiles"][self as usize]
+    }
+
+    pub fn of_grpc_path(path: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|signal| signal.grpc_path() == path)
+    }
+
+    pub fn of_http_path(path: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|signal| signal.http_path() == path)
+    }
+}
