@@ -1,0 +1,129 @@
+//! Selects spans, log records and metrics by their name and their attributes.
+
+use std::collections::BTreeMap;
+
+use regex::bytes::Regex;
+use serde::{Deserialize, Serialize};
+use tributary_receivers::Signal;
+
+use super::wire::{fields, value, values};
+
+/// An item matches if it meets all conditions.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Filter {
+    /// The name of a span or a metric.
+    name: Option<Pattern>,
+    /// The body of a log record, if that is a text.
+    body: Option<Pattern>,
+    /// A log record matches if it has a severity, and that is lower.
+    severity_below: Option<Severity>,
+    /// Attributes of the item, or else of its resource. Metrics have only those of their resource.
+    attributes: BTreeMap<String, Pattern>,
+}
+
+/// The lowest severity number of each range.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Severity {
+    Debug = 5,
+    Info = 9,
+    Warn = 13,
+    Error = 17,
+    Fatal = 21,
+}
+
+/// A regular expression that has to match the whole text.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+struct Pattern {
+    text: String,
+    regex: Regex,
+}
+
+/// A filter for the items of one resource, whose attributes it reads only once.
+pub(super) struct ResourceFilter<'a> {
+    filter: &'a Filter,
+    /// For each of the filter's attributes, whether that of the resource matches.
+    in_resource: Vec<bool>,
+}
+
+impl Filter {
+    pub fn is_empty(&self) -> bool {
+        *self == Filter::default()
+    }
+
+    pub(super) fn for_resource(&self, resource: &[u8]) -> ResourceFilter<'_> {
+        let matches = |(key, pattern): (&String, &Pattern)| {
+            pattern.matches_attribute(resource, 1, key) == Some(true)
+        };
+        ResourceFilter { filter: self, in_resource: self.attributes.iter().map(matches).collect() }
+    }
+}
+
+impl ResourceFilter<'_> {
+    pub(super) fn matches(&self, signal: Signal, item: &[u8]) -> bool {
+        let Filter { name, body, severity_below, attributes } = self.filter;
+        let (name_field, attributes_field) = match signal {
+            Signal::Traces => (Some(5), Some(9)),
+            Signal::Logs => (None, Some(6)),
+            Signal::Metrics | Signal::Profiles => (Some(1), None),
+        };
+        let is_log = signal == Signal::Logs;
+        let severity =
+            || fields(item).flatten().filter_map(|field| field.varint(2)).last().unwrap_or(0);
+        name.as_ref().is_none_or(|name| {
+            name_field.is_some_and(|field| name.regex.is_match(value(item, field)))
+        }) && body.as_ref().is_none_or(|body| is_log && body.matches_value(value(item, 5)))
+            && severity_below.is_none_or(|below| is_log && (1..below as u64).contains(&severity()))
+            && attributes.iter().zip(&self.in_resource).all(|((key, pattern), in_resource)| {
+                attributes_field
+                    .and_then(|field| pattern.matches_attribute(item, field, key))
+                    .unwrap_or(*in_resource)
+            })
+    }
+}
+
+impl Pattern {
+    /// Returns `None` if the message has no such attribute.
+    fn matches_attribute(&self, message: &[u8], field: u32, key: &str) -> Option<bool> {
+        let attribute =
+            values(message, field).find(|attribute| value(attribute, 1) == key.as_bytes())?;
+        Some(self.matches_value(value(attribute, 2)))
+    }
+
+    fn matches_value(&self, any_value: &[u8]) -> bool {
+        with_text(any_value, |text| self.regex.is_match(text)).unwrap_or(false)
+    }
+}
+
+/// Calls `read` with the text of an `AnyValue` that is a string, a boolean or an integer.
+pub(super) fn with_text<T>(any_value: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    let field = fields(any_value).flatten().last()?;
+    match (field.varint(2), field.varint(3)) {
+        (Some(boolean), _) => Some(read(if boolean == 0 { b"false" } else { b"true" })),
+        (_, Some(integer)) => Some(read((integer as i64).to_string().as_bytes())),
+        _ => field.is(1).then(|| read(field.value)),
+    }
+}
+
+impl TryFrom<String> for Pattern {
+    type Error = regex::Error;
+
+    fn try_from(text: String) -> Result<Self, regex::Error> {
+        Regex::new(&text)?;
+        Ok(Pattern { regex: Regex::new(&format!("^(?s:{text})$"))?, text })
+    }
+}
+
+impl From<Pattern> for String {
+    fn from(pattern: Pattern) -> String {
+        pattern.text
+    }
+}
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}

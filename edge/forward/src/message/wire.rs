@@ -1,0 +1,88 @@
+//! Reads and writes protobuf field by field.
+
+use prost::encoding::{WireType, encode_key, encode_varint};
+use tributary_otlp::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT};
+
+#[derive(Clone, Copy)]
+pub(super) struct Field<'a> {
+    key: Key,
+    /// The field as it was encoded, with its key.
+    pub(super) whole: &'a [u8],
+    /// The bytes after the key, and after the length if it has one.
+    pub(super) value: &'a [u8],
+}
+
+impl Field<'_> {
+    /// Whether it has this number, and is a message, a text or bytes.
+    pub(super) fn is(&self, number: u32) -> bool {
+        self.key == Key::of(number, LENGTH)
+    }
+
+    /// Its value, if it has this number and is a varint.
+    pub(super) fn varint(&self, number: u32) -> Option<u64> {
+        (self.key == Key::of(number, VARINT)).then(|| Cursor::new(self.value).varint().ok())?
+    }
+
+    /// Its number, if it is a message, a text or bytes.
+    pub(super) fn number(&self) -> Option<u32> {
+        Some(self.key.field()).filter(|number| self.is(*number))
+    }
+}
+
+/// The fields of a message. An error is the last element.
+pub(super) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, BrokenWire>> {
+    std::iter::from_fn(move || {
+        let all = Some(std::mem::take(&mut message)).filter(|all| !all.is_empty())?;
+        let mut cursor = Cursor::new(all);
+        Some(cursor.key().and_then(|key| {
+            let after_key = cursor.rest();
+            let value = if key == Key::of(key.field(), LENGTH) {
+                cursor.bytes()?
+            } else {
+                cursor.skip(key)?;
+                &after_key[..after_key.len() - cursor.rest().len()]
+            };
+            message = cursor.rest();
+            Ok(Field { key, whole: &all[..all.len() - message.len()], value })
+        }))
+    })
+}
+
+/// The values of the fields with this number, up to the first error.
+pub(super) fn values(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+    fields(message).flatten().filter(move |field| field.is(number)).map(|field| field.value)
+}
+
+/// The value of a field that is not repeated. As for all decoders, the last one counts, and a missing one is empty.
+pub(super) fn value(message: &[u8], number: u32) -> &[u8] {
+    values(message, number).last().unwrap_or_default()
+}
+
+pub(super) fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
+    encode_key(number, WireType::LengthDelimited, out);
+    encode_varint(content.len() as u64, out);
+    out.extend_from_slice(content);
+}
+
+/// Appends a field whose content `write` appends.
+pub(super) fn put_nested<T, E>(
+    out: &mut Vec<u8>,
+    number: u32,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<T, E>,
+) -> Result<T, E> {
+    encode_key(number, WireType::LengthDelimited, out);
+    let start = out.len();
+    out.push(0);
+    let written = write(out)?;
+    let mut length = [0; 10];
+    let unused = {
+        let mut free = &mut length[..];
+        encode_varint((out.len() - start - 1) as u64, &mut free);
+        free.len()
+    };
+    match length[..10 - unused] {
+        [byte] => out[start] = byte,
+        ref bytes => drop(out.splice(start..=start, bytes.iter().copied())),
+    }
+    Ok(written)
+}
