@@ -24,10 +24,12 @@ pub type OfTarget = (&'static str, Vec<Vec<u8>>);
 /// The seeds of every target; the same each time.
 pub fn all() -> anyhow::Result<Vec<OfTarget>> {
     let requests = requests();
-    let json = requests.iter().map(|request| json(request)).collect::<anyhow::Result<_>>()?;
+    let json: Vec<_> =
+        requests.iter().map(|request| json(request)).collect::<anyhow::Result<_>>()?;
     let packed = packed::bodies(&requests)?;
     let records = journal::records(&requests)?;
     Ok(vec![
+        ("forwarding", [requests.clone(), json.clone()].concat()),
         ("protobuf", requests),
         ("json", json),
         ("decompressors", packed),
@@ -119,6 +121,7 @@ mod tests {
                 "remote_write_1" => remote_write::check_version_1,
                 "remote_write_2" => remote_write::check_version_2,
                 "backup_objects" => tributary_backup::fuzzing::check,
+                "forwarding" => tributary_forward::fuzzing::check,
                 "rule_files" => rule_files::check,
                 "link_frames" => link_frames::check,
                 other => panic!("{other} has seeds and no target"),

@@ -1,0 +1,82 @@
+//! A server to which requests are forwarded, and the interface by which it is reached.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tributary_model::Tenant;
+use tributary_receivers::Signal;
+
+use crate::message::edits::Edits;
+
+#[derive(Clone)]
+pub struct Destination {
+    /// The name under which its position in the queue is stored.
+    pub name: String,
+    pub signals: Vec<Signal>,
+    /// The tenants whose requests it gets. Empty: all.
+    pub tenants: Vec<Tenant>,
+    pub edits: Edits,
+    pub compression: Compression,
+    /// The largest message that it gets, before compression.
+    pub message_bytes: usize,
+    /// The most requests that are in flight.
+    pub concurrency: usize,
+    pub exporter: Arc<dyn Exporter>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Compression {
+    /// With gzip if the request arrived with gzip.
+    #[default]
+    AsReceived,
+    Gzip,
+    None,
+}
+
+#[async_trait]
+pub trait Exporter: Send + Sync {
+    /// Sends one request, once. It must end within a time limit of its own.
+    async fn export(&self, request: &Export) -> Outcome;
+}
+
+/// An OTLP export request in protobuf.
+#[derive(Clone, Debug)]
+pub struct Export {
+    pub signal: Signal,
+    pub tenant: Tenant,
+    pub body: Bytes,
+    /// Whether the body is one gzip member.
+    pub is_gzip: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The destination has the request, except for the items that its partial success counts.
+    Accepted { rejected: u64, reason: String },
+    /// The destination will never accept this request, because of its content.
+    Rejected { reason: String },
+    /// The request has to wait, for `retry_after` if the destination has said so. Anyone can read the `reason`, so the
+    /// destination's own text is in `detail`, which only the log has.
+    Unavailable { cause: Cause, reason: String, detail: String, retry_after: Option<Duration> },
+}
+
+/// What keeps a destination from taking a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// It cannot be reached, or does not answer.
+    Connection,
+    Busy,
+    Credential,
+    /// Something answers that does not take this signal by this protocol.
+    Address,
+}
+
+impl Destination {
+    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant) -> bool {
+        self.signals.contains(&signal) && (self.tenants.is_empty() || self.tenants.contains(tenant))
+    }
+}

@@ -1,0 +1,75 @@
+//! A request as a record of the queue.
+//!
+//! ```text
+//! format 1 · signal 1 · gzip 1 · items 4 · plain bytes 4 · arrival 8 · length of the tenant 1 · tenant · body
+//! ```
+
+use std::io::Read;
+
+use bytes::{Buf, BufMut, Bytes};
+use flate2::bufread::GzDecoder;
+use tributary_model::Tenant;
+use tributary_receivers::Signal;
+
+const FORMAT: u8 = 1;
+const HEAD_BYTES: usize = 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) signal: Signal,
+    pub(crate) tenant: Tenant,
+    /// The number of spans, data points, log records or profiles.
+    pub(crate) items: u32,
+    pub(crate) arrival_ms: i64,
+    /// The length of the body without compression.
+    pub(crate) plain_bytes: u32,
+    pub(crate) is_gzip: bool,
+    pub(crate) body: Bytes,
+}
+
+impl Entry {
+    pub(crate) fn encode(&self) -> Bytes {
+        let tenant = self.tenant.as_str().as_bytes();
+        let mut record = Vec::with_capacity(HEAD_BYTES + tenant.len() + self.body.len());
+        record.put_slice(&[FORMAT, self.signal as u8, self.is_gzip.into()]);
+        record.put_u32_le(self.items);
+        record.put_u32_le(self.plain_bytes);
+        record.put_i64_le(self.arrival_ms);
+        record.put_u8(tenant.len() as u8);
+        record.put_slice(tenant);
+        record.put_slice(&self.body);
+        record.into()
+    }
+
+    /// Returns `None` for a record of another format.
+    pub(crate) fn decode(mut record: Bytes) -> Option<Self> {
+        if record.len() < HEAD_BYTES || record.get_u8() != FORMAT {
+            return None;
+        }
+        let (signal, is_gzip) =
+            (*Signal::ALL.get(usize::from(record.get_u8()))?, record.get_u8() == 1);
+        let (items, plain_bytes, arrival_ms) =
+            (record.get_u32_le(), record.get_u32_le(), record.get_i64_le());
+        let length = usize::from(record.get_u8());
+        let tenant = Tenant::new(str::from_utf8(record.get(..length)?).ok()?).ok()?;
+        Some(Entry {
+            signal,
+            tenant,
+            items,
+            arrival_ms,
+            plain_bytes,
+            is_gzip,
+            body: record.slice(length..),
+        })
+    }
+
+    /// The body without compression.
+    pub(crate) fn plain(&self) -> std::io::Result<Bytes> {
+        if !self.is_gzip {
+            return Ok(self.body.clone());
+        }
+        let mut plain = vec![0; self.plain_bytes as usize];
+        GzDecoder::new(&*self.body).read_exact(&mut plain)?;
+        Ok(plain.into())
+    }
+}

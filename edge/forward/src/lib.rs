@@ -1,0 +1,34 @@
+//! Forwards OTLP requests to other servers, through a queue on disk.
+//!
+//! ```text
+//! receivers ─▶ Forwarding ─append, sync─▶ queue ─┬─▶ sender: join or edit, split ─▶ Exporter ─▶ destination
+//!                  │                             └─▶ sender ─▶ …
+//!                  └─ then, for traces ─▶ the consumer that counts spans
+//! ```
+//!
+//! The queue has each request once, as it arrived, and each destination has a position in it. A position passes a request only
+//! when the destination has accepted or rejected it, so a request is delivered at least once (invariant 11).
+//!
+//! A request is durable in the queue before the other consumer sees it. That consumer recognises retries, so in the other order a
+//! crash between the two would lose the request.
+//!
+//! - [`Forwarder`] owns the queue and runs the senders. [`Forwarding`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
+//! - [`Exporter`] is the interface to the network.
+//! - `message` has the logic without IO: it converts, edits and splits encoded messages without building them in memory.
+
+mod destination;
+mod entry;
+mod forwarder;
+mod forwarding;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+mod message;
+mod progress;
+mod queue;
+mod sender;
+
+pub use destination::{Cause, Compression, Destination, Export, Exporter, Outcome};
+pub use forwarder::{Forwarder, ForwarderHandle, OpenError, Options, Undelivered};
+pub use forwarding::Forwarding;
+pub use message::edits::{AttributeEdits, Edits};
+pub use message::filter::Filter;
