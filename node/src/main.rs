@@ -313,7 +313,15 @@ fn run<F: Future<Output = Result<()>>>(
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;
     let (data, port_offset) = (args.data, args.port_offset);
-    let options = process::Options { data, port_offset, config, joining, advertise: None, demo };
+    let options = process::Options {
+        data,
+        port_offset,
+        config,
+        config_file: args.config,
+        joining,
+        advertise: None,
+        demo,
+    };
     let ended = runtime.block_on(Box::pin(start(options)));
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();

@@ -1,4 +1,4 @@
-//! The configuration of a node: a YAML file that is read and checked once, at startup.
+//! The configuration of a node: a YAML file that is read and checked at startup. Only `destinations` is read again later.
 //!
 //! ```text
 //! file ─▶ read: names, types ─▶ Config ─▶ checks: values
@@ -25,6 +25,7 @@ mod size;
 mod tenant;
 mod yaml;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use checks::Checks;
@@ -35,6 +36,7 @@ pub use rule_files::{read_file, read_matching};
 pub use sections::backup::Backup;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
+pub use sections::forwarding::{ClientTls, Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kubernetes::Kubernetes;
 pub use sections::link::{CongestionControl, Link};
 pub use sections::listen::{Listen, ListenAddress, Tls};
@@ -65,6 +67,11 @@ section! {
         pub edge: Edge = Edge::default(),
         /// Limits and timeouts of the OTLP ports.
         pub receivers: Receivers = Receivers::default(),
+        /// The servers to which OTLP requests are forwarded, by name: `{jaeger: {endpoint: "http://jaeger:4317"}}`. A change takes
+        /// effect within seconds, without a restart. docs/guides/forwarding.md describes the fields.
+        pub destinations: BTreeMap<String, Destination> = BTreeMap::new(),
+        /// The queue on disk in which requests wait for the destinations.
+        pub forwarding: Forwarding = Forwarding::default(),
         /// Memory, log size and retention of the shards.
         pub store: Store = Store::default(),
         /// The continuous backup in object storage. Give all cores the same section.
@@ -129,6 +136,11 @@ impl Config {
         checks.section("listen", |checks| self.listen.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
+        checks.count("destinations", self.destinations.len(), 0..=64);
+        for (name, destination) in &self.destinations {
+            checks.section(&format!("destinations.{name}"), |checks| destination.check(checks));
+        }
+        checks.section("forwarding", |checks| self.forwarding.check(checks));
         checks.section("store", |checks| self.store.check(checks));
         checks.section("backup", |checks| self.backup.check(checks));
         checks.section("query", |checks| self.query.check(checks));

@@ -16,6 +16,7 @@ const FREE_LABELS: [&str; 4] = ["edge", "handler", "tenant", "version"];
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules or rejects data.
+/// Those of forwarding need a destination.
 const OF_CLUSTERS: [&str; 19] = [
     "tributary_rules_unreadable",
     "tributary_tenant_active_series",
@@ -56,7 +57,9 @@ async fn documented_metrics_are_those_of_a_running_node() {
         }
     }
     let mut on_page: Labelled = PAGE.lines().filter_map(row).collect();
-    on_page.retain(|name, _| !OF_CLUSTERS.contains(&&**name));
+    on_page.retain(|name, _| {
+        !OF_CLUSTERS.contains(&&**name) && !name.starts_with("tributary_forward_")
+    });
     let missing: Vec<_> =
         exported.iter().filter(|(name, _)| !on_page.contains_key(*name)).collect();
     let gone: Vec<_> = on_page.keys().filter(|name| !exported.contains_key(*name)).collect();

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
+use tributary_forward::Forwarding;
 use tributary_model::Labels;
 use tributary_proto::Shards;
 use tributary_proto::admin::EdgeStatus;
 use tributary_receivers::serving as receivers;
 use tributary_receivers::serving::{Listeners, Receivers};
+use tributary_receivers::{Consumer, Context};
 
 use super::ports::listen_anywhere;
 use super::protection::Protection;
@@ -66,14 +68,22 @@ impl Process {
         });
     }
 
-    pub(crate) fn start_receivers(&mut self, listeners: Listeners, edge: EdgeHandle) {
-        self.receive(listeners, edge, self.protection.clone());
+    pub(crate) async fn start_receivers(
+        &mut self,
+        listeners: Listeners,
+        edge: EdgeHandle,
+    ) -> anyhow::Result<()> {
+        let (forwarder, context) = (self.start_forwarder().await?, edge.receiver_context());
+        let forwarding = Forwarding { forwarder, next: Arc::new(edge), context: context.clone() };
+        self.receive(listeners, forwarding, context, self.protection.clone());
+        Ok(())
     }
 
     fn receive(
         &mut self,
         listeners: Listeners,
-        edge: EdgeHandle,
+        consumer: impl Consumer,
+        context: Context,
         Protection { keys, tls }: Protection,
     ) {
         let options = receivers::Options {
@@ -81,8 +91,7 @@ impl Process {
             tls,
             ..crate::options::receivers(&self.options.config.receivers)
         };
-        let receivers =
-            Receivers::new(options, listeners, Arc::new(edge.clone()), edge.receiver_context());
+        let receivers = Receivers::new(options, listeners, Arc::new(consumer), context);
         self.input_stage.spawn("the receivers", |shutdown| receivers.run(shutdown));
     }
 
@@ -96,7 +105,9 @@ impl Process {
     ) -> anyhow::Result<Target> {
         let (grpc, grpc_address) = listen_anywhere().await?;
         let (http, http_address) = listen_anywhere().await?;
-        self.receive(Listeners { grpc: vec![grpc], http: vec![http] }, edge, Protection::default());
+        let (listeners, context) =
+            (Listeners { grpc: vec![grpc], http: vec![http] }, edge.receiver_context());
+        self.receive(listeners, edge, context, Protection::default());
         let (clock, files) = (self.clock.clone(), self.folder.disk.clone());
         let traffic = demo::Traffic::open(seed, region, grpc_address, clock, files).await?;
         self.input_stage.spawn("the demo", |shutdown| traffic.run(shutdown));

@@ -13,6 +13,8 @@ pub struct Options {
     /// The number that is added to every port.
     pub port_offset: u16,
     pub config: Config,
+    /// The file that `config` was read from.
+    pub config_file: Option<PathBuf>,
     pub joining: Joining,
     /// The host at which other nodes reach a core, instead of that in `link.address`.
     pub advertise: Option<String>,

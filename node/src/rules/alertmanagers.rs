@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -20,6 +20,7 @@ use tributary_proto::{Counter, Metric};
 use tributary_rules::{External, Notification, Notifier, Role, query_link};
 
 use super::client::{Client, Refused};
+use super::lock;
 
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped; each is repeated after a minute.
 const MAX_QUEUE_BYTES: usize = 32 << 20;
@@ -161,7 +162,10 @@ impl Target {
             };
             let body =
                 format!("[{}]", Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(","));
-            let outcome = self.client.post(address, body.into(), role.is_held()).await;
+            let held = role.clone();
+            let outcome =
+                self.client.post(address, body.into(), async move { held.is_held().await }).await;
+            let outcome = if role.has_ended() { Ok(()) } else { outcome };
             let done = match &outcome {
                 Ok(()) => Some(&self.sent),
                 Err(error) if error.is::<Refused>() => Some(&self.dropped),
@@ -236,8 +240,4 @@ impl Queue {
             }
         }
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it is held")
 }

@@ -7,3 +7,7 @@ mod files;
 pub(crate) use alertmanagers::Alertmanagers;
 pub(crate) use client::alerts_url;
 pub(crate) use files::ConfiguredFiles;
+
+fn lock<T>(value: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    value.lock().expect("nothing panics while it is held")
+}

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod edge;
+pub(crate) mod forwarding;
 pub(crate) mod kubernetes;
 pub(crate) mod link;
 pub(crate) mod listen;

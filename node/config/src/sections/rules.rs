@@ -47,8 +47,6 @@ impl ToYaml for Vec<Alertmanager> {
 
 impl Rules {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        const URL: &str =
-            "a URL that begins with http:// or https://, without a user, a password or parameters";
         if !self.external_url.is_empty() && !is_url(&self.external_url) {
             checks.invalid("external_url", &self.external_url, URL);
         }
@@ -76,7 +74,10 @@ impl Rules {
     }
 }
 
-fn is_url(text: &str) -> bool {
+pub(super) const URL: &str =
+    "a URL that begins with http:// or https://, without a user, a password or parameters";
+
+pub(super) fn is_url(text: &str) -> bool {
     let is_plain = |url: Uri| {
         matches!(url.scheme_str(), Some("http" | "https"))
             && url.host().is_some()

@@ -1,0 +1,112 @@
+//! The destinations of the configuration file, with the secrets that they name. They are read again when any of it changes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use tracing::{info, warn};
+use tributary_config::{ClientTls, Config, Destination};
+use tributary_forward::ForwarderHandle;
+use tributary_model::Tenant;
+
+use super::exporter::{OtlpExporter, TENANT};
+
+const READ_EVERY: Duration = Duration::from_secs(1);
+
+/// Each destination with its placeholders filled in, and the contents of its files for TLS.
+#[derive(Clone, PartialEq)]
+pub(super) struct Settings(BTreeMap<String, (Destination, [Vec<u8>; 3])>);
+
+impl Settings {
+    pub(super) fn read(destinations: &BTreeMap<String, Destination>) -> Result<Self> {
+        let read = |(name, destination): (&String, &Destination)| {
+            let mut destination = destination.clone();
+            for text in destination.headers.values_mut().chain([&mut destination.proxy]) {
+                *text = fill_in(text).with_context(|| format!("the destination {name}"))?;
+            }
+            let ClientTls { ca_file, certificate_file, key_file } = &destination.tls;
+            let files = [ca_file, certificate_file, key_file]
+                .map(|file| std::fs::read(file).unwrap_or_default());
+            Ok((name.clone(), (destination, files)))
+        };
+        destinations.iter().map(read).collect::<Result<_>>().map(Settings)
+    }
+
+    pub(super) fn destinations(&self) -> Result<Vec<tributary_forward::Destination>> {
+        let build = |(name, (config, _)): (&String, &(Destination, _))| {
+            Ok(tributary_forward::Destination {
+                name: name.clone(),
+                signals: config.signals.clone(),
+                tenants: config
+                    .tenants
+                    .iter()
+                    .map(|name| Tenant::new(name))
+                    .collect::<Result<_, _>>()?,
+                edits: config.edits(),
+                compression: config.compression,
+                message_bytes: config.max_message.in_memory(),
+                concurrency: config.concurrency as usize,
+                exporter: Arc::new(
+                    OtlpExporter::new(config).with_context(|| format!("the destination {name}"))?,
+                ),
+            })
+        };
+        self.0.iter().map(build).collect()
+    }
+
+    /// Never returns. While the file is invalid, the destinations stay as they are, and `is_invalid` is set.
+    pub(super) async fn follow(
+        mut self,
+        file: PathBuf,
+        forwarder: ForwarderHandle,
+        is_invalid: Arc<AtomicBool>,
+    ) {
+        let mut earlier = None;
+        loop {
+            tokio::time::sleep(READ_EVERY).await;
+            let followed = (|| {
+                let latest = Settings::read(&Config::load(&file)?.destinations)?;
+                if latest != self {
+                    let destinations = latest.destinations()?;
+                    // A file that is being written may be valid, and lack its end.
+                    if earlier.as_ref() == Some(&latest) {
+                        forwarder.set_destinations(destinations);
+                        info!(names = ?latest.0.keys(), "the destinations have changed");
+                        self = latest.clone();
+                    }
+                }
+                earlier = Some(latest);
+                anyhow::Ok(())
+            })();
+            if let (false, Err(error)) =
+                (is_invalid.swap(followed.is_err(), Ordering::Relaxed), followed)
+            {
+                warn!("the destinations stay as they were: {error:#}");
+            }
+        }
+    }
+}
+
+/// Replaces `${env:NAME}` and `${file:PATH}`. Errors quote no value.
+fn fill_in(mut text: &str) -> Result<String> {
+    let mut filled = String::new();
+    while let Some((before, rest)) = text.split_once("${") {
+        let (placeholder, after) = rest.split_once('}').context("a placeholder lacks its }")?;
+        let value = match placeholder.split_once(':') {
+            Some(("env", name)) => std::env::var(name)
+                .ok()
+                .with_context(|| format!("the variable {name} is not set"))?,
+            Some(("file", path)) => {
+                std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?
+            }
+            None if placeholder == "tenant" => TENANT.into(),
+            _ => bail!("the placeholders are ${{env:NAME}}, ${{file:PATH}} and {TENANT}"),
+        };
+        filled.extend([before, value.trim()]);
+        text = after;
+    }
+    Ok(filled + text)
+}

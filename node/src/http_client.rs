@@ -1,0 +1,93 @@
+//! The HTTP client for the servers that a configuration names: destinations and Alertmanagers.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use http::HeaderMap;
+use http_body_util::BodyExt;
+use reqwest::ClientBuilder;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use tributary_config::ClientTls;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How much of an answer is kept.
+const MAX_ANSWER_BYTES: usize = 16 << 10;
+
+/// Reads the files of `tls`. The client follows no redirect, which would take secrets to another server.
+pub(crate) fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
+    let ClientTls { ca_file, certificate_file, key_file } = tls;
+    let certificates = |file: &str| {
+        let found: Result<Vec<_>, _> =
+            CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+        found.with_context(|| format!("cannot read {file}"))
+    };
+    let mut roots = RootCertStore::empty();
+    if is_https(url) {
+        roots.add_parsable_certificates(if ca_file.is_empty() {
+            rustls_native_certs::load_native_certs().certs
+        } else {
+            certificates(ca_file)?
+        });
+        ensure!(
+            !roots.is_empty(),
+            "no certificate authority was found: name a file that has one as ca_file"
+        );
+    }
+    let config = ClientConfig::builder_with_provider(tributary_link::provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots);
+    let mut config = if key_file.is_empty() {
+        config.with_no_client_auth()
+    } else {
+        let key = PrivateKeyDer::from_pem_file(key_file)
+            .with_context(|| format!("cannot read {key_file}"))?;
+        config
+            .with_client_auth_cert(certificates(certificate_file)?, key)
+            .with_context(|| format!("cannot use {key_file}"))?
+    };
+    config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
+    Ok(ClientBuilder::new()
+        .tls_backend_preconfigured(config)
+        .user_agent(concat!("Tributary/", env!("CARGO_PKG_VERSION")))
+        .redirect(reqwest::redirect::Policy::none())
+        .connect_timeout(CONNECT_TIMEOUT))
+}
+
+pub(crate) fn is_https(url: &str) -> bool {
+    url.to_ascii_lowercase().starts_with("https:")
+}
+
+/// Returns the head of a response with the trailers among its headers, and the beginning of its body.
+pub(crate) async fn read(
+    response: reqwest::Response,
+) -> reqwest::Result<(http::StatusCode, HeaderMap, Bytes)> {
+    let ((mut head, mut body), mut bytes) =
+        (http::Response::from(response).into_parts(), Vec::new());
+    while let Some(frame) = body.frame().await {
+        match frame?.into_data() {
+            Ok(data) => {
+                bytes.extend_from_slice(&data[..data.len().min(MAX_ANSWER_BYTES - bytes.len())]);
+            }
+            Err(frame) => head.headers.extend(frame.into_trailers().unwrap_or_default()),
+        }
+    }
+    Ok((head.status, head.headers, bytes.into()))
+}
+
+/// The innermost cause says what is wrong, and the others only where.
+pub(crate) fn describe(error: reqwest::Error) -> String {
+    if error.is_timeout() {
+        return "it does not answer".into();
+    }
+    let step = if error.is_connect() { "cannot connect" } else { "the request has failed" };
+    let cause = anyhow::Error::from(error.without_url()).root_cause().to_string();
+    let advice = if cause.contains("invalid peer certificate") {
+        "; ca_file names the CA to trust"
+    } else {
+        ""
+    };
+    format!("{step}: {cause}{advice}")
+}
