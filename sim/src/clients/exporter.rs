@@ -173,7 +173,7 @@ impl Exporter {
         clients.trace.event(format_args!("request {} to {region}: {answer:?}", self.number));
         match &answer {
             Some(Ok(answer)) => self.acked(clients, life, sending, *answer)?,
-            Some(Err(IngestError::Overload { .. })) => {
+            Some(Err(IngestError::Overload { .. } | IngestError::Queue(_))) => {
                 clients.oracle.borrow_mut().turned_away(sending);
             }
             Some(Err(IngestError::Journal(_))) => {

@@ -2,14 +2,17 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use madsim::rand::{Rng, thread_rng};
-use tributary_edge::{TraceAnswer, TraceRequest};
-use tributary_model::Encoding;
-use tributary_receivers::IngestError;
+use tributary_edge::{EdgeHandle, TraceAnswer, TraceRequest};
+use tributary_forward::Forwarding;
+use tributary_model::{Encoding, Tenant};
+use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError, Signal};
 
 use crate::bug::InjectedBug;
 use crate::cluster::Life;
+use crate::lock;
 use crate::traffic::Sent;
 
 pub(super) struct Front {
@@ -40,7 +43,7 @@ impl Front {
         }
         let (tenant, body) = (sent.tenant.clone(), sent.body.clone());
         let asked = TraceRequest { tenant, encoding: Encoding::Protobuf, body };
-        let answer = life.handle.ingest(asked).await;
+        let answer = ingest(life, asked).await;
         match self.bug {
             Some(InjectedBug::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
                 answer.and_then(|_| Err(IngestError::Journal("injected".into())))
@@ -51,6 +54,49 @@ impl Front {
             }
             _ => answer,
         }
+    }
+}
+
+/// Passes a request through the edge's forwarding, if it has one, as the receivers do.
+async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
+    let Some((forwarder, destination)) = &life.forwarding else {
+        return life.handle.ingest(request).await;
+    };
+    let TraceRequest { tenant, encoding, body } = request;
+    let request =
+        ExportRequest { signal: Signal::Traces, tenant, encoding, body, gzip: None, sender: None };
+    let counting = Arc::new(Counting { edge: life.handle.clone(), answer: Mutex::default() });
+    let forwarding = Forwarding {
+        forwarder: forwarder.clone(),
+        next: counting.clone(),
+        context: life.handle.receiver_context(),
+    };
+    forwarding.consume(request.clone()).await?;
+    destination.expect(&request.tenant, &request.body);
+    Ok(*lock(&counting.answer))
+}
+
+/// The edge as a consumer that keeps its answer, which says more than the response of OTLP.
+struct Counting {
+    edge: EdgeHandle,
+    answer: Mutex<TraceAnswer>,
+}
+
+impl Consumer for Counting {
+    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
+        self.edge.admit(tenant)
+    }
+
+    fn has_accepted(&self, request: &ExportRequest) -> bool {
+        self.edge.has_accepted(request)
+    }
+
+    fn consume(&self, ExportRequest { tenant, encoding, body, .. }: ExportRequest) -> Consumed<'_> {
+        Box::pin(async move {
+            let answer = self.edge.ingest(TraceRequest { tenant, encoding, body }).await?;
+            *lock(&self.answer) = answer;
+            Ok(None)
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
+use tributary_forward::{Compression, Destination, Edits, Forwarder, ForwarderHandle, OpenError};
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
 use tributary_journal::DataDir;
 use tributary_link::Link;
@@ -15,9 +16,11 @@ use tributary_otlp::Config;
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::Levels;
 use tributary_proto::{Clock, ProducerId, Shutdown};
+use tributary_receivers::Signal;
 
 use super::admin_ports::AdminPorts;
 use super::cores::Cores;
+use super::destination::SimDestination;
 use super::machine::Machine;
 use super::surroundings::Surroundings;
 use crate::clock::{self, SteppingClock};
@@ -29,6 +32,8 @@ use crate::{invariants, lock, network};
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// Small, so that a disk that stalls has requests refused.
 const QUEUE_BYTES: usize = 32 << 10;
+/// Small, so that the segments of the forwarding queue are rolled and trimmed in every run.
+const QUEUE_LIMIT_BYTES: u64 = 256 << 10;
 /// Short, so that groups are retired while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);
 /// How long an edge waits for an answer.
@@ -38,12 +43,15 @@ pub(crate) struct EdgeNode {
     pub(crate) machine: Arc<Machine<Life>>,
     pub(crate) region: &'static str,
     pub(crate) clock: SteppingClock,
+    pub(crate) destination: Arc<SimDestination>,
 }
 
 /// What clients of one life hold.
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
+    /// Every second edge forwards its requests.
+    pub(crate) forwarding: Option<(ForwarderHandle, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) producer: ProducerId,
     /// In the world's time. Its producer has sent no watermark before.
@@ -57,6 +65,7 @@ struct EdgeSetup {
     token: JoinToken,
     clock: SteppingClock,
     region: &'static str,
+    destination: Option<Arc<SimDestination>>,
 }
 
 impl EdgeNode {
@@ -65,7 +74,10 @@ impl EdgeNode {
         let (surroundings, token) =
             (cores.surroundings.clone(), cores.token_for(region, false).await);
         let disk = SimDisk::new(surroundings.plan.bug);
-        let setup = EdgeSetup { surroundings, token, clock: clock.clone(), region };
+        let destination = Arc::<SimDestination>::default();
+        let used = number.is_multiple_of(2).then(|| destination.clone());
+        let setup =
+            EdgeSetup { surroundings, token, clock: clock.clone(), region, destination: used };
         let machine = Machine::new(
             region.into(),
             Ipv4Addr::new(10, 0, 1, number).into(),
@@ -75,7 +87,7 @@ impl EdgeNode {
             }),
         );
         machine.come_up();
-        EdgeNode { machine, region, clock }
+        EdgeNode { machine, region, clock, destination }
     }
 }
 
@@ -123,7 +135,11 @@ impl EdgeSetup {
             observed.tell_damage();
         }
         let producer = ProducerId { edge: handle.id(), boot };
-        *lock(&machine.life) = Some(Life { handle: handle.clone(), access, producer, began_ms });
+        let (forwarder, to_forwarder) = Box::pin(self.open_forwarder(files.clone())).await?;
+        let forwarding = self.destination.clone().map(|destination| (to_forwarder, destination));
+        let forwarder = tokio::spawn(forwarder.run(shutdown.clone()));
+        *lock(&machine.life) =
+            Some(Life { handle: handle.clone(), forwarding, access, producer, began_ms });
         let (found, joined) =
             (|cores: &[CoreAddress]| link.set_addresses(addresses(cores)), admin.addresses());
         let ended: anyhow::Result<()> = tokio::select! {
@@ -135,10 +151,36 @@ impl EdgeSetup {
         ended?;
         if shutdown.is_requested() {
             // What it cannot send in time, its next start sends.
+            let _ = forwarder.await;
             let patience = Duration::from_millis(between(1..20_000));
             let _ = Box::pin(leave(options, files, clock, shards, patience)).await;
         }
         Ok(())
+    }
+
+    async fn open_forwarder(
+        &self,
+        files: Arc<SimDisk>,
+    ) -> Result<(Forwarder, ForwarderHandle), OpenError> {
+        let destination = |exporter| Destination {
+            name: "destination".into(),
+            signals: vec![Signal::Traces],
+            tenants: Vec::new(),
+            edits: Edits::default(),
+            compression: Compression::AsReceived,
+            message_bytes: 4 << 20,
+            concurrency: 3,
+            exporter,
+        };
+        let options = tributary_forward::Options {
+            dir: "forwarding".into(),
+            limit_bytes: QUEUE_LIMIT_BYTES,
+            clients_wait: true,
+            shutdown_timeout: Duration::from_secs(2),
+            needs_all_destinations: true,
+        };
+        let destinations = self.destination.iter().map(|exporter| destination(exporter.clone()));
+        Forwarder::open(options, destinations.collect(), files).await
     }
 
     fn options(&self) -> Options {

@@ -3,12 +3,14 @@
 mod admin_ports;
 mod core;
 mod cores;
+mod destination;
 mod edge;
 mod machine;
 mod observed_service;
 mod surroundings;
 
 pub(crate) use cores::Cores;
+pub(crate) use destination::SimDestination;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
 pub(crate) use machine::{Exit, Machine, Outage};
 pub(crate) use surroundings::RequestFilter;

@@ -11,6 +11,7 @@ mod registries_agree;
 mod rules_run_once;
 mod shards;
 
+pub(crate) use edges::acked_is_forwarded::acked_is_forwarded;
 pub(crate) use edges::at_most_once::at_most_once;
 pub(crate) use edges::exactly_once::exactly_once;
 pub(crate) use edges::journal_is_let_go::{SEGMENT_BYTES, journal_is_let_go};

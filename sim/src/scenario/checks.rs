@@ -82,6 +82,9 @@ impl World {
         }
         let lives = [self.life_of(0).await?, self.life_of(1).await?];
         self.check_counts(&lives).await?;
+        for edge in &self.clients.edges {
+            invariants::acked_is_forwarded(edge.region, &edge.destination).await?;
+        }
         let registries = || {
             let of_cores =
                 self.cores.in_use().map(|core| core.handle().cluster.node.access.tenant_registry());

@@ -19,7 +19,7 @@ use crate::random::{between, fault_time, one_in, one_of, pause};
 pub(super) async fn crash_edge(world: &World) {
     let machine = &one_of(&world.clients.edges).machine;
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
-    let outage = Outage::random(&[FINGERPRINTS]);
+    let outage = Outage::random(&[FINGERPRINTS, "forwarding"]);
     machine.go_down(outage).await;
     for _ in 0..if world.plan.has(Fault::JournalDamage) { between(0..3) } else { 0 } {
         if let Some(record) = machine.disk.harm(JOURNAL).await {

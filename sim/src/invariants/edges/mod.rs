@@ -1,5 +1,6 @@
 //! What edges promise to their clients.
 
+pub(super) mod acked_is_forwarded;
 pub(super) mod at_most_once;
 pub(super) mod exactly_once;
 pub(super) mod journal_is_let_go;
