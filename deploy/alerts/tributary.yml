@@ -44,7 +44,7 @@ groups:
       - alert: TributaryRequestsRefused
         expr: |
           sum by (instance, reason) (
-            increase(tributary_edge_requests_refused_total{reason=~"overload|memory|journal|unfinished|panic"}[2m])
+            increase(tributary_edge_requests_refused_total{reason=~"overload|memory|journal|forwarding_queue|unfinished|panic"}[2m])
           ) > 0
         for: 5m
         labels:
@@ -66,6 +66,35 @@ groups:
           summary: "Clients keep sending requests that are refused with the reason {{ $labels.reason }}."
           description: "Exporters do not retry these requests, so their spans are lost."
           runbook: docs/guides/operations.md#tributaryrequestsinvalid
+
+      - alert: TributaryDestinationBehind
+        expr: max by (instance, destination) (last_over_time(tributary_forward_backlog_seconds[1m])) > 120
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Data on {{ $labels.instance }} has waited for the destination {{ $labels.destination }} for minutes."
+          description: "The destination is down or slow, or its address or credential is wrong. The node's /health/status says which."
+          runbook: docs/guides/operations.md#tributarydestinationbehind
+
+      - alert: TributaryDestinationMisconfigured
+        expr: sum by (destination, cause) (increase(tributary_forward_failures_total{cause=~"credential|address"}[1m])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.cause }} of the destination {{ $labels.destination }} is wrong."
+          description: "Its data waits in the queue. Correct its headers and tls for a credential, and its endpoint, protocol and signals for an address."
+          runbook: docs/guides/operations.md#tributarydestinationmisconfigured
+
+      - alert: TributaryForwardedDataDropped
+        expr: sum by (destination, reason) (increase(tributary_forward_dropped_items_total{reason!="filtered"}[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Data for the destination {{ $labels.destination }} is dropped, with the reason {{ $labels.reason }}."
+          description: "These spans, data points or log records will not arrive there. The span metrics are not affected."
+          runbook: docs/guides/operations.md#tributaryforwardeddatadropped
 
       - alert: TributarySpansDropped
         expr: sum by (instance, reason) (increase(tributary_edge_spans_dropped_total[2m])) > 0

@@ -235,3 +235,28 @@ tests:
         eval_time: 22m
         exp_samples:
           - { labels: '{severity="warning"}', value: 1 }
+
+  - name: a destination's backlog and its losses fire alerts, and its filters do not
+    interval: 15s
+    input_series:
+      - series: 'tributary_forward_backlog_seconds{instance="edge-1:8888", destination="jaeger"}'
+        values: 0+15x40
+      - series: 'tributary_forward_dropped_items_total{instance="edge-1:8888", destination="jaeger", reason="filtered"}'
+        values: 0+15x40
+      - series: 'tributary_forward_dropped_items_total{instance="edge-1:8888", destination="jaeger", reason="queue_full"}'
+        values: 0x20 5+5x20
+      - series: 'tributary_forward_failures_total{instance="edge-1:8888", destination="loki", cause="credential"}'
+        values: 0+2x40
+    promql_expr_test:
+      - expr: sum by (cause) (ALERTS{alertname="TributaryDestinationMisconfigured", alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{cause="credential"}', value: 1 }
+      - expr: sum by (alertname) (ALERTS{destination="jaeger", alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="TributaryDestinationBehind"}', value: 1 }
+      - expr: sum by (reason) (ALERTS{alertname="TributaryForwardedDataDropped", alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{reason="queue_full"}', value: 1 }

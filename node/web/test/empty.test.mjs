@@ -63,3 +63,13 @@ test("rejected OTLP logs are named, and the verdict does not say Healthy", async
   await page.getByText("2 OTLP log records rejected.").waitFor();
   await page.getByRole("status").getByText("Data is being rejected").waitFor();
 });
+
+test("the page Cluster says why a destination gets no data", async (context) => {
+  const destinations = { jaeger: { endpoint: server.url, protocol: "http" } };
+  const forwarding = await startServer({ destinations, edge: { window: "1s", grace: "0s" } });
+  context.after(() => forwarding.stop());
+  await sendSpans(forwarding, "shop", "GET /cart", [Date.now()]);
+  await page.goto(`${forwarding.url}cluster`);
+  await page.getByRole("row", { name: /jaeger wrong address: check its endpoint/ }).waitFor();
+  await assertAccessible();
+});

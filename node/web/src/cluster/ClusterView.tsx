@@ -2,6 +2,7 @@ import { ago, plural } from "../core/format";
 import { useLoad } from "../core/load";
 import { Card, Problem } from "../ui/Card";
 import { Copyable } from "../ui/Copy";
+import { Destinations } from "./Destinations";
 import { EdgeGraphs } from "./EdgeGraphs";
 import { LargestServices } from "./LargestServices";
 import { findProblems } from "./problems";
@@ -28,6 +29,7 @@ export function ClusterView() {
         {state.edges.length > 0 && <EdgeTable edges={state.edges} />}
         <EdgeGraphs />
       </Card>
+      <Destinations />
       <Cores {...state} />
       <Backup {...state} />
       <div class="cluster-pair">

@@ -31,8 +31,9 @@ const EXPLANATIONS: Record<string, string> = {
   cancelled: "the sender did not wait for the answer",
   late: "the end time is too long ago. Times are in nanoseconds; also check the sender's clock",
   future: "the end time is in the future. Check the sender's clock",
-  metrics: "Tributary accepts only traces over OTLP, and these are metrics",
-  logs: "Tributary accepts only traces over OTLP, and these are logs",
+  metrics: "these are metrics, and no destination takes them",
+  logs: "these are logs, and no destination takes them",
+  profiles: "these are profiles, and no destination takes them",
 };
 
 /** Watches the node's own metrics. Returns `null` if the API key may not read them. */
