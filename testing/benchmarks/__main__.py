@@ -12,7 +12,18 @@ from pathlib import Path
 from testing.benchmarks.common import print_header
 from testing.harness import ROOT, tools
 
-NAMES = "accuracy", "spans", "queries", "storage", "remote-write", "failover", "backup", "latencies", "noisy-neighbour"
+NAMES = (
+    "accuracy",
+    "spans",
+    "forwarding",
+    "queries",
+    "storage",
+    "remote-write",
+    "failover",
+    "backup",
+    "latencies",
+    "noisy-neighbour",
+)
 # The benchmarks of the crate testing/bench.
 IN_RUST = {
     "hot-path": "Decoding and counting spans on one thread, without a network.",

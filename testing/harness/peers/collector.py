@@ -26,13 +26,21 @@ def collector_binary():
 
 @contextlib.contextmanager
 def collector(
-    directory, exporters, extensions=None, dimensions=None, flush_interval="15s", batches=False, sampler=None
+    directory,
+    exporters,
+    extensions=None,
+    dimensions=None,
+    flush_interval="15s",
+    batches=False,
+    sampler=None,
+    actions=None,
 ):
     """Runs a Collector that passes spans to these exporters, and yields a client with the attribute `process`.
 
     It has a node's ports for OTLP and self-metrics. If `dimensions` is a list, it also counts the spans with the
     `span_metrics` connector and Tributary's default buckets, and serves the result on the port SPAN_METRICS.
-    `sampler` is the configuration of a `probabilistic_sampler` that all spans pass first.
+    `sampler` is the configuration of a `probabilistic_sampler` that all spans pass first, and `actions` are those of an
+    `attributes` processor.
     """
     client = Client(ports.free_offset())
 
@@ -42,6 +50,7 @@ def collector(
     protocols = {"grpc": endpoint(ports.OTLP_GRPC) | {"max_recv_msg_size_mib": 32}, "http": endpoint(ports.OTLP_HTTP)}
     processors = {"memory_limiter": {"check_interval": "1s", "limit_mib": 4096}, "batch": {}} if batches else {}
     processors = ({"probabilistic_sampler": sampler} if sampler else {}) | processors
+    processors |= {"attributes": {"actions": actions}} if actions else {}
     pipelines = {"traces": {"receivers": ["otlp"], "processors": list(processors), "exporters": list(exporters)}}
     reader = {"pull": {"exporter": {"prometheus": {"host": "127.0.0.1", "port": client.port(ports.SELF_METRICS)}}}}
     config = {

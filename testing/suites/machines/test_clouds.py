@@ -125,7 +125,7 @@ def test_edges_of_both_clouds_join_from_states_of_their_own(site, archives, clou
 
 @pytest.mark.long(minutes=5)
 def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archives):
-    """With windows of one second, the edge's longest wait for an acknowledgement is the pause of writes to the cores."""
+    """With windows of one second, the edge's longest wait for an acknowledgement is the pause of writes."""
     deployment = Deployment(site, archives, exempt=[GATEWAY])
     cores = deployment.example("three-regions", allowed_cidrs=OPERATOR)
     cores.apply()

@@ -1,0 +1,81 @@
+"""Forwarding over real connections. The crate `forward` and the simulator test the queue and the edits."""
+
+import gzip
+import ssl
+
+import grpc
+
+from testing.harness import otlp, ports, tools, write_file
+from testing.harness.client import CALLS
+from testing.harness.server import Server, quick
+from testing.harness.sink import Sink
+from testing.harness.waiting import eventually
+
+
+def problem(node):
+    return node.request(ports.HEALTH, "GET", "/health/status").json()["components"]["forwarding"].get("error", "")
+
+
+def test_each_encoding_reaches_another_node_over_grpc_in_messages_that_it_accepts(tmp_path):
+    with Server(tmp_path / "next", config=quick(receivers={"max_request": "64KiB"})) as far:
+        destination = {"endpoint": f"http://127.0.0.1:{far.port(ports.OTLP_GRPC)}", "max_message": "64KiB"}
+        with Server(tmp_path / "first", config=quick(destinations={"next": destination})) as near:
+            near.start()
+            otlp.send(near, otlp.spans(1, "shop", "json"))
+            otlp.send(near, otlp.spans(3000, "shop", "large"), otlp.PROTOBUF)
+            compressed = otlp.as_protobuf(otlp.spans(20, "shop", "gzip"))
+            for _ in ("first", "retry"):
+                assert otlp.grpc_call(near, otlp.GRPC_TRACES, compressed, compression=grpc.Compression.Gzip)[0] == "OK"
+            members = b"".join(gzip.compress(otlp.as_protobuf(otlp.spans(200, "shop", "member"))) for _ in range(2))
+            assert otlp.post(near, members, otlp.PROTOBUF, **{"Content-Encoding": "gzip"}).status == 200
+            eventually(lambda: "cannot connect" in problem(near))
+
+            near.kill()
+            far.start()
+            near.start()
+            for node in (near, far):
+                node.await_total(f'sum({CALLS}{{service_name="shop"}})', 3421)
+            assert far.counters("^tributary_edge_requests_duplicate_total$") == 0 and not problem(near)
+
+
+def test_data_waits_for_a_corrected_secret_and_then_arrives_byte_for_byte(tmp_path):
+    certificate, key = tools.self_signed_certificate(tmp_path)
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certificate)
+    tls.load_cert_chain(certificate, key)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    with Sink(tls) as sink, Server(tmp_path, config=quick()) as node:
+        sink.status = lambda request: 200 if request.headers["Authorization"] == "Bearer right" else 401
+        node.start()
+        logs = gzip.compress(otlp.logs_protobuf(3))
+
+        def send():
+            return otlp.partial_success(
+                otlp.post(node, logs, otlp.PROTOBUF, "/v1/logs", **{"Content-Encoding": "gzip"})
+            )
+
+        assert send()[0] == 3
+        secret = write_file(tmp_path, "secret", "wrong\n")
+        destination = {
+            "endpoint": f"{sink.url}/otlp",
+            "protocol": "http",
+            "signals": ["logs"],
+            "headers": {"Authorization": f"Bearer ${{file:{secret}}}", "X-Scope-OrgID": "${tenant}"},
+            "tls": {"ca_file": certificate, "certificate_file": certificate, "key_file": key},
+        }
+        write_file(tmp_path, "config.yaml", quick(destinations={"logs": destination}))
+        eventually(lambda: send() == (0, ""))
+        eventually(lambda: "401 Unauthorized" in problem(node) and "check its headers" in problem(node))
+
+        secret.write_text("right\n")
+        [(path, headers, body)] = eventually(lambda: sink.requests)
+        assert (path, headers["X-Scope-OrgID"], headers["Content-Encoding"], body) == (
+            "/otlp/v1/logs",
+            "default",
+            "gzip",
+            logs,
+        )
+
+        write_file(tmp_path, "config.yaml", quick(destinations={"logs": {"endpoint": "nowhere"}}))
+        eventually(lambda: "invalid" in problem(node) and "destinations.logs.endpoint" in node.log.read_text())
+        assert send() == (0, "")
+        eventually(lambda: len(sink.requests) == 2)
