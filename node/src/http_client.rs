@@ -16,6 +16,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of an answer is kept.
 const MAX_ANSWER_BYTES: usize = 16 << 10;
 
+/// What the errors of rustls and h2 usually mean, by a part of their text.
+const ADVICE: [(&str, &str); 4] = [
+    (
+        "CaUsedAsEndEntity",
+        "; the server presents the certificate of a CA, and needs one of its own",
+    ),
+    ("invalid peer certificate", "; ca_file names the CA to trust"),
+    ("InvalidContentType", "; the server does not speak TLS"),
+    ("frame with invalid size", "; the server does not speak gRPC without TLS"),
+];
+
 /// Reads the files of `tls`. The client follows no redirect, which would take secrets to another server.
 pub(crate) fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
     let ClientTls { ca_file, certificate_file, key_file } = tls;
@@ -84,10 +95,7 @@ pub(crate) fn describe(error: reqwest::Error) -> String {
     }
     let step = if error.is_connect() { "cannot connect" } else { "the request has failed" };
     let cause = anyhow::Error::from(error.without_url()).root_cause().to_string();
-    let advice = if cause.contains("invalid peer certificate") {
-        "; ca_file names the CA to trust"
-    } else {
-        ""
-    };
+    let advice =
+        ADVICE.iter().find(|(sign, _)| cause.contains(sign)).map_or("", |(_, advice)| advice);
     format!("{step}: {cause}{advice}")
 }

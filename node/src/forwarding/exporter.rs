@@ -62,7 +62,9 @@ impl OtlpExporter {
         }
         if !config.proxy.is_empty() {
             builder =
-                builder.proxy(Proxy::all(&config.proxy).ok().context("the proxy is not a URL")?);
+                builder.proxy(Proxy::all(&config.proxy).ok().context(
+                    "the proxy is not a URL: a password in it has to be percent-encoded",
+                )?);
         }
         let (endpoint, headers) = (
             config.endpoint.trim_end_matches('/').into(),
@@ -213,8 +215,9 @@ fn unavailable(
 ) -> Outcome {
     let advice = match cause {
         Cause::Busy => "",
-        Cause::Credential => "; check its headers and tls",
-        Cause::Connection | Cause::Address => "; check its endpoint, protocol and signals",
+        Cause::Credential => "; check its headers and tls, or the password of its proxy",
+        Cause::Connection => "; check its endpoint, protocol and proxy",
+        Cause::Address => "; check its endpoint, protocol and signals",
     };
     Outcome::Unavailable { cause, reason: reason + advice, detail, retry_after }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result};
 use tracing::warn;
-use tributary_config::WhenFull;
+use tributary_config::{Config, WhenFull};
 use tributary_forward::{Forwarder, ForwarderHandle, Options};
 
 use crate::health::ComponentHealth;
@@ -16,6 +16,11 @@ use crate::process::Process;
 use settings::Settings;
 
 const INVALID: &str = "the configuration file, or a file that it names, has become invalid, and the destinations stay as they were: the log says why";
+
+/// Checks the secrets and certificates of the destinations, before anything has started that would have to be stopped.
+pub(crate) fn check(config: &Config) -> Result<()> {
+    Settings::read(&config.destinations)?.destinations().map(drop)
+}
 
 impl Process {
     /// Starts forwarding. It stops with the edges, after the receivers.
@@ -59,7 +64,7 @@ impl Process {
 
     async fn open_forwarder(
         &self,
-        needs_all_destinations: bool,
+        is_draining: bool,
     ) -> Result<(Forwarder, ForwarderHandle, Settings)> {
         let config = &self.options.config;
         let settings = Settings::read(&config.destinations)?;
@@ -67,8 +72,9 @@ impl Process {
             dir: "forwarding".into(),
             limit_bytes: config.forwarding.limit.get(),
             clients_wait: config.forwarding.when_full == WhenFull::Wait,
-            shutdown_timeout: config.edge.shutdown.timeout.get(),
-            needs_all_destinations,
+            // The counts are delivered afterwards, and a supervisor does not wait for both in full.
+            shutdown_timeout: config.edge.shutdown.timeout.get() / if is_draining { 1 } else { 2 },
+            needs_all_destinations: is_draining,
         };
         let opened =
             Box::pin(Forwarder::open(options, settings.destinations()?, self.folder.disk.clone()))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tracing::{info, warn};
 use tributary_config::{ClientTls, Config, Destination};
 use tributary_forward::ForwarderHandle;
@@ -43,6 +43,7 @@ impl Settings {
                 tenants: config
                     .tenants
                     .iter()
+                    .flatten()
                     .map(|name| Tenant::new(name))
                     .collect::<Result<_, _>>()?,
                 edits: config.edits(),
@@ -64,10 +65,14 @@ impl Settings {
         forwarder: ForwarderHandle,
         is_invalid: Arc<AtomicBool>,
     ) {
-        let mut earlier = None;
+        let (mut earlier, mut logged) = (None, None);
         loop {
             tokio::time::sleep(READ_EVERY).await;
             let followed = (|| {
+                ensure!(
+                    std::fs::metadata(&file)?.len() > 0 || self.0.is_empty(),
+                    "the file is empty"
+                );
                 let latest = Settings::read(&Config::load(&file)?.destinations)?;
                 if latest != self {
                     let destinations = latest.destinations()?;
@@ -81,11 +86,12 @@ impl Settings {
                 earlier = Some(latest);
                 anyhow::Ok(())
             })();
-            if let (false, Err(error)) =
-                (is_invalid.swap(followed.is_err(), Ordering::Relaxed), followed)
-            {
-                warn!("the destinations stay as they were: {error:#}");
+            let error = followed.err().map(|error| format!("{error:#}"));
+            is_invalid.store(error.is_some(), Ordering::Relaxed);
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                warn!("the destinations stay as they were: {error}");
             }
+            logged = error;
         }
     }
 }

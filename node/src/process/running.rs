@@ -62,6 +62,7 @@ impl Process {
         identity: Option<Arc<NodeIdentity>>,
         health: Health,
     ) -> Result<Self> {
+        crate::forwarding::check(&options.config)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
         remind_of_open_ports(listen);

@@ -1,6 +1,7 @@
 //! What a destination's settings change in a request: items are left out, and attributes are removed, hashed, renamed and added.
 
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use tributary_receivers::Signal;
 
 use super::filter::{Filter, ResourceFilter, with_text};
 use super::schema::{self, Kind, Schema};
-use super::wire::{fields, put_message, put_nested, value};
+use super::wire::{fields, put_message, put_nested, value, values};
 
 /// Hashes and added attributes can make a request larger. This limits a hostile one.
 const MAX_EDITED_BYTES: usize = 96 << 20;
@@ -28,10 +29,11 @@ pub struct Edits {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttributeEdits {
-    /// Keys. One that ends with `*` stands for all that begin with the rest.
+    /// Keys, before or after `rename`. One that ends with `*` stands for all that begin with the rest.
     remove: Vec<String>,
     /// Keys, as for `remove`, whose values are replaced by their SHA-256 in hexadecimal digits.
     hash: Vec<String>,
+    /// A renamed attribute replaces one that has its new key.
     rename: BTreeMap<String, String>,
     /// Attributes of each resource, which replace those with the same key.
     add: BTreeMap<String, String>,
@@ -112,6 +114,7 @@ impl Edits {
     /// Writes the fields of a message, with all attributes in it edited.
     fn put(&self, out: &mut Vec<u8>, message: &[u8], schema: Schema) -> Result {
         let is_resource = std::ptr::eq(schema, &schema::RESOURCE[..]);
+        let renamed_to = OnceCell::new();
         for field in fields(message) {
             let field = field?;
             match field
@@ -119,7 +122,15 @@ impl Edits {
                 .and_then(|number| schema.iter().find(|known| known.number == number))
             {
                 Some(known) if matches!(known.kind, Kind::Attribute) => {
-                    self.attributes.put(out, known.number, field.value, field.whole, is_resource);
+                    let (edits, key) = (&self.attributes, value(field.value, 1));
+                    let is_replaced = edits.rename.values().any(|new| new.as_bytes() == key)
+                        && edits.renamed(key).is_none()
+                        && renamed_to
+                            .get_or_init(|| edits.new_keys(message, known.number))
+                            .contains(key);
+                    if !is_replaced {
+                        edits.put(out, known.number, field.value, field.whole, is_resource);
+                    }
                 }
                 Some(&schema::Field { number, kind: Kind::Message(inner), .. }) => {
                     put_nested(out, number, |out| self.put(out, field.value, inner))?;
@@ -138,6 +149,33 @@ impl Edits {
 }
 
 impl AttributeEdits {
+    /// The keys that look like a pattern which is not supported, and so would silently match nothing.
+    pub fn invalid_keys(&self) -> impl Iterator<Item = &str> {
+        let prefixes = self
+            .remove
+            .iter()
+            .chain(&self.hash)
+            .map(|key| (key, key.strip_suffix('*').unwrap_or(key)));
+        let exact = self.rename.keys().chain(self.rename.values()).map(|key| (key, key.as_str()));
+        prefixes
+            .chain(exact)
+            .filter(|(_, plain)| plain.contains(['*', '\\', '^', '$', '|']))
+            .map(|(key, _)| key.as_str())
+    }
+
+    fn renamed(&self, key: &[u8]) -> Option<&[u8]> {
+        self.rename.iter().find(|(old, _)| old.as_bytes() == key).map(|(_, new)| new.as_bytes())
+    }
+
+    /// The keys that the attributes of a message are renamed to.
+    fn new_keys(&self, message: &[u8], number: u32) -> BTreeSet<&[u8]> {
+        let mut keys = BTreeSet::new();
+        keys.extend(
+            values(message, number).filter_map(|attribute| self.renamed(value(attribute, 1))),
+        );
+        keys
+    }
+
     /// Writes the field `whole`, whose content is `attribute`.
     fn put(
         &self,
@@ -148,16 +186,14 @@ impl AttributeEdits {
         is_resource: bool,
     ) {
         let key = value(attribute, 1);
-        let is_named = |name: &String| match name.strip_suffix('*') {
-            Some(prefix) => key.starts_with(prefix.as_bytes()),
-            None => key == name.as_bytes(),
-        };
-        let renamed = self
-            .rename
-            .iter()
-            .find(|(old, _)| old.as_bytes() == key)
-            .map(|(_, new)| new.as_bytes());
+        let renamed = self.renamed(key);
         let new_key = renamed.unwrap_or(key);
+        let is_named = |name: &String| {
+            [key, new_key].iter().any(|key| match name.strip_suffix('*') {
+                Some(prefix) => key.starts_with(prefix.as_bytes()),
+                None => *key == name.as_bytes(),
+            })
+        };
         if self.remove.iter().any(is_named)
             || (is_resource && self.add.keys().any(|added| added.as_bytes() == new_key))
         {

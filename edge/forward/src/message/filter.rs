@@ -53,6 +53,15 @@ impl Filter {
         *self == Filter::default()
     }
 
+    /// Whether items of this signal have all that the filter asks about.
+    pub fn applies_to(&self, signal: Signal) -> bool {
+        if signal == Signal::Logs {
+            self.name.is_none()
+        } else {
+            self.body.is_none() && self.severity_below.is_none()
+        }
+    }
+
     pub(super) fn for_resource(&self, resource: &[u8]) -> ResourceFilter<'_> {
         let matches = |(key, pattern): (&String, &Pattern)| {
             pattern.matches_attribute(resource, 1, key) == Some(true)

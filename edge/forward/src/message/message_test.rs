@@ -160,6 +160,20 @@ fn attributes_are_edited_in_resources_spans_and_events() {
 }
 
 #[test]
+fn a_renamed_attribute_replaces_another_and_is_removed_under_either_key() {
+    let settings = json!({"attributes": {"rename": {"a": "b", "x": "gone"}, "remove": ["gone"]}});
+    let records = |lists: [Vec<Value>; 2]| {
+        logs(lists.map(|attributes| json!({"attributes": attributes})).into())
+    };
+    let sent = records([
+        vec![text("b", "old"), text("a", "new"), text("x", "secret")],
+        vec![text("b", "alone")],
+    ]);
+    let expected = records([vec![text("b", "new")], vec![text("b", "alone")]]);
+    assert_decodes_as::<ExportLogsServiceRequest>(&edit(Signal::Logs, settings, &sent), &expected);
+}
+
+#[test]
 fn filters_read_the_item_before_its_resource_and_leave_no_empty_block() {
     let settings = json!({"only": [{"attributes": {"team": "shop|pay"}}], "leave_out": [{"name": "GET /health.*"}]});
     let (cart, of_other) =

@@ -37,14 +37,14 @@ pub struct Destination {
     pub endpoint: String,
     pub protocol: Protocol,
     pub signals: Vec<Signal>,
-    pub tenants: Vec<String>,
+    pub tenants: Option<Vec<String>>,
     pub headers: BTreeMap<String, String>,
     pub tls: ClientTls,
     pub proxy: String,
     pub compression: Compression,
     pub max_message: Size,
     pub concurrency: u64,
-    pub only: Vec<Filter>,
+    pub only: Option<Vec<Filter>>,
     pub leave_out: Vec<Filter>,
     pub attributes: AttributeEdits,
 }
@@ -105,7 +105,7 @@ impl Forwarding {
 impl Destination {
     pub fn edits(&self) -> Edits {
         Edits {
-            only: self.only.clone(),
+            only: self.only.clone().unwrap_or_default(),
             leave_out: self.leave_out.clone(),
             attributes: self.attributes.clone(),
         }
@@ -148,7 +148,7 @@ impl Destination {
         checks.count("signals", self.signals.len(), 1..=Signal::ALL.len());
         checks.within("max_message", self.max_message, Size::kib(16)..=Size::mib(64));
         checks.within("concurrency", self.concurrency, 1..=256);
-        for tenant in self.tenants.iter().filter(|name| Tenant::new(name).is_err()) {
+        for tenant in self.tenants.iter().flatten().filter(|name| Tenant::new(name).is_err()) {
             checks.invalid("tenants", tenant, "names of tenants");
         }
         for name in self.headers.keys().filter(|name| HeaderName::try_from(*name).is_err()) {
@@ -161,20 +161,100 @@ impl Destination {
                 "both certificate_file and key_file, or neither",
             );
         }
-        for (field, filters) in [("only", &self.only), ("leave_out", &self.leave_out)] {
-            if filters.iter().any(Filter::is_empty) {
+        if self.tls != ClientTls::default()
+            && !self.endpoint.to_ascii_lowercase().starts_with("https:")
+        {
+            checks.invalid("endpoint", shown, "a URL with https://, since tls is set");
+        }
+        if !self.headers.values().chain([&self.proxy]).all(|text| has_only_known_placeholders(text))
+        {
+            checks.invalid(
+                "headers",
+                "an unknown placeholder, here or in proxy",
+                "${env:NAME}, ${file:PATH} and ${tenant}",
+            );
+        }
+        self.check_selection(checks);
+    }
+
+    /// Refuses settings that would silently send more, or less, than they seem to say.
+    fn check_selection(&self, checks: &mut Checks) {
+        for (field, length) in [
+            ("tenants", self.tenants.as_ref().map(Vec::len)),
+            ("only", self.only.as_ref().map(Vec::len)),
+        ] {
+            if length == Some(0) {
                 checks.invalid(
                     field,
-                    "a filter without a condition",
-                    "filters with name, body, severity_below or attributes",
+                    "an empty list",
+                    "at least one entry, or no such field for all",
                 );
             }
+        }
+        let Edits { only, leave_out, attributes } = self.edits();
+        for (field, filters) in [("only", only), ("leave_out", leave_out)] {
+            if filters.iter().any(|filter| {
+                filter.is_empty() || !self.signals.iter().any(|signal| filter.applies_to(*signal))
+            }) {
+                let accepted = "filters with attributes, with a name for traces or metrics, or with body or severity_below for logs";
+                checks.invalid(
+                    field,
+                    "a filter that has no condition, or fits none of the signals",
+                    accepted,
+                );
+            }
+        }
+        for key in attributes.invalid_keys() {
+            checks.invalid(
+                "attributes",
+                key,
+                "plain keys, not regular expressions. In remove and hash, a key can end with *",
+            );
         }
         if self.signals.contains(&Signal::Profiles) && !self.edits().is_empty() {
             checks.invalid(
                 "signals",
                 "profiles",
                 "no profiles with only, leave_out or attributes, since they cannot be edited",
+            );
+        }
+    }
+}
+
+fn has_only_known_placeholders(text: &str) -> bool {
+    text.split("${").skip(1).all(|rest| {
+        rest.contains('}')
+            && ["env:", "file:", "tenant}"].iter().any(|known| rest.starts_with(known))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Config;
+
+    #[test]
+    fn settings_that_would_leak_or_drop_data_silently_are_refused() {
+        let parse = |fields: &str| {
+            let text = format!("destinations: {{a: {{endpoint: 'http://a:4317', {fields}}}}}");
+            Config::parse("test.yaml".as_ref(), &text)
+        };
+        let valid =
+            parse("only: [{name: a}], attributes: {remove: ['http.*']}, headers: {a: '${tenant}'}")
+                .unwrap();
+        assert_eq!(Config::parse("printed.yaml".as_ref(), &valid.to_yaml()).unwrap(), valid);
+        for fields in [
+            "attributes: {remove: ['*.password']}",
+            "tenants: []",
+            "only: []",
+            "only: [{severity_below: info}]",
+            "leave_out: [{}]",
+            "tls: {ca_file: ca.pem}",
+            "headers: {a: '${TOKEN}'}",
+            "proxy: 'http://user:secret@proxy'",
+        ] {
+            assert!(
+                parse(fields).is_err_and(|error| !error.to_string().contains("secret")),
+                "{fields}"
             );
         }
     }
