@@ -1,6 +1,6 @@
-"""CPU time and memory for counting and forwarding spans, beside a Collector with `span_metrics` and `file_storage`.
+"""CPU time and memory of an edge that counts and forwards spans, beside a Collector with `span_metrics` and `file_storage`.
 
-Both forward over gRPC to a third process, whose totals are checked. The load is steady, unless the rate is 0.
+Both forward over gRPC to a core, whose totals are checked. The load is steady, unless the rate is 0.
 """
 
 import contextlib
@@ -8,8 +8,8 @@ import statistics
 
 from testing.benchmarks.common import load, print_comparison, print_comparison_head
 from testing.harness import ports, processes
+from testing.harness.cluster import Cluster
 from testing.harness.peers.collector import collector
-from testing.harness.server import Server
 from testing.harness.waiting import eventually
 
 SCENARIOS = "gzip", "uncompressed", "edited"
@@ -24,8 +24,9 @@ def add_arguments(parser):
 
 
 def main(options, directory, running):
-    sink = running.enter_context(Server(directory / "sink"))
-    sink.start()
+    cluster = running.enter_context(Cluster(directory, "a"))
+    cluster.start()
+    [sink] = cluster.cores
     endpoint = f"http://127.0.0.1:{sink.port(ports.OTLP_GRPC)}"
     for name in options.scenarios:
         is_gzip, is_edited = "gzip" in name, "edited" in name
@@ -36,13 +37,16 @@ def main(options, directory, running):
         actions = is_edited and [{"key": REMOVED, "action": "delete"}, {"key": ADDED, "value": "a", "action": "upsert"}]
         exporter = {
             "endpoint": endpoint,
+            "tls": {"insecure": True},
             "compression": "gzip" if is_gzip else "none",
             "sending_queue": {"storage": "file_storage"},
         }
-        storage = {"file_storage": {"directory": directory / name, "create_directory": True, "fsync": True}}
+        storage = {"file_storage": {"directory": directory / f"queue-{name}", "create_directory": True}}
         with contextlib.ExitStack() as both:
-            ours = both.enter_context(Server(directory / name, config={"destinations": {"sink": destination}}))
-            ours.start()
+            ours = cluster.add_edge(name)
+            ours.config |= {"destinations": {"sink": destination}}
+            cluster.start(ours)
+            both.callback(ours.stop)
             theirs = collector(directory, {"otlp": exporter}, storage, dimensions=[], batches=True, actions=actions)
             sides = ours, both.enter_context(theirs)
             flags = [
@@ -64,6 +68,13 @@ def measure(side, sink, seconds, flags):
 
     cpu, before = processes.cpu_seconds(side.process.pid), arrived()
     report = load(side, seconds, *flags)
-    eventually(lambda: arrived() - before == report["acked_spans"], every=1)
+
+    def has_all_arrived():
+        assert arrived() - before == report["acked_spans"], (
+            f"{arrived() - before} of {report['acked_spans']} spans arrived"
+        )
+        return True
+
+    eventually(has_all_arrived, every=1)
     cpu = processes.cpu_seconds(side.process.pid) - cpu
     return cpu / report["acked_spans"] * 1e6, float(report["spans_per_second"])

@@ -52,7 +52,7 @@ class Exporters(contextlib.ExitStack):
 
     def add_sdk(self, language, protocol, to, *flags, key=None, ca_file=None):
         command = [sys.executable, HERE / "sdk.py"] if language == "python" else ["node", HERE / "sdk.cjs"]
-        address = "https://localhost" if ca_file else "http://127.0.0.1"
+        address = f"https://{to.host.replace('127.0.0.1', 'localhost')}" if ca_file else f"http://{to.host}"
         address += f":{to.port(OTLP_GRPC)}" if protocol == "grpc" else f":{to.port(OTLP_HTTP)}/v1/traces"
         ignored = r"OTEL_|NODE_OPTIONS|(REQUESTS|CURL)_CA_BUNDLE"
         environment = {name: value for name, value in os.environ.items() if not re.match(ignored, name)}
@@ -73,7 +73,7 @@ class Exporters(contextlib.ExitStack):
     def add_collector(self, protocol, to, ca_file=None, **extensions):
         """With TLS, it needs one extension that adds the API key."""
         name, port = ("otlp", OTLP_GRPC) if protocol == "grpc" else ("otlphttp", OTLP_HTTP)
-        exporter = {"endpoint": f"{'https' if ca_file else 'http'}://127.0.0.1:{to.port(port)}"}
+        exporter = {"endpoint": f"{'https' if ca_file else 'http'}://{to.host}:{to.port(port)}"}
         if ca_file:
             exporter |= {"tls": {"ca_file": ca_file}, "auth": {"authenticator": next(iter(extensions))}}
         elif protocol == "grpc":

@@ -289,7 +289,11 @@ def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archive
     config = write_file(site.folder, "haproxy.cfg", config.replace("10.0.0.11", first).replace("10.0.0.12", second))
     site.enter_context(processes.background([haproxy, "-f", config], site.folder / "haproxy.log"))
     eventually(lambda: ports.OTLP_HTTP in ports.taken())
-    balancer = deployment.client("127.0.0.1")
+    # HAProxy stands in for the load balancer, whose name the edges have in their certificates.
+    [endpoints] = example.outputs()["otlp_endpoints"].values()
+    host = urllib.parse.urlsplit(endpoints["http"]).hostname
+    run(["mount", "--bind", write_file(site.folder, "hosts", f"127.0.0.1 localhost {host}\n"), "/etc/hosts"])
+    balancer = tls_client(host, deployment.key, deployment.operator["ca"])
     exporters = site.enter_context(Exporters(site.folder))
     for protocol in ("grpc", "http"):
         exporters.add_sdk("python", protocol, balancer, key=deployment.key, ca_file=deployment.ca_file)
