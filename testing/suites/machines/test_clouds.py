@@ -148,6 +148,8 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
     # The loss of the core that the edge is connected to is the worst case.
     lost = site.machines[deployment.ctl("edge", "list")[0]["core"]]
     core = deployment.client(next(one for one in deployment.machines("core") if one != lost).address)
+    reader = deployment.ctl("key", "create", "reader", "--operator", "--read-only")["key"]
+    metrics = tls_client(deployment.machines("edge")[0].address, reader, deployment.operator["ca"])
     total = f'sum({CALLS}{{service_name="load"}})'
 
     def send():
@@ -162,8 +164,7 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
 
     writes, queries = Probe(send, 0.1), Probe(query, 0.1)
     await_progress()
-    metrics = tls_client(deployment.machines("edge")[0].address, deployment.operator["key"], deployment.operator["ca"])
-    before = metrics.counters_by("tributary_edge_ack_seconds_bucket", "le")
+    before = eventually(lambda: metrics.counters_by("tributary_edge_ack_seconds_bucket", "le"))
     began = time.monotonic()
     ip(f"-n {lost.id} link set eth0 down", f"-n {lost.id} link set far down")
     lost.power_off()
