@@ -1,4 +1,4 @@
-"""CPU time and memory of an edge that counts and forwards spans, beside a Collector with `span_metrics` and `file_storage`.
+"""CPU time and memory of an edge that forwards spans, beside a Collector with `span_metrics` and `file_storage`.
 
 Both forward over gRPC to a core, whose totals are checked. The load is steady, unless the rate is 0.
 """
