@@ -49,6 +49,12 @@ export async function tabTo(selector) {
 /** Checks the present view with axe-core: light and dark, on a phone and on a desktop. */
 export async function assertAccessible() {
   await page.evaluate(axe.source);
+  // A new width reloads the data, and on a slow machine the old data would fade while its contrast is measured.
+  await page.evaluate(() => {
+    const sheet = new CSSStyleSheet();
+    sheet.replaceSync("[aria-busy=true] > * { opacity: 1 !important; transition: none !important }");
+    document.adoptedStyleSheets = [...document.adoptedStyleSheets, sheet];
+  });
   for (const width of [390, 1400]) {
     await page.setViewportSize({ width, height: 900 });
     await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
