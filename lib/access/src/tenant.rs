@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{
-    AttributeSum, Limit, LimitExceeded, METRIC_NAME, Sampling, SpanProcessing, Tenant,
+    AttributeSum, Limit, LimitExceeded, METRIC_NAME, Sampling, SpanProcessing, TailSampling, Tenant,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub struct TenantSpec {
     pub retention: Retention,
     pub limits: Limits,
     pub metrics: MetricRules,
+    /// Without it, all traces are kept.
+    pub sampling: Option<TailSampling>,
 }
 
 /// How long each tier of the tenant's data is kept.

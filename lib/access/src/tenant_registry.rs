@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_model::Tenant;
+use tributary_model::{TailSampling, Tenant};
 
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
@@ -73,6 +73,10 @@ impl TenantRegistry {
 
     pub fn limits(&self, tenant: &Tenant) -> Limits {
         self.tenants.get(tenant).map(|spec| spec.limits).unwrap_or_default()
+    }
+
+    pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
+        self.tenants.get(tenant)?.sampling.as_ref()
     }
 
     pub fn key_named(&self, name: &str) -> Option<Fingerprint> {

@@ -42,6 +42,8 @@ pub use spans::layout::{Layout, LayoutId};
 pub use spans::naming::Naming;
 pub use spans::sampling::{InvalidWeight, Sampling, Weight};
 pub use spans::span_processing::{DEFAULT_DIMENSIONS, Rename, SpanFilter, SpanProcessing};
+pub use spans::tail_sampling::{Percentage, SamplingPolicy, TailSampling};
+pub use spans::threshold::{Threshold, TraceState};
 pub use spans::window::{WindowEnd, day_of};
 pub use tenant::{InvalidTenant, Tenant};
 pub use text::duration::{Duration, InvalidDuration};

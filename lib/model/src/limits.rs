@@ -52,6 +52,10 @@ limits! {
     WRITE_SERIES_BYTES "write_series_bytes" = 2 << 20, "bytes in one series of a request";
     WRITE_SYMBOLS "write_symbols" = 1 << 20, "symbols in a remote write request";
 
+    SAMPLED_TRACES "sampled_traces" = 100_000, "traces that policies single out in one request";
+    DECISION_BYTES "decision_bytes" = 256 << 10, "bytes of sampling decisions in one message";
+    KAFKA_MESSAGE_BYTES "kafka_message_bytes" = 16 << 20, "bytes in a message from Kafka";
+
     FORM_BYTES "form_bytes" = 4 << 20, "bytes in a form";
     PARAMETERS "parameters" = 10_000, "parameters in a request";
     SELECTORS "selectors" = 100, "selectors in a request";

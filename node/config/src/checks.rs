@@ -3,6 +3,10 @@
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
+use tributary_model::SpanProcessing;
+
+use crate::yaml::quoted;
+
 /// A value that is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidValue {
@@ -61,6 +65,16 @@ impl Checks {
         if !accepted.contains(&found) {
             let (least, most) = accepted.into_inner();
             self.invalid(field, format_args!("{found} entries"), format!("from {least} to {most}"));
+        }
+    }
+
+    /// Checks a regular expression.
+    pub(crate) fn pattern(&mut self, field: &str, pattern: &str) {
+        if let Err(error) = SpanProcessing::compile(pattern) {
+            // The lines before the last one mark the position of the error.
+            let error = error.to_string();
+            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            self.invalid(field, quoted(pattern), format!("a regular expression ({reason})"));
         }
     }
 

@@ -22,6 +22,7 @@ mod rule_files;
 mod sections;
 mod settings;
 mod size;
+mod tail_sampling;
 mod tenant;
 mod yaml;
 

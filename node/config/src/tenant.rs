@@ -6,13 +6,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TenantSpec};
 use tributary_model::{
-    AttributeSum, Duration, Family, Rename, Sampling, SpanFilter, SpanProcessing, Tenant, Weight,
+    AttributeSum, Duration, Family, Rename, Sampling, SpanFilter, SpanProcessing, TailSampling,
+    Tenant, Weight,
 };
 
 use crate::checks::{Checks, InvalidValue};
 use crate::sections::edge::{check_attribute, check_attributes};
 use crate::yaml::quoted;
-use crate::{Error, Histogram, Retention, TenantRetention, parse_checked};
+use crate::{Error, Histogram, Retention, TenantRetention, parse_checked, tail_sampling};
 
 /// The most renamings of a tenant, and the most filters.
 const MAX_RULES: usize = 100;
@@ -37,6 +38,8 @@ pub struct TenantFile {
     limits: Limits,
     #[serde(skip_serializing_if = "is_default")]
     metrics: Metrics,
+    #[serde(skip_serializing_if = "is_default")]
+    sampling: Option<TailSampling>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,6 +103,7 @@ impl TenantFile {
             revision: Some(spec.revision),
             retention: spec.retention.into(),
             limits: spec.limits,
+            sampling: spec.sampling,
             metrics: Metrics {
                 dimensions,
                 histogram,
@@ -138,6 +142,7 @@ impl TenantFile {
             revision: self.revision.unwrap_or(current_revision),
             retention: self.retention.into(),
             limits: self.limits,
+            sampling: self.sampling,
             metrics: MetricRules {
                 dimensions,
                 bounds_ns,
@@ -167,6 +172,9 @@ impl TenantFile {
             checks.within(&format!("limits.{name}"), limit, 1..=1_000_000_000);
         }
         checks.section("metrics", |checks| self.metrics.check(checks));
+        if let Some(sampling) = &self.sampling {
+            checks.section("sampling", |checks| tail_sampling::check(sampling, checks));
+        }
         checks.into_invalid_values()
     }
 }
@@ -179,7 +187,7 @@ impl Metrics {
         }
         checks.count("rename", self.rename.len(), 0..=MAX_RULES);
         for (at, Rename { from, to }) in self.rename.iter().enumerate() {
-            check_pattern(&format!("rename[{at}].from"), from, checks);
+            checks.pattern(&format!("rename[{at}].from"), from);
             if to.is_empty() {
                 checks.invalid(&format!("rename[{at}].to"), quoted(to), "the new name");
             }
@@ -257,19 +265,10 @@ fn check_filter(path: &str, filter: &SpanFilter, checks: &mut Checks) {
         checks.invalid(path, "a filter for all spans", "service, span_name or attributes");
     }
     for (field, pattern) in [("service", &filter.service), ("span_name", &filter.span_name)] {
-        check_pattern(&format!("{path}.{field}"), pattern.as_deref().unwrap_or_default(), checks);
+        checks.pattern(&format!("{path}.{field}"), pattern.as_deref().unwrap_or_default());
     }
     for (name, pattern) in &filter.attributes {
-        check_pattern(&format!("{path}.attributes.{name}"), pattern, checks);
-    }
-}
-
-fn check_pattern(field: &str, pattern: &str, checks: &mut Checks) {
-    if let Err(error) = SpanProcessing::compile(pattern) {
-        // The lines before the last one mark the position of the error.
-        let error = error.to_string();
-        let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        checks.invalid(field, quoted(pattern), format!("a regular expression ({reason})"));
+        checks.pattern(&format!("{path}.attributes.{name}"), pattern);
     }
 }
 

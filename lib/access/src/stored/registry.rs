@@ -1,6 +1,9 @@
 //! Maps the tenant registry to the messages of `tenants.proto`.
 
-use tributary_model::{AttributeSum, Rename, Sampling, SpanFilter, SpanProcessing, Tenant};
+use tributary_model::{
+    AttributeSum, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter, SpanProcessing,
+    TailSampling, Tenant,
+};
 
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
@@ -9,7 +12,17 @@ use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
 
 stored_struct!(TenantRegistry { version, tenants, keys, full_tenants });
-stored_struct!(TenantSpec { revision, retention, limits, metrics });
+stored_struct!(TenantSpec { revision, retention, limits, metrics, sampling });
+stored_struct!(TailSampling { policies, wait, exemplars });
+stored_struct!(SamplingPolicy {
+    errors,
+    slower_than,
+    service,
+    span_name,
+    attributes,
+    keep,
+    spans_per_second
+});
 stored_struct!(Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms });
 stored_struct!(Limits {
     spans_per_second,
@@ -53,3 +66,4 @@ stored_enum!(RegistryChange in registry_change {
 stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(&name).ok());
 stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
 stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
+stored_field!(Percentage as u32, |share| share.0, |millionths| Some(Percentage(millionths)));

@@ -11,4 +11,6 @@ pub(crate) mod layout;
 pub(crate) mod naming;
 pub(crate) mod sampling;
 pub(crate) mod span_processing;
+pub(crate) mod tail_sampling;
+pub(crate) mod threshold;
 pub(crate) mod window;

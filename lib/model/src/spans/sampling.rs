@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::spans::delta::SPAN_WEIGHT;
+use crate::spans::threshold::{Threshold, TraceState};
 
 /// What a tenant says about its samplers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -42,9 +43,6 @@ pub struct Weight(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidWeight;
 
-/// The number of hexadecimal digits of a whole threshold.
-const THRESHOLD_DIGITS: usize = 14;
-
 impl Weight {
     pub const ONE: Weight = Weight(SPAN_WEIGHT as u32);
     /// The most calls that one span can stand for.
@@ -62,25 +60,9 @@ impl Weight {
     }
 
     /// The weight that a W3C trace state such as `ot=th:e666` gives a span. `None` if it has no threshold.
-    ///
-    /// The threshold is a number of 56 bits without its trailing zeros. A sampler keeps the spans whose randomness is not below it.
     pub fn of_trace_state(state: &[u8]) -> Option<Result<Self, InvalidWeight>> {
-        let values = state
-            .split(|byte| *byte == b',')
-            .find_map(|member| member.trim_ascii().strip_prefix(b"ot="))?;
-        let digits =
-            values.split(|byte| *byte == b';').find_map(|value| value.strip_prefix(b"th:"))?;
-        let add_digit = |threshold: u64, digit: &u8| {
-            Some(threshold << 4 | u64::from(char::from(*digit).to_digit(16)?))
-        };
-        let threshold = digits
-            .iter()
-            .try_fold(0, add_digit)
-            .filter(|_| (1..=THRESHOLD_DIGITS).contains(&digits.len()));
-        Some(threshold.ok_or(InvalidWeight).and_then(|threshold| {
-            let all = 1u64 << (4 * digits.len());
-            Self::of_rate(all as f64 / (all - threshold) as f64)
-        }))
+        let threshold = Threshold::parse(TraceState(state).threshold_digits()?);
+        Some(threshold.map_or(Err(InvalidWeight), |valid| Self::of_rate(valid.probability())))
     }
 }
 
