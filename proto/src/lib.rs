@@ -15,10 +15,11 @@
 //! here: `tributary_model` defines its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
-//! [`Shards`] and [`OtherNodes`].
+//! [`Shards`], [`DecisionRelay`] and [`OtherNodes`].
 
 pub mod admin;
 mod clock;
+mod decision_relay;
 mod generated;
 mod histogram;
 mod ids;
@@ -35,6 +36,7 @@ pub mod testing;
 mod timeline;
 
 pub use clock::{Clock, DAY_MS, SystemClock};
+pub use decision_relay::DecisionRelay;
 pub use generated::metadata::v1 as metadata;
 pub use histogram::Histogram;
 pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};

@@ -18,9 +18,10 @@ use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{
-    CommandAnswer, Hello, LINK_VERSION, Levels, Propose, ShardProgress, Watch, Welcome,
+    CommandAnswer, Hello, LINK_VERSION, Levels, Propose, ShardProgress, ShareDecisions,
+    SharedDecisions, Watch, Welcome,
 };
-use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_proto::{Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
 use crate::delivery::registry_file;
@@ -305,6 +306,13 @@ impl Shards for RemoteShards {
             .get(&shard)
             .copied()
             .unwrap_or(unknown)
+    }
+}
+
+#[async_trait]
+impl DecisionRelay for RemoteShards {
+    async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
+        self.link.ask(request, Bytes::new()).await.map_err(|error| error.to_string())
     }
 }
 

@@ -16,7 +16,6 @@ const FREE_LABELS: [&str; 4] = ["edge", "handler", "tenant", "version"];
 type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules or rejects data.
-/// Those of forwarding need a destination.
 const OF_CLUSTERS: [&str; 19] = [
     "tributary_rules_unreadable",
     "tributary_tenant_active_series",
@@ -39,6 +38,9 @@ const OF_CLUSTERS: [&str; 19] = [
     "tributary_link_protocol_errors_total",
 ];
 
+/// The prefixes of the metrics that need a destination or a source.
+const OF_FEATURES: [&str; 3] = ["tributary_forward_", "tributary_sampling_", "tributary_source_"];
+
 #[tokio::test]
 async fn documented_metrics_are_those_of_a_running_node() {
     let dir = tempfile::tempdir().expect("creates a folder");
@@ -58,7 +60,8 @@ async fn documented_metrics_are_those_of_a_running_node() {
     }
     let mut on_page: Labelled = PAGE.lines().filter_map(row).collect();
     on_page.retain(|name, _| {
-        !OF_CLUSTERS.contains(&&**name) && !name.starts_with("tributary_forward_")
+        !OF_CLUSTERS.contains(&&**name)
+            && !OF_FEATURES.iter().any(|prefix| name.starts_with(prefix))
     });
     let missing: Vec<_> =
         exported.iter().filter(|(name, _)| !on_page.contains_key(*name)).collect();

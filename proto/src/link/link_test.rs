@@ -89,6 +89,11 @@ fn exchanges() -> Vec<Exchange> {
             [WatermarksAnswer { answers: commands.to_vec() }],
         ),
         exchange(Watch::default(), AnswerKind::Watch, [WatchAnswer::default()]),
+        exchange(
+            ShareDecisions::default(),
+            AnswerKind::ShareDecisions,
+            [SharedDecisions::default()],
+        ),
         exchange(Identify {}, AnswerKind::Identify, [identity]),
         exchange(StatusRequest {}, AnswerKind::Status, [StatusAnswer::default()]),
         exchange(ReadShards { shards: vec![2, 3] }, AnswerKind::ReadShards, reads),

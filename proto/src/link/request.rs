@@ -68,6 +68,7 @@ requests! {
     Watermarks(Watermarks) -> Vec<CommandAnswer> =
         |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
     Watch(Watch) -> WatchAnswer = |_, answer| Some(answer);
+    ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(StatusRequest) -> StatusAnswer = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_answer::Outcome =

@@ -66,6 +66,9 @@ impl CoreService {
                 edges.watermarks(request).await.unwrap_or_else(Into::into)
             }
             RequestKind::Watch(request) => edges.watch(request).await.unwrap_or_else(Into::into),
+            RequestKind::ShareDecisions(request) if !peer.name.is_core() => {
+                edges.share_decisions(request).await.unwrap_or_else(Into::into)
+            }
             _ if !peer.name.is_core() => {
                 AnswerKind::Rejected(format!("{} is not a core", peer.name))
             }
@@ -78,6 +81,9 @@ impl CoreService {
             },
             RequestKind::Heartbeat(request) => {
                 AnswerKind::Heartbeat(groups.answer_heartbeat(&request)?)
+            }
+            RequestKind::ShareDecisions(request) => {
+                AnswerKind::ShareDecisions(cluster.share_here(request)?)
             }
             RequestKind::Status(_) => AnswerKind::Status(cluster.own_status().await),
             RequestKind::Usage(request) => AnswerKind::Usage(cluster.own_usage(&request).await?),

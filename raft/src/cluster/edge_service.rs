@@ -13,8 +13,8 @@ use tributary_access::stored::Stored;
 use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_proto::link::{
-    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, Watch,
-    WatchAnswer, Watermarks, WatermarksAnswer,
+    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, ShareDecisions,
+    Watch, WatchAnswer, Watermarks, WatermarksAnswer,
 };
 use tributary_proto::off_runtime_if_large;
 use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
@@ -149,6 +149,15 @@ impl EdgeService<'_> {
             .map(|(ShardId(shard), message)| self.propose_to(shard.into(), message));
         let answers = join_all(proposals).await.into_iter().collect::<Answered<_>>()?;
         Ok(AnswerKind::Watermarks(WatermarksAnswer { answers }))
+    }
+
+    pub(super) async fn share_decisions(&self, request: ShareDecisions) -> Answered<AnswerKind> {
+        self.check_serving()?;
+        self.check_majority()?;
+        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
+        let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
+        let shared = self.cluster.share_at_leader(request).await;
+        shared.map(AnswerKind::ShareDecisions).map_err(EdgeRefusal::Unavailable)
     }
 
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandAnswer> {

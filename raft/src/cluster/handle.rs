@@ -13,6 +13,7 @@ use tributary_store::StoreHandle;
 
 use crate::adapter::types::is_majority;
 use crate::cluster::edge_reports::EdgeReports;
+use crate::cluster::relay::Relay;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
@@ -28,6 +29,7 @@ pub struct Cluster {
     pub node: Arc<RaftNode>,
     pub groups: Arc<RaftGroups>,
     pub(crate) reports: Arc<EdgeReports>,
+    pub(super) relay: Arc<Mutex<Relay>>,
     /// The number of today's groups of the tenants that have a limit, as this core has counted it last.
     pub(super) counted_groups: Arc<Mutex<BTreeMap<String, u64>>>,
     /// Why each task of the backup has last failed, as long as it does.
@@ -40,6 +42,7 @@ impl Cluster {
         Cluster {
             store,
             reports: Arc::new(EdgeReports::new(node.clock.clone())),
+            relay: Arc::new(Mutex::new(Relay::new(rand::random()))),
             counted_groups: Arc::default(),
             backup_problems: Arc::default(),
             node,

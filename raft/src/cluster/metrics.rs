@@ -7,12 +7,13 @@ use tributary_proto::{EdgeId, Metric, MetricValue};
 use crate::cluster::handle::Cluster;
 
 impl Cluster {
-    /// The metrics about edges, the clocks of other cores, and the rollout.
+    /// The metrics about edges, the clocks of other cores, the rollout and the relay.
     pub fn collect(&self) -> Vec<Metric> {
         let now_ms = self.node.clock.now_ms();
         let mut metrics = self.edge_lags(now_ms);
         metrics.extend(self.clock_offsets(now_ms));
         metrics.extend(self.installations(now_ms));
+        metrics.push(self.relay().metric());
         metrics
     }
 

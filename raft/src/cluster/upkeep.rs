@@ -9,6 +9,7 @@ use tributary_access::stored::Stored;
 use crate::cluster::handle::Cluster;
 use crate::cluster::linked_core::check_membership;
 use crate::cluster::membership_error::MembershipError;
+
 use crate::state::metadata_command::MetadataCommand;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -24,6 +25,7 @@ impl Cluster {
                 self.look_for_moved_cores().await;
                 self.replace_dead_core().await;
                 self.expire_edges().await;
+                self.relay().expire();
                 sleep(LOOK_EVERY).await;
             }
         });

@@ -1,0 +1,236 @@
+//! The relay through which edges learn which traces the others keep (decision 0061).
+//!
+//! It is in the memory of the core that leads the cluster metadata. Nothing is replicated: edges have their decisions on disk, and
+//! publish them again when another relay answers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::time::{Instant, timeout};
+use tributary_model::{Limit, Tenant};
+use tributary_proto::link::{ShareDecisions, SharedDecisions};
+use tributary_proto::{Counter, DecisionRelay, Metric};
+
+use crate::cluster::handle::Cluster;
+
+use crate::node::peer::Traffic;
+use crate::state::membership::id_text;
+
+/// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
+const LIMIT_BYTES: usize = 64 << 20;
+/// What a publication takes in memory besides its decisions.
+const OVERHEAD_BYTES: usize = 96;
+/// An answer ends with the publication that reaches this size.
+const ANSWER_BYTES: usize = 256 << 10;
+/// How long decisions are kept beyond the tenant's `wait`, for an edge that is down.
+const KEEP_LONGER: Duration = Duration::from_secs(600);
+/// How long the rate of a sender counts without a new request.
+const RATE_VALID: Duration = Duration::from_secs(30);
+/// How long the leader may take. An edge that waits too long for an answer leaves its core.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) struct Relay {
+    id: u64,
+    next_position: u64,
+    tenants: BTreeMap<Tenant, TenantDecisions>,
+    evicted_bytes: Counter,
+}
+
+#[derive(Default)]
+struct TenantDecisions {
+    publications: VecDeque<Publication>,
+    bytes: usize,
+    /// The spans per second of each sender, and when it has said so.
+    rates: BTreeMap<String, (f64, Instant)>,
+}
+
+struct Publication {
+    position: u64,
+    expires: Instant,
+    decisions: Bytes,
+}
+
+#[async_trait]
+impl DecisionRelay for Cluster {
+    async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
+        self.share_at_leader(ShareDecisions { sender: id_text(self.node.id), ..request }).await
+    }
+}
+
+impl Cluster {
+    /// The id of the core whose relay is in use.
+    pub fn relay_core(&self) -> Option<u64> {
+        self.groups.meta.leader()
+    }
+
+    pub(super) fn relay(&self) -> MutexGuard<'_, Relay> {
+        self.relay.lock().expect("nothing panics while it is held")
+    }
+
+    pub(super) async fn share_at_leader(
+        &self,
+        request: ShareDecisions,
+    ) -> Result<SharedDecisions, String> {
+        let leader = self.relay_core().ok_or("the cores have no leader")?;
+        if leader == self.node.id {
+            return self.share_here(request);
+        }
+        let asked = self.node.ask(leader, Traffic::Bulk, request, Bytes::new());
+        timeout(LEADER_TIMEOUT, asked)
+            .await
+            .map_err(|_| "the leader of the cores does not answer")?
+    }
+
+    pub(super) fn share_here(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
+        Limit::DECISION_BYTES.check(request.decisions.len()).map_err(|error| error.to_string())?;
+        let registry = self.node.access.tenant_registry();
+        let tenant = Tenant::new(&request.tenant).ok().filter(|tenant| registry.has_tenant(tenant));
+        let tenant = tenant.ok_or("the cores do not know the tenant")?;
+        let wait =
+            registry.sampling(&tenant).map_or(Duration::ZERO, |sampling| sampling.wait.get());
+        Ok(self.relay().share(tenant, request, wait))
+    }
+}
+
+impl Relay {
+    pub(super) fn new(id: u64) -> Self {
+        Relay { id, next_position: 0, tenants: BTreeMap::new(), evicted_bytes: Counter::default() }
+    }
+
+    fn share(
+        &mut self,
+        tenant: Tenant,
+        request: ShareDecisions,
+        wait: Duration,
+    ) -> SharedDecisions {
+        let (held, now) = (self.tenants.entry(tenant).or_default(), Instant::now());
+        let others = held.rates.iter().filter(|(sender, _)| **sender != request.sender);
+        let spans_per_second = others.map(|(_, (rate, _))| rate).sum();
+        held.rates.insert(request.sender, (request.spans_per_second.max(0.0), now));
+        let (decisions, unread) =
+            held.read(if request.relay == self.id { request.position } else { 0 });
+        if !request.decisions.is_empty() {
+            held.bytes += request.decisions.len() + OVERHEAD_BYTES;
+            held.publications.push_back(Publication {
+                position: self.next_position,
+                expires: now + wait + KEEP_LONGER,
+                // Otherwise it would keep the buffer of the whole request.
+                decisions: Bytes::copy_from_slice(&request.decisions),
+            });
+            self.next_position += 1;
+            self.evict();
+        }
+        let (position, has_more) = (unread.unwrap_or(self.next_position), unread.is_some());
+        SharedDecisions { decisions, relay: self.id, position, has_more, spans_per_second }
+    }
+
+    pub(super) fn expire(&mut self) {
+        let now = Instant::now();
+        self.tenants.retain(|_, held| {
+            while held.publications.front().is_some_and(|oldest| oldest.expires <= now) {
+                held.remove_oldest();
+            }
+            held.rates.retain(|_, (_, said)| now < *said + RATE_VALID);
+            !held.publications.is_empty() || !held.rates.is_empty()
+        });
+    }
+
+    pub(super) fn metric(&self) -> Metric {
+        let help = "Bytes of sampling decisions that a core has dropped early, because its memory for them was full.";
+        self.evicted_bytes.metric("tributary_relay_evicted_bytes_total", help)
+    }
+
+    fn evict(&mut self) {
+        while self.tenants.values().map(|held| held.bytes).sum::<usize>() > LIMIT_BYTES
+            && let Some(largest) = self.tenants.values_mut().max_by_key(|held| held.bytes)
+        {
+            self.evicted_bytes.add(largest.remove_oldest() as u64);
+        }
+    }
+}
+
+impl TenantDecisions {
+    /// Returns the decisions from a position on, and the position of those that do not fit into the answer.
+    fn read(&self, position: u64) -> (Vec<Bytes>, Option<u64>) {
+        let first = self.publications.partition_point(|older| older.position < position);
+        let (mut decisions, mut bytes) = (Vec::new(), 0);
+        for publication in self.publications.range(first..) {
+            if bytes >= ANSWER_BYTES {
+                return (decisions, Some(publication.position));
+            }
+            bytes += publication.decisions.len();
+            decisions.push(publication.decisions.clone());
+        }
+        (decisions, None)
+    }
+
+    fn remove_oldest(&mut self) -> usize {
+        let oldest = self.publications.pop_front();
+        let bytes = oldest.map_or(0, |oldest| oldest.decisions.len() + OVERHEAD_BYTES);
+        self.bytes -= bytes;
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn share(
+        relay: &mut Relay,
+        tenant: &str,
+        sender: &str,
+        decisions: &[u8],
+        last: &SharedDecisions,
+    ) -> SharedDecisions {
+        let request = ShareDecisions {
+            tenant: tenant.into(),
+            decisions: decisions.to_vec().into(),
+            relay: last.relay,
+            position: last.position,
+            spans_per_second: 10.0,
+            sender: sender.into(),
+        };
+        relay.share(Tenant::new(tenant).unwrap(), request, Duration::ZERO)
+    }
+
+    #[test]
+    fn an_edge_gets_each_decision_of_the_others_once_and_all_of_a_new_relay() {
+        let (mut relay, none) = (Relay::new(1), SharedDecisions::default());
+        share(&mut relay, "shop", "north", b"1", &none);
+        share(&mut relay, "bank", "west", b"2", &none);
+        let first = share(&mut relay, "shop", "south", b"3", &none);
+        share(&mut relay, "shop", "east", b"4", &none);
+        let second = share(&mut relay, "shop", "south", b"", &first);
+        let anew = share(
+            &mut relay,
+            "shop",
+            "south",
+            b"",
+            &SharedDecisions { relay: 2, ..second.clone() },
+        );
+        assert_eq!(second.spans_per_second, 20.0);
+        assert_eq!(
+            [first, second, anew].map(|answer| answer.decisions.concat()),
+            [&b"1"[..], b"4", b"134"]
+        );
+    }
+
+    #[test]
+    fn a_flood_of_one_tenant_displaces_only_its_own_decisions() {
+        let (mut relay, mut last) = (Relay::new(1), SharedDecisions::default());
+        share(&mut relay, "quiet", "north", b"1", &last);
+        for _ in 0..300 {
+            share(&mut relay, "noisy", "north", &vec![0; ANSWER_BYTES], &last);
+        }
+        assert_eq!(share(&mut relay, "quiet", "south", b"", &last).decisions, [&b"1"[..]]);
+        let answers = (1..).find(|_| {
+            last = share(&mut relay, "noisy", "south", b"", &last);
+            !last.has_more
+        });
+        assert_eq!(answers, Some(LIMIT_BYTES / (ANSWER_BYTES + OVERHEAD_BYTES)));
+    }
+}
