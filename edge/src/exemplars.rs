@@ -6,9 +6,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use tributary_model::{Exemplar, ExemplarsByGroup, GroupId, encode_exemplars};
+use futures::future::BoxFuture;
+use tributary_model::{Exemplar, ExemplarsByGroup, Family, GroupId, Tenant, encode_exemplars};
 use tributary_otlp::{GroupTable, RequestDeltas};
 use tributary_proto::ShardId;
+
+/// The ids of the traces that exemplars lead to, by tenant.
+pub type ExemplarTraces = BTreeMap<Tenant, Vec<[u8; 16]>>;
+
+/// A function that sees to it that traces are kept. Its future ends when that is durable.
+pub(crate) type KeepTraces = Box<dyn Fn(ExemplarTraces) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
@@ -24,6 +31,8 @@ struct OpenExemplar {
     /// Index of the group's tenant in the group table.
     tenant_at: u32,
     is_proposed: bool,
+    /// Whether users get to see it. The exemplars of calls only tell which service has an address.
+    is_shown: bool,
 }
 
 /// Maximum number of exemplars, one for each group and minute (about 5 MB). Further groups get none.
@@ -47,14 +56,34 @@ impl OpenExemplars {
                 open.exemplar = *exemplar.max(&open.exemplar);
             } else if self.held < MAX_EXEMPLARS {
                 let (exemplar, tenant_at) = (*exemplar, group.tenant_at);
-                of_minute
-                    .insert(group.id, OpenExemplar { exemplar, tenant_at, is_proposed: false });
+                let is_shown = Family::of_encoded(group.encoded) == Some(Family::Spans);
+                of_minute.insert(
+                    group.id,
+                    OpenExemplar { exemplar, tenant_at, is_proposed: false, is_shown },
+                );
                 self.held += 1;
             } else {
                 left_out += 1;
             }
         }
         left_out
+    }
+
+    /// The traces of the exemplars that `propose` returns next.
+    pub(crate) fn new_traces(&self, groups: &GroupTable) -> ExemplarTraces {
+        let (mut traces, tenants) = (ExemplarTraces::new(), groups.read().tenants().to_vec());
+        let all = self.by_minute.values().flat_map(HashMap::values);
+        for open in all.filter(|open| open.is_shown && !open.is_proposed) {
+            traces
+                .entry(tenants[open.tenant_at as usize].clone())
+                .or_default()
+                .push(open.exemplar.ids.trace);
+        }
+        for of_tenant in traces.values_mut() {
+            of_tenant.sort_unstable();
+            of_tenant.dedup();
+        }
+        traces
     }
 
     /// Returns the encoded exemplars that are new since the last call, by shard. Removes the minutes up to `over_ms`.

@@ -42,6 +42,7 @@ pub use delivery::remote_shards::{RemoteShards, Removed};
 pub use departure::{LeaveError, leave};
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
+pub use exemplars::ExemplarTraces;
 pub use input::answer::TraceAnswer;
 pub use input::ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
 pub use input::pods::{PodTable, Pods};

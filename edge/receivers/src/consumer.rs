@@ -59,6 +59,12 @@ pub struct ExportRequest {
     pub sender: Option<IpAddr>,
 }
 
+impl ExportRequest {
+    pub fn new(signal: Signal, tenant: Tenant, encoding: Encoding, body: Bytes) -> Self {
+        ExportRequest { signal, tenant, encoding, body, gzip: None, sender: None }
+    }
+}
+
 /// The number of spans, data points or log records that were rejected in an accepted request, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartialSuccess {

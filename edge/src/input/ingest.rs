@@ -1,9 +1,10 @@
 //! The functions that receivers call: they count a request, and respond once its record is on disk.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::{OverLimit, Volume};
@@ -20,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::dedup::{
     Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
 };
+use crate::exemplars::{ExemplarTraces, KeepTraces};
 use crate::input::answer::TraceAnswer;
 use crate::input::pods::Pods;
 use crate::input::tenants::{EdgeTenant, Tenants};
@@ -62,6 +64,7 @@ pub struct EdgeHandle {
     pub(crate) journal_limit_bytes: u64,
     pub(crate) memory_limits: MemoryLimits,
     pub(crate) pods: Option<Arc<Pods>>,
+    pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
 }
 
 /// A record that waits for the journal.
@@ -144,6 +147,14 @@ impl EdgeHandle {
 
     pub fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Has the edge pass the traces of exemplars to `keep` before it sends the exemplars. Only the first call has an effect.
+    pub fn keep_exemplar_traces(
+        &self,
+        keep: impl Fn(ExemplarTraces) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) {
+        let _ = self.keep_traces.set(Box::new(keep));
     }
 
     /// Counts a request. Once it has begun it is completed, even if the caller drops the future.

@@ -21,6 +21,9 @@ const AHEAD_WINDOWS: i64 = 3;
 /// Messages that are to be added to the outbox, by shard.
 pub(super) type ByShard = BTreeMap<ShardId, Vec<ProducerMessage>>;
 
+/// How long exemplars wait until their traces are kept for good. Requests wait meanwhile too.
+const KEEP_TRACES_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
+
 impl Sequencer {
     /// Flushes the windows that are over, or only the first of them if many have waited. The watermark never goes back:
     /// if the clock is behind it, the watermark stays, and only late spans are flushed.
@@ -47,7 +50,7 @@ impl Sequencer {
                 // Exemplars wait for the next window: the senders keep only the latest.
                 if watermark_ms > self.watermark_ms {
                     self.watermark_ms = watermark_ms;
-                    self.publish_latest();
+                    self.publish_latest().await;
                 } else {
                     self.publish(BTreeMap::new());
                 }
@@ -124,9 +127,13 @@ impl Sequencer {
     }
 
     /// Gives the senders the newest watermark and exemplars, which are not stored.
-    pub(super) fn publish_latest(&mut self) {
+    pub(super) async fn publish_latest(&mut self) {
         if self.current.is_none() {
             return;
+        }
+        if let Some(keep) = self.keep_traces.get() {
+            let kept = keep(self.exemplars.new_traces(&self.groups));
+            let _ = tokio::time::timeout(KEEP_TRACES_TIMEOUT, kept).await;
         }
         let shards = self.senders.len() as u16;
         let exemplars = self.exemplars.propose(self.watermark_ms, shards, &self.groups);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
@@ -28,7 +28,7 @@ use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::Latest;
-use crate::exemplars::OpenExemplars;
+use crate::exemplars::{KeepTraces, OpenExemplars};
 use crate::input::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
 use crate::journal::journal_state::{FlushedBatches, JournalState};
 use crate::journal::journal_trimmer::JournalTrimmer;
@@ -72,6 +72,7 @@ pub(crate) struct Sequencer {
     /// The groups that the journal's current segment defines. `None` without a producer.
     definitions: Option<SegmentDefinitions>,
     exemplars: OpenExemplars,
+    pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
     dedup: Dedup,
     trimmer: JournalTrimmer,
     outbox: Outbox,
@@ -147,6 +148,7 @@ impl Sequencer {
             observe_next: now,
             definitions,
             exemplars: OpenExemplars::default(),
+            keep_traces: Arc::default(),
             dedup,
             trimmer,
             outbox,
@@ -255,7 +257,7 @@ impl Sequencer {
         let first_ms = waited.map_or(i64::MAX, |end_ms| end_ms - self.window_ms);
         self.watermark_ms = self.flushable_until_ms().min(first_ms);
         self.finish_old_producers().await;
-        self.publish_latest();
+        self.publish_latest().await;
     }
 
     /// Writes the waiting commands to the journal, and answers each of them.

@@ -29,6 +29,14 @@ impl LogReader {
         Ok(self.next_with_offset().await?.map(|(index, _, payload)| (index, payload)))
     }
 
+    /// Skips the records before `index`, most of them without reading them.
+    pub fn skip_to(&mut self, index: Index) {
+        self.next = self.next.max(index);
+        if let Some((input, segment)) = self.input.as_mut().zip(self.segments.front()) {
+            input.seek(segment.start_for(self.next).max(input.at()));
+        }
+    }
+
     /// The next record, with its offset in the segment file.
     pub(super) async fn next_with_offset(&mut self) -> Result<Option<(Index, u64, Bytes)>> {
         while let Some(segment) = self.segments.front() {

@@ -104,15 +104,28 @@ impl SegmentLog {
         records: &[impl Payload],
         new_segment: bool,
     ) -> Result<Range<Index>> {
+        let first = self.next;
+        self.write_batch(records, new_segment).await?;
+        Ok(first..self.next)
+    }
+
+    /// Appends records that have two parts each. Returns them as they were written, which saves their owner a copy.
+    pub async fn append_joined(&mut self, records: &[[Bytes; 2]]) -> Result<Vec<Bytes>> {
+        let mut written = self.write_batch(records, false).await?;
+        let cut =
+            |record: &[Bytes; 2]| written.split_to(HEAD_BYTES + record.size()).slice(HEAD_BYTES..);
+        Ok(records.iter().map(cut).collect())
+    }
+
+    async fn write_batch(&mut self, records: &[impl Payload], new_segment: bool) -> Result<Bytes> {
         if let Some(record) = records.iter().find(|record| record.size() > MAX_RECORD_BYTES) {
             return Err(LogError::TooLarge { bytes: record.size() });
         }
-        let first = self.next;
-        if !records.is_empty() {
-            let has_records = self.segments.back().is_some_and(|last| last.first < last.next);
-            self.write(records, new_segment && has_records || self.is_full()).await?;
+        if records.is_empty() {
+            return Ok(Bytes::new());
         }
-        Ok(first..self.next)
+        let has_records = self.segments.back().is_some_and(|last| last.first < last.next);
+        self.write(records, new_segment && has_records || self.is_full()).await
     }
 
     pub(super) fn segments(&self) -> impl DoubleEndedIterator<Item = &Segment> {
@@ -160,8 +173,11 @@ impl SegmentLog {
     /// Removes all segments that have only records below `before`. Other records below it stay.
     pub async fn trim(&mut self, before: Index) -> Result<()> {
         // On a full disk no segment can be begun, and the others still have to go.
-        let closed =
-            if self.may_close(before) { self.write::<Bytes>(&[], true).await } else { Ok(()) };
+        let closed = if self.may_close(before) {
+            self.write::<Bytes>(&[], true).await.map(drop)
+        } else {
+            Ok(())
+        };
         while self.segments.len() > 1 && self.segments[0].next <= before {
             self.files.remove(&self.segments[0].path).await?;
             // Sync after each removal, so that a crash cannot bring back an older segment without
@@ -186,12 +202,13 @@ impl SegmentLog {
         (reader, segment.map_or(self.next, |segment| segment.next))
     }
 
-    /// Writes one batch, with the header if it begins a segment, and syncs it.
-    async fn write<P: Payload>(&mut self, records: &[P], roll: bool) -> Result<()> {
+    /// Writes one batch, with the header if it begins a segment, and syncs it. Returns the encoded records.
+    async fn write<P: Payload>(&mut self, records: &[P], roll: bool) -> Result<Bytes> {
         self.truncate_unconfirmed().await?;
         let target = self.target(roll).await?;
         let bytes = encode(target.is_new, self.next, records);
         let end = target.len + bytes.len() as u64;
+        let encoded = bytes.slice(if target.is_new { HEADER_BYTES } else { 0 }..);
 
         let file = Arc::clone(&target.file);
         self.unconfirmed = Some(UnconfirmedWrite { file: Arc::clone(&file), len: target.len });
@@ -216,7 +233,7 @@ impl SegmentLog {
         }
         self.unconfirmed = None;
         self.note_durable(target, records, end);
-        Ok(())
+        Ok(encoded)
     }
 
     /// The segment for the next batch.
