@@ -71,7 +71,7 @@ pub async fn run(options: Options) -> Result<()> {
     let state = state_routes(name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder.cannot_open())?;
-    process.start_receivers(otlp, edge.clone()).await?;
+    process.start_receivers(otlp, edge.clone(), shards.clone()).await?;
     if let Some(seed) = process.options.demo {
         process.start_demo(seed, name, edge.clone()).await?;
     }
@@ -113,7 +113,7 @@ pub async fn drain(mut options: Options) -> Result<()> {
     let (process, cluster) =
         Box::pin(open(options, ports, Health::new(Arc::new(SystemClock)))).await?;
     Box::pin(cluster.leave(&process)).await?;
-    Box::pin(process.drain_forwarder()).await?;
+    Box::pin(process.drain_forwarder(cluster.shards.clone())).await?;
     println!(
         "The cores have all counts of {}. Its data folder can be deleted.",
         cluster.cores.name

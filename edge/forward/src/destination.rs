@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tributary_model::Tenant;
 use tributary_receivers::Signal;
 
+use crate::entry::Audience;
 use crate::message::edits::Edits;
 
 #[derive(Clone)]
@@ -18,6 +19,8 @@ pub struct Destination {
     pub signals: Vec<Signal>,
     /// The tenants whose requests it gets. Empty: all.
     pub tenants: Vec<Tenant>,
+    /// Whether it gets only the traces that the sampling policies of their tenant keep.
+    pub is_sampled: bool,
     pub edits: Edits,
     pub compression: Compression,
     /// The largest message that it gets, before compression.
@@ -76,7 +79,24 @@ pub enum Cause {
 }
 
 impl Destination {
-    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant) -> bool {
-        self.signals.contains(&signal) && (self.tenants.is_empty() || self.tenants.contains(tenant))
+    /// A destination that gets the traces of all tenants as they arrived.
+    pub fn of_traces(name: &str, exporter: Arc<dyn Exporter>) -> Self {
+        Destination {
+            name: name.into(),
+            signals: vec![Signal::Traces],
+            tenants: Vec::new(),
+            is_sampled: false,
+            edits: Edits::default(),
+            compression: Compression::AsReceived,
+            message_bytes: 4 << 20,
+            concurrency: 2,
+            exporter,
+        }
+    }
+
+    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant, audience: Audience) -> bool {
+        (audience == Audience::All || (audience == Audience::Sampled) == self.is_sampled)
+            && self.signals.contains(&signal)
+            && (self.tenants.is_empty() || self.tenants.contains(tenant))
     }
 }

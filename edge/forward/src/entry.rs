@@ -1,7 +1,7 @@
 //! A request as a record of the queue.
 //!
 //! ```text
-//! format 1 · signal 1 · gzip 1 · items 4 · plain bytes 4 · arrival 8 · length of the tenant 1 · tenant · body
+//! format 1 · signal 1 · audience and gzip 1 · items 4 · plain bytes 4 · arrival 8 · length of the tenant 1 · tenant · body
 //! ```
 
 use std::io::Read;
@@ -12,12 +12,15 @@ use tributary_model::Tenant;
 use tributary_receivers::Signal;
 
 const FORMAT: u8 = 1;
+/// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the receivers' limit.
+pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
 const HEAD_BYTES: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) signal: Signal,
     pub(crate) tenant: Tenant,
+    pub(crate) audience: Audience,
     /// The number of spans, data points, log records or profiles.
     pub(crate) items: u32,
     pub(crate) arrival_ms: i64,
@@ -27,18 +30,32 @@ pub(crate) struct Entry {
     pub(crate) body: Bytes,
 }
 
+/// The destinations that an entry is for, among those that take its signal and tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    All,
+    /// The entry is a whole request, which the tail sampler has too.
+    Unsampled,
+    /// The entry has spans that the tail sampler has kept.
+    Sampled,
+}
+
 impl Entry {
-    pub(crate) fn encode(&self) -> Bytes {
+    /// The head and the body of the record, which the log joins when it writes them.
+    pub(crate) fn encode(&self) -> [Bytes; 2] {
         let tenant = self.tenant.as_str().as_bytes();
-        let mut record = Vec::with_capacity(HEAD_BYTES + tenant.len() + self.body.len());
-        record.put_slice(&[FORMAT, self.signal as u8, self.is_gzip.into()]);
-        record.put_u32_le(self.items);
-        record.put_u32_le(self.plain_bytes);
-        record.put_i64_le(self.arrival_ms);
-        record.put_u8(tenant.len() as u8);
-        record.put_slice(tenant);
-        record.put_slice(&self.body);
-        record.into()
+        let mut head = Vec::with_capacity(HEAD_BYTES + tenant.len());
+        head.put_slice(&[
+            FORMAT,
+            self.signal as u8,
+            (self.audience as u8) << 1 | u8::from(self.is_gzip),
+        ]);
+        head.put_u32_le(self.items);
+        head.put_u32_le(self.plain_bytes);
+        head.put_i64_le(self.arrival_ms);
+        head.put_u8(tenant.len() as u8);
+        head.put_slice(tenant);
+        [head.into(), self.body.clone()]
     }
 
     /// Returns `None` for a record of another format.
@@ -46,8 +63,9 @@ impl Entry {
         if record.len() < HEAD_BYTES || record.get_u8() != FORMAT {
             return None;
         }
-        let (signal, is_gzip) =
-            (*Signal::ALL.get(usize::from(record.get_u8()))?, record.get_u8() == 1);
+        let (signal, flags) = (*Signal::ALL.get(usize::from(record.get_u8()))?, record.get_u8());
+        let audience = *[Audience::All, Audience::Unsampled, Audience::Sampled]
+            .get(usize::from(flags >> 1))?;
         let (items, plain_bytes, arrival_ms) =
             (record.get_u32_le(), record.get_u32_le(), record.get_i64_le());
         let length = usize::from(record.get_u8());
@@ -58,7 +76,8 @@ impl Entry {
             items,
             arrival_ms,
             plain_bytes,
-            is_gzip,
+            audience,
+            is_gzip: flags & 1 == 1,
             body: record.slice(length..),
         })
     }

@@ -5,32 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::future::FusedFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use tributary_journal::disk::{DiskError, Files};
-use tributary_journal::log::{self, Index, LogError, SegmentLog};
+use tributary_journal::log::{Index, LogError};
 use tributary_model::Tenant;
 use tributary_proto::{Gauge, Metric, Shutdown};
 use tributary_receivers::{IngestError, Signal};
 
 use crate::destination::Destination;
-use crate::entry::Entry;
+use crate::entry::{Audience, Entry};
 use crate::progress::{DropReason, Progress};
-use crate::queue::{Queue, QueueReader};
+use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
 use crate::sender::Sender;
 
-/// The time between two writes of the positions. What was sent since the last one is sent again after a crash.
+/// The time between two writes of the positions. What was sent since the last one is sent again after a crash. A backlog is
+/// sent much faster than it has arrived, so the positions are then written ten times as often.
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long the backlog of a removed destination is kept, in case that was a mistake.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
 /// How many large bodies are counted at once after their sync. The receivers have given up their own permit by then.
 const LARGE_BODIES: usize = 2;
-/// Waiting requests share one sync up to this size.
-const APPEND_BYTES: usize = 4 << 20;
+/// Memory for the latest records. Beyond it, the oldest are only on disk.
+const RECENT_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -90,7 +92,7 @@ pub struct ForwarderHandle {
 }
 
 struct Append {
-    record: Bytes,
+    record: [Bytes; 2],
     /// The request's body, which counts against the receivers' memory also if its client is gone.
     _body: Bytes,
     tenant: Tenant,
@@ -106,18 +108,8 @@ impl Forwarder {
         destinations: Vec<Destination>,
         files: Arc<dyn Files>,
     ) -> Result<(Self, ForwarderHandle), OpenError> {
-        let segment_bytes = (options.limit_bytes / 16).min(8 << 20);
-        let (log, recovered) = SegmentLog::open(
-            files.clone(),
-            format!("{}/queue", options.dir),
-            log::Options { segment_bytes },
-        )
-        .await?;
-        let queue = Arc::new(Queue::new(log));
-        for damage in &recovered.damaged {
-            queue.damaged.add(damage.to.0 - damage.from.0);
-            warn!("the forwarding queue is damaged, so check the disk: {damage}");
-        }
+        let dir = format!("{}/queue", options.dir);
+        let queue = Queue::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
         let stored = files.read(&positions_path(&options)).await?.map_or_else(BTreeMap::new, |text| {
             serde_json::from_slice(&text).unwrap_or_else(|error| {
                 warn!("the positions in the forwarding queue are damaged, so all of it is sent again: {error}");
@@ -125,7 +117,7 @@ impl Forwarder {
             })
         });
         let is_missing = |(name, index): &(&String, &u64)| {
-            **index < recovered.next.0
+            **index < queue.extent().next.0
                 && destinations.iter().all(|destination| destination.name != **name)
         };
         if let Some((name, _)) =
@@ -159,21 +151,28 @@ impl Forwarder {
         Ok((forwarder, handle))
     }
 
-    /// Runs until a shutdown is requested, and then for as long as a destination that works has a backlog.
-    pub async fn run(mut self, shutdown: Shutdown) -> Result<(), Undelivered> {
+    /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination that works has a backlog.
+    pub async fn run(
+        mut self,
+        sampler: impl Future<Output = ()>,
+        shutdown: Shutdown,
+    ) -> Result<(), Undelivered> {
         let (mut next_store, mut deadline) = (Instant::now(), None);
+        let mut sampler = Box::pin(sampler.fuse());
         self.start_senders().await;
         while deadline.is_none_or(|deadline| {
             Instant::now() < deadline
-                && self.behind().iter().any(|sender| sender.progress.problem().is_none())
+                && (!sampler.is_terminated() || self.movable_bytes().is_some())
         }) {
             tokio::select! {
                 biased;
                 () = shutdown.requested(), if deadline.is_none() => deadline = Some(Instant::now() + self.options.shutdown_timeout),
                 Some(ended) = self.running.next() => panic!("a sender has ended: {ended:?}"),
+                () = &mut sampler => {}
                 () = sleep_until(next_store) => {
                     self.keep_up().await;
-                    next_store = Instant::now() + STORE_EVERY;
+                    let is_catching_up = self.movable_bytes() > Some(RECENT_BYTES as u64);
+                    next_store = Instant::now() + if is_catching_up { STORE_EVERY / 10 } else { STORE_EVERY };
                 }
                 Some(first) = self.appends.recv() => self.append(first).await,
             }
@@ -182,6 +181,13 @@ impl Forwarder {
         let behind =
             Vec::from_iter(self.behind().iter().map(|sender| sender.destination.name.clone()));
         if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind)) }
+    }
+
+    /// The largest backlog of a destination that takes data, if any has one.
+    fn movable_bytes(&self) -> Option<u64> {
+        let working =
+            self.behind().into_iter().filter(|sender| sender.progress.problem().is_none());
+        working.map(|sender| sender.progress.backlog_bytes.get()).max()
     }
 
     fn behind(&self) -> Vec<Sender> {
@@ -199,7 +205,7 @@ impl Forwarder {
         while let Some(append) = next {
             match self.admit(&append) {
                 Ok(()) => {
-                    bytes += append.record.len();
+                    bytes += record_bytes(&append.record);
                     waiting.push(append);
                 }
                 refused => _ = append.answer.send(refused),
@@ -218,7 +224,7 @@ impl Forwarder {
         *end = self.queue.extent().next;
         for Append { record, tenant, answer, .. } in waiting {
             *usage.entry(tenant).or_default() +=
-                if appended.is_ok() { record.len() as u64 } else { 0 };
+                if appended.is_ok() { record_bytes(&record) as u64 } else { 0 };
             let _ = answer.send(appended.clone());
         }
         if !self.options.clients_wait
@@ -264,7 +270,7 @@ impl Forwarder {
             for Sender { destination, progress } in senders {
                 let unread = progress.unread();
                 let lost = entries.iter().filter(|(next, entry)| {
-                    *next > unread && destination.takes(entry.signal, &entry.tenant)
+                    *next > unread && destination.takes(entry.signal, &entry.tenant, entry.audience)
                 });
                 let items = lost.map(|(_, entry)| u64::from(entry.items)).sum();
                 progress.count_dropped(
@@ -420,8 +426,11 @@ impl ForwarderHandle {
         metrics
     }
 
-    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant) -> bool {
-        self.senders.borrow().iter().any(|sender| sender.destination.takes(signal, tenant))
+    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant, audience: Audience) -> bool {
+        self.senders
+            .borrow()
+            .iter()
+            .any(|sender| sender.destination.takes(signal, tenant, audience))
     }
 
     pub(crate) fn has_destinations(&self) -> bool {

@@ -7,7 +7,7 @@ use tributary_proto::MetricValue;
 
 use super::*;
 use crate::message::{count_items, json};
-use crate::{Cause, Compression, Edits, Export, Exporter, Outcome};
+use crate::{Cause, Export, Exporter, Outcome};
 
 /// It rejects requests that contain the word "poison".
 #[derive(Default)]
@@ -55,16 +55,7 @@ impl Server {
     }
 
     fn named(self: &Arc<Self>, name: &str) -> Destination {
-        Destination {
-            name: name.into(),
-            signals: vec![Signal::Logs],
-            tenants: Vec::new(),
-            edits: Edits::default(),
-            compression: Compression::AsReceived,
-            message_bytes: 4 << 20,
-            concurrency: 2,
-            exporter: self.clone(),
-        }
+        Destination { signals: vec![Signal::Logs], ..Destination::of_traces(name, self.clone()) }
     }
 }
 
@@ -81,7 +72,7 @@ impl Running {
                 .await
                 .unwrap();
         let (stop, shutdown) = Shutdown::channel();
-        Running { handle, task: tokio::spawn(forwarder.run(shutdown)), stop }
+        Running { handle, task: tokio::spawn(forwarder.run(async {}, shutdown)), stop }
     }
 
     /// Appends a request with one log record. Only tenants other than `default` have a share.
@@ -126,6 +117,7 @@ fn entry(tenant: &str, text: &str) -> Entry {
     Entry {
         signal: Signal::Logs,
         tenant,
+        audience: Audience::All,
         items: 1,
         arrival_ms: 0,
         plain_bytes: body.len() as u32,

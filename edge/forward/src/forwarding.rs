@@ -3,23 +3,24 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
+use futures::future::{BoxFuture, ready, try_join_all};
 use tributary_model::{Encoding, Tenant};
 use tributary_proto::off_runtime_if_large;
 use tributary_receivers::{
     Consumed, Consumer, Context, ExportRequest, IngestError, LARGE_BYTES, Signal,
 };
 
-use crate::entry::Entry;
+use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::forwarder::ForwarderHandle;
 use crate::message::{count_items, json};
+use crate::sampling::SamplerHandle;
 
-/// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the receivers' limit.
-const MAX_BODY_BYTES: usize = 64 << 20;
-
+#[derive(Clone)]
 pub struct Forwarding {
     pub forwarder: ForwarderHandle,
+    pub sampler: SamplerHandle,
     /// It gets all traces, and the other requests if no destination takes them.
     pub next: Arc<dyn Consumer>,
     pub context: Context,
@@ -39,24 +40,19 @@ impl Consumer for Forwarding {
     }
 
     fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        if !self.forwarder.takes(request.signal, &request.tenant)
+        if !self.forwarder.takes(request.signal, &request.tenant, Audience::All)
             || self.next.has_accepted(&request)
         {
             return self.next.consume(request);
         }
         let count_error = |error: &IngestError| self.context.metrics.count_error(error);
-        let entry = match self.entry(&request).inspect_err(count_error) {
-            Ok(entry) if entry.items == 0 => return self.next.consume(request),
-            Ok(entry) => entry,
+        let writes = match self.write(&request).inspect_err(count_error) {
+            Ok(writes) if writes.is_empty() => return self.next.consume(request),
+            Ok(writes) => writes,
             Err(error) => return ready(Err(error)).boxed(),
         };
-        let durable = self.forwarder.append(
-            entry,
-            request.body.clone(),
-            self.context.access.is_shared(&request.tenant),
-        );
         async move {
-            durable.await.inspect_err(count_error)?;
+            try_join_all(writes).await.inspect_err(count_error)?;
             if request.signal != Signal::Traces {
                 return Ok(None);
             }
@@ -75,7 +71,31 @@ impl Consumer for Forwarding {
 }
 
 impl Forwarding {
-    fn entry(&self, request: &ExportRequest) -> Result<Entry, IngestError> {
+    /// Hands a request to the tail sampler, the queue, or both. Each future ends when its copy is durable.
+    fn write(
+        &self,
+        request: &ExportRequest,
+    ) -> Result<Vec<BoxFuture<'static, Result<(), IngestError>>>, IngestError> {
+        let ExportRequest { signal, tenant, body, .. } = request;
+        let ((mut entry, plain), mut writes) = (self.entry(request)?, Vec::new());
+        if entry.items == 0 {
+            return Ok(writes);
+        }
+        if *signal == Signal::Traces
+            && let Some(sampler) = self.sampler.of(tenant)
+        {
+            writes.push(sampler.add_request(entry.clone(), &plain, body.clone())?.boxed());
+            entry.audience = Audience::Unsampled;
+        }
+        if self.forwarder.takes(*signal, tenant, entry.audience) {
+            let is_shared = self.context.access.is_shared(tenant);
+            writes.push(self.forwarder.append(entry, body.clone(), is_shared).boxed());
+        }
+        Ok(writes)
+    }
+
+    /// Returns the entry, and its body without compression.
+    fn entry(&self, request: &ExportRequest) -> Result<(Entry, Bytes), IngestError> {
         let (signal, tenant) = (request.signal, request.tenant.clone());
         let (plain, gzip) = match request.encoding {
             Encoding::Protobuf => (request.body.clone(), request.gzip.clone()),
@@ -91,14 +111,16 @@ impl Forwarding {
         }
         let items = count_items(signal, &plain).map_err(IngestError::BadData)? as u32;
         let (arrival_ms, plain_bytes) = (self.context.clock.now_ms(), plain.len() as u32);
-        Ok(Entry {
+        let entry = Entry {
+            audience: Audience::All,
             signal,
             tenant,
             items,
             arrival_ms,
             plain_bytes,
             is_gzip: gzip.is_some(),
-            body: gzip.unwrap_or(plain),
-        })
+            body: gzip.unwrap_or_else(|| plain.clone()),
+        };
+        Ok((entry, plain))
     }
 }

@@ -13,6 +13,7 @@
 //! crash between the two would lose the request.
 //!
 //! - [`Forwarder`] owns the queue and runs the senders. [`Forwarding`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
+//! - [`Sampler`] holds traces back until it is known whether they are kept, and then appends them to the queue.
 //! - [`Exporter`] is the interface to the network.
 //! - `message` has the logic without IO: it converts, edits and splits encoded messages without building them in memory.
 
@@ -25,6 +26,7 @@ pub mod fuzzing;
 mod message;
 mod progress;
 mod queue;
+mod sampling;
 mod sender;
 
 pub use destination::{Cause, Compression, Destination, Export, Exporter, Outcome};
@@ -32,3 +34,4 @@ pub use forwarder::{Forwarder, ForwarderHandle, OpenError, Options, Undelivered}
 pub use forwarding::Forwarding;
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
+pub use sampling::{Sampler, SamplerHandle, SamplerOptions};

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
-use tributary_journal::log::{Index, LogError, LogReader, SegmentLog};
+use tributary_journal::disk::Files;
+use tributary_journal::log::{self, Index, LogError, LogReader, SegmentLog};
 use tributary_proto::Counter;
 
 use crate::entry::Entry;
 
-/// Memory for the latest records. Beyond it, the oldest are only on disk.
-const RECENT_BYTES: usize = 8 << 20;
+/// Waiting requests share one sync up to this size.
+pub(crate) const APPEND_BYTES: usize = 4 << 20;
 /// What a record in memory takes besides its bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
@@ -31,17 +32,27 @@ pub(crate) struct Extent {
     /// The records before `next`.
     recent: VecDeque<Bytes>,
     recent_bytes: usize,
+    recent_limit_bytes: usize,
 }
 
 impl Queue {
-    pub(crate) fn new(log: SegmentLog) -> Self {
-        let mut extent = Extent::default();
+    /// The caller keeps the log within `limit_bytes`. The latest `recent_limit_bytes` of it are also in memory.
+    pub(crate) async fn open(
+        files: Arc<dyn Files>,
+        dir: String,
+        limit_bytes: u64,
+        recent_limit_bytes: usize,
+    ) -> Result<Arc<Self>, LogError> {
+        let options = log::Options { segment_bytes: (limit_bytes / 16).min(8 << 20) };
+        let (log, recovered) = SegmentLog::open(files, dir, options).await?;
+        let (mut extent, damaged) =
+            (Extent { recent_limit_bytes, ..Extent::default() }, Counter::default());
         extent.follow(&log);
-        Queue {
-            log: Mutex::new(log),
-            extent: watch::Sender::new(extent),
-            damaged: Counter::default(),
+        for damage in &recovered.damaged {
+            damaged.add(damage.to.0 - damage.from.0);
+            warn!("the forwarding queue is damaged, so check the disk: {damage}");
         }
+        Ok(Arc::new(Queue { log: Mutex::new(log), extent: watch::Sender::new(extent), damaged }))
     }
 
     pub(crate) fn extent(&self) -> watch::Ref<'_, Extent> {
@@ -49,10 +60,10 @@ impl Queue {
     }
 
     /// The records are durable on return. Returns whether they have begun a segment.
-    pub(crate) async fn append(&self, records: Vec<Bytes>) -> Result<bool, LogError> {
+    pub(crate) async fn append(&self, records: Vec<[Bytes; 2]>) -> Result<bool, LogError> {
         let mut log = self.log.lock().await;
         let begins_segment = log.begins_segment();
-        log.append(records.clone()).await?;
+        let records = log.append_joined(&records).await?;
         self.extent.send_modify(|extent| {
             extent.follow(&log);
             records.into_iter().for_each(|record| extent.remember(record));
@@ -87,7 +98,7 @@ impl Extent {
     fn remember(&mut self, record: Bytes) {
         self.recent_bytes += record.len() + RECORD_OVERHEAD_BYTES;
         self.recent.push_back(record);
-        while self.recent_bytes > RECENT_BYTES
+        while self.recent_bytes > self.recent_limit_bytes
             && let Some(oldest) = self.recent.pop_front()
         {
             self.recent_bytes -= oldest.len() + RECORD_OVERHEAD_BYTES;
@@ -98,6 +109,10 @@ impl Extent {
         let behind = usize::try_from(self.next.0 - index.0).ok()?;
         self.recent.get(self.recent.len().checked_sub(behind)?).cloned()
     }
+}
+
+pub(crate) fn record_bytes([head, body]: &[Bytes; 2]) -> usize {
+    head.len() + body.len()
 }
 
 /// Reads the entries of a queue in order. It skips those that are damaged, or that were removed meanwhile.
@@ -118,14 +133,28 @@ impl QueueReader {
         self.next
     }
 
+    /// Skips the records before `index`.
+    pub(crate) fn skip_to(&mut self, index: Index) {
+        self.next = self.next.max(index);
+        self.files.iter_mut().for_each(|(files, _)| files.skip_to(index));
+    }
+
     pub(crate) async fn await_entry(&self) {
         let _ = self.queue.extent.subscribe().wait_for(|extent| extent.next > self.next).await;
     }
 
     /// Returns `None` at the end of the queue. After an error, the same entry can be read again.
     pub(crate) async fn read(&mut self) -> Result<Option<Entry>, LogError> {
+        self.read_with(Entry::decode).await
+    }
+
+    /// The same for a queue whose records have another format.
+    pub(crate) async fn read_with<T>(
+        &mut self,
+        decode: fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, LogError> {
         while let Some(record) = self.read_record().await? {
-            match Entry::decode(record) {
+            match decode(record) {
                 Some(entry) => return Ok(Some(entry)),
                 None => self.report_damage("it has an unknown format"),
             }
@@ -170,7 +199,7 @@ impl QueueReader {
         }
     }
 
-    fn report_damage(&self, reason: &str) {
+    pub(crate) fn report_damage(&self, reason: &str) {
         self.queue.damaged.add(1);
         warn!("a request in the forwarding queue is lost, so check the disk: {reason}");
     }

@@ -79,7 +79,8 @@ impl Sender {
                 break;
             }
             match input.reader.read().await {
-                Ok(Some(entry)) if !self.destination.takes(entry.signal, &entry.tenant) => {}
+                Ok(Some(entry))
+                    if !self.destination.takes(entry.signal, &entry.tenant, entry.audience) => {}
                 Ok(Some(entry)) => {
                     let fits = |first: &Entry| {
                         (first.signal, &first.tenant) == (entry.signal, &entry.tenant)

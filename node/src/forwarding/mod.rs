@@ -9,7 +9,11 @@ use std::sync::atomic::Ordering;
 use anyhow::{Context, Result};
 use tracing::warn;
 use tributary_config::{Config, WhenFull};
-use tributary_forward::{Forwarder, ForwarderHandle, Options};
+use tributary_edge::EdgeHandle;
+use tributary_forward::{
+    Forwarder, ForwarderHandle, Forwarding, Options, Sampler, SamplerHandle, SamplerOptions,
+};
+use tributary_proto::DecisionRelay;
 
 use crate::health::ComponentHealth;
 use crate::process::Process;
@@ -23,12 +27,20 @@ pub(crate) fn check(config: &Config) -> Result<()> {
 }
 
 impl Process {
-    /// Starts forwarding. It stops with the edges, after the receivers.
-    pub(crate) async fn start_forwarder(&mut self) -> Result<ForwarderHandle> {
+    /// Starts forwarding in front of an edge. It stops with the edges, after the receivers.
+    pub(crate) async fn start_forwarding(
+        &mut self,
+        edge: EdgeHandle,
+        relay: Arc<dyn DecisionRelay>,
+    ) -> Result<Forwarding> {
         let (forwarder, handle, settings) = self.open_forwarder(false).await?;
+        let (sampler, to_sampler) = self.open_sampler(handle.clone(), relay).await?;
         self.edge_stage.spawn("the forwarder", |shutdown| async {
-            Box::pin(forwarder.run(shutdown)).await.unwrap_or_else(|error| warn!("{error}"));
+            let running = forwarder.run(sampler.run(shutdown.clone()), shutdown);
+            Box::pin(running).await.unwrap_or_else(|error| warn!("{error}"));
         });
+        let [keeping, watched_sampler, observed_sampler] = [(); 3].map(|()| to_sampler.clone());
+        edge.keep_exemplar_traces(move |traces| keeping.keep_exemplars(traces));
         let (watched, is_invalid) = (handle.clone(), Arc::default());
         if let Some(file) = self.options.config_file.clone().filter(|file| file.is_file()) {
             self.input_stage.spawn_endless(
@@ -42,7 +54,8 @@ impl Process {
                 .into_iter()
                 .map(|(name, reason)| format!("data waits for the destination {name}: {reason}"));
             let invalid = is_invalid.load(Ordering::Relaxed).then(|| INVALID.to_owned());
-            let reasons = Vec::from_iter(waiting.chain(invalid));
+            let sampling = watched_sampler.problems().into_iter().map(String::from);
+            let reasons = Vec::from_iter(waiting.chain(invalid).chain(sampling));
             if reasons.is_empty() {
                 ComponentHealth::Ok
             } else {
@@ -51,15 +64,37 @@ impl Process {
         });
         let (observed, clock) = (handle.clone(), self.clock.clone());
         self.registry.add(&[], move || observed.collect(clock.now_ms()));
-        Ok(handle)
+        self.registry.add(&[], move || observed_sampler.collect());
+        let context = edge.receiver_context();
+        Ok(Forwarding { forwarder: handle, sampler: to_sampler, next: Arc::new(edge), context })
     }
 
-    /// Sends what the queue of a stopped node still holds.
-    pub(crate) async fn drain_forwarder(&self) -> Result<()> {
-        let ((forwarder, ..), (stop, shutdown)) =
-            (self.open_forwarder(true).await?, tributary_proto::Shutdown::channel());
+    /// Sends what the queue of a stopped node still holds, and the waiting spans of the traces that are kept by now.
+    pub(crate) async fn drain_forwarder(&self, relay: Arc<dyn DecisionRelay>) -> Result<()> {
+        let (forwarder, handle, _) = self.open_forwarder(true).await?;
+        let (sampler, _) = self.open_sampler(handle, relay).await?;
+        let (stop, shutdown) = tributary_proto::Shutdown::channel();
         stop.send_replace(true);
-        Ok(Box::pin(forwarder.run(shutdown)).await?)
+        Ok(Box::pin(forwarder.run(sampler.run(shutdown.clone()), shutdown)).await?)
+    }
+
+    async fn open_sampler(
+        &self,
+        forwarder: ForwarderHandle,
+        relay: Arc<dyn DecisionRelay>,
+    ) -> Result<(Sampler, SamplerHandle)> {
+        let config = &self.options.config.forwarding;
+        let options = SamplerOptions {
+            dir: "sampling".into(),
+            disk_bytes: config.sampling_limit.get(),
+            memory_bytes: config.sampling_memory.get(),
+            files: self.folder.disk.clone(),
+            clock: self.clock.clone(),
+            access: self.guard.access.clone(),
+            relay,
+            forwarder,
+        };
+        Sampler::open(options).await.context("cannot read the spans that wait for tail sampling")
     }
 
     async fn open_forwarder(

@@ -46,6 +46,7 @@ impl Settings {
                     .flatten()
                     .map(|name| Tenant::new(name))
                     .collect::<Result<_, _>>()?,
+                is_sampled: config.sampled,
                 edits: config.edits(),
                 compression: config.compression,
                 message_bytes: config.max_message.in_memory(),

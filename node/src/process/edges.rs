@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
-use tributary_forward::Forwarding;
 use tributary_model::Labels;
-use tributary_proto::Shards;
 use tributary_proto::admin::EdgeStatus;
+use tributary_proto::{DecisionRelay, Shards};
 use tributary_receivers::serving as receivers;
 use tributary_receivers::serving::{Listeners, Receivers};
 use tributary_receivers::{Consumer, Context};
@@ -72,9 +71,10 @@ impl Process {
         &mut self,
         listeners: Listeners,
         edge: EdgeHandle,
+        relay: Arc<dyn DecisionRelay>,
     ) -> anyhow::Result<()> {
-        let (forwarder, context) = (self.start_forwarder().await?, edge.receiver_context());
-        let forwarding = Forwarding { forwarder, next: Arc::new(edge), context: context.clone() };
+        let context = edge.receiver_context();
+        let forwarding = Box::pin(self.start_forwarding(edge, relay)).await?;
         self.receive(listeners, forwarding, context, self.protection.clone());
         Ok(())
     }

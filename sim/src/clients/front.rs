@@ -59,18 +59,13 @@ impl Front {
 
 /// Passes a request through the edge's forwarding, if it has one, as the receivers do.
 async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
-    let Some((forwarder, destination)) = &life.forwarding else {
+    let Some((forwarding, destination)) = &life.forwarding else {
         return life.handle.ingest(request).await;
     };
     let TraceRequest { tenant, encoding, body } = request;
-    let request =
-        ExportRequest { signal: Signal::Traces, tenant, encoding, body, gzip: None, sender: None };
+    let request = ExportRequest::new(Signal::Traces, tenant, encoding, body);
     let counting = Arc::new(Counting { edge: life.handle.clone(), answer: Mutex::default() });
-    let forwarding = Forwarding {
-        forwarder: forwarder.clone(),
-        next: counting.clone(),
-        context: life.handle.receiver_context(),
-    };
+    let forwarding = Forwarding { next: counting.clone(), ..forwarding.clone() };
     forwarding.consume(request.clone()).await?;
     destination.expect(&request.tenant, &request.body);
     Ok(*lock(&counting.answer))

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use prost::Message;
 use tributary_forward::{Cause, Export, Exporter, Outcome};
 use tributary_model::Tenant;
@@ -25,6 +26,14 @@ impl SimDestination {
     /// Notes a request that the edge has acknowledged to its client.
     pub(crate) fn expect(&self, tenant: &Tenant, body: &[u8]) {
         lock(&self.acknowledged).extend(blocks(tenant, body));
+    }
+
+    pub(crate) fn received_spans(&self) -> Vec<Span> {
+        let received = lock(&self.received);
+        let blocks = received
+            .iter()
+            .map(|(_, block)| ResourceSpans::decode(&block[..]).expect("it is valid"));
+        blocks.flat_map(|block| block.scope_spans).flat_map(|scope| scope.spans).collect()
     }
 
     /// The number of acknowledged blocks that have not arrived.

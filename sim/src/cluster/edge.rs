@@ -7,7 +7,9 @@ use std::time::Duration;
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
-use tributary_forward::{Compression, Destination, Edits, Forwarder, ForwarderHandle, OpenError};
+use tributary_forward::{
+    Destination, Forwarder, ForwarderHandle, Forwarding, OpenError, Sampler, SamplerOptions,
+};
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
 use tributary_journal::DataDir;
 use tributary_link::Link;
@@ -16,7 +18,6 @@ use tributary_otlp::Config;
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::Levels;
 use tributary_proto::{Clock, ProducerId, Shutdown};
-use tributary_receivers::Signal;
 
 use super::admin_ports::AdminPorts;
 use super::cores::Cores;
@@ -51,7 +52,7 @@ pub(crate) struct EdgeNode {
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
     /// Every second edge forwards its requests.
-    pub(crate) forwarding: Option<(ForwarderHandle, Arc<SimDestination>)>,
+    pub(crate) forwarding: Option<(Forwarding, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) producer: ProducerId,
     /// In the world's time. Its producer has sent no watermark before.
@@ -136,8 +137,27 @@ impl EdgeSetup {
         }
         let producer = ProducerId { edge: handle.id(), boot };
         let (forwarder, to_forwarder) = Box::pin(self.open_forwarder(files.clone())).await?;
-        let forwarding = self.destination.clone().map(|destination| (to_forwarder, destination));
-        let forwarder = tokio::spawn(forwarder.run(shutdown.clone()));
+        let sampling = SamplerOptions {
+            dir: "sampling".into(),
+            disk_bytes: QUEUE_LIMIT_BYTES,
+            memory_bytes: 1 << 20,
+            files: files.clone(),
+            clock: clock.clone(),
+            access: access.clone(),
+            relay: shards.clone(),
+            forwarder: to_forwarder.clone(),
+        };
+        let (sampler, to_sampler) = Sampler::open(sampling).await?;
+        let forwarding = Forwarding {
+            forwarder: to_forwarder,
+            sampler: to_sampler.clone(),
+            next: Arc::new(handle.clone()),
+            context: handle.receiver_context(),
+        };
+        handle.keep_exemplar_traces(move |traces| to_sampler.keep_exemplars(traces));
+        let forwarding = self.destination.clone().map(|destination| (forwarding, destination));
+        let forwarder =
+            tokio::spawn(forwarder.run(sampler.run(shutdown.clone()), shutdown.clone()));
         *lock(&machine.life) =
             Some(Life { handle: handle.clone(), forwarding, access, producer, began_ms });
         let (found, joined) =
@@ -163,14 +183,9 @@ impl EdgeSetup {
         files: Arc<SimDisk>,
     ) -> Result<(Forwarder, ForwarderHandle), OpenError> {
         let destination = |exporter| Destination {
-            name: "destination".into(),
-            signals: vec![Signal::Traces],
-            tenants: Vec::new(),
-            edits: Edits::default(),
-            compression: Compression::AsReceived,
-            message_bytes: 4 << 20,
+            is_sampled: true,
             concurrency: 3,
-            exporter,
+            ..Destination::of_traces("destination", exporter)
         };
         let options = tributary_forward::Options {
             dir: "forwarding".into(),

@@ -10,7 +10,7 @@ use tributary_receivers::Signal;
 
 use super::filter::{Filter, ResourceFilter, with_text};
 use super::schema::{self, Kind, Schema};
-use super::wire::{fields, put_message, put_nested, value, values};
+use super::wire::{fields, put_level, put_message, put_nested, value, values};
 
 /// Hashes and added attributes can make a request larger. This limits a hostile one.
 const MAX_EDITED_BYTES: usize = 96 << 20;
@@ -61,7 +61,8 @@ impl Edits {
             return Ok(request.into());
         };
         let mut out = Vec::with_capacity(request.len() + request.len() / 8);
-        self.put_level(&mut out, request, 1, &[], |out, block| {
+        let others = |schema| move |out: &mut Vec<u8>, field: &[u8]| self.put(out, field, schema);
+        put_level(&mut out, request, 1, others(&[]), |out, block| {
             let resource = value(block, 1);
             let [only, leave_out] = [&self.only, &self.leave_out].map(|filters| {
                 Vec::from_iter(filters.iter().map(|filter| filter.for_resource(resource)))
@@ -74,8 +75,8 @@ impl Edits {
             {
                 put_nested(out, 1, |out| self.put(out, &[], &schema::RESOURCE))?;
             }
-            self.put_level(out, block, 2, resource_block, |out, block| {
-                self.put_level(out, block, 2, scope_block, |out, message| {
+            put_level(out, block, 2, others(resource_block), |out, block| {
+                put_level(out, block, 2, others(scope_block), |out, message| {
                     if is_kept(message) {
                         self.put(out, message, item).map(|()| true)
                     } else {
@@ -85,30 +86,6 @@ impl Edits {
             })
         })?;
         Ok(out)
-    }
-
-    /// Writes a message of the path to the items. `put_child` writes the content of a field `number`, and returns whether it has an
-    /// item. Children without one are left out.
-    fn put_level<'a>(
-        &self,
-        out: &mut Vec<u8>,
-        message: &'a [u8],
-        number: u32,
-        schema: Schema,
-        mut put_child: impl FnMut(&mut Vec<u8>, &'a [u8]) -> Result<bool>,
-    ) -> Result<bool> {
-        let mut has_item = false;
-        for field in fields(message) {
-            let (field, start) = (field?, out.len());
-            if !field.is(number) {
-                self.put(out, field.whole, schema)?;
-            } else if put_nested(out, number, |out| put_child(out, field.value))? {
-                has_item = true;
-            } else {
-                out.truncate(start);
-            }
-        }
-        Ok(has_item)
     }
 
     /// Writes the fields of a message, with all attributes in it edited.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
+use tributary_model::SamplingPolicy;
 use tributary_receivers::Signal;
 
 use super::wire::{fields, value, values};
@@ -42,13 +43,26 @@ struct Pattern {
 }
 
 /// A filter for the items of one resource, whose attributes it reads only once.
-pub(super) struct ResourceFilter<'a> {
+pub(crate) struct ResourceFilter<'a> {
     filter: &'a Filter,
     /// For each of the filter's attributes, whether that of the resource matches.
     in_resource: Vec<bool>,
 }
 
 impl Filter {
+    /// The conditions of a policy that have regular expressions.
+    pub(crate) fn of_policy(policy: &SamplingPolicy) -> Result<Self, regex::Error> {
+        let service = policy.service.clone().map(|service| ("service.name".into(), service));
+        let attributes = policy.attributes.clone().into_iter().chain(service);
+        Ok(Filter {
+            name: policy.span_name.clone().map(Pattern::try_from).transpose()?,
+            attributes: attributes
+                .map(|(key, text)| text.try_into().map(|pattern| (key, pattern)))
+                .collect::<Result<_, _>>()?,
+            ..Filter::default()
+        })
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Filter::default()
     }
@@ -62,7 +76,7 @@ impl Filter {
         }
     }
 
-    pub(super) fn for_resource(&self, resource: &[u8]) -> ResourceFilter<'_> {
+    pub(crate) fn for_resource(&self, resource: &[u8]) -> ResourceFilter<'_> {
         let matches = |(key, pattern): (&String, &Pattern)| {
             pattern.matches_attribute(resource, 1, key) == Some(true)
         };
@@ -71,7 +85,7 @@ impl Filter {
 }
 
 impl ResourceFilter<'_> {
-    pub(super) fn matches(&self, signal: Signal, item: &[u8]) -> bool {
+    pub(crate) fn matches(&self, signal: Signal, item: &[u8]) -> bool {
         let Filter { name, body, severity_below, attributes } = self.filter;
         let (name_field, attributes_field) = match signal {
             Signal::Traces => (Some(5), Some(9)),

@@ -18,6 +18,7 @@ pub(crate) mod edits;
 pub(crate) mod filter;
 pub(crate) mod json;
 mod schema;
+pub(crate) mod span;
 mod wire;
 
 /// The fields that lead from a request to its items.

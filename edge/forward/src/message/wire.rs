@@ -64,6 +64,29 @@ pub(super) fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
     out.extend_from_slice(content);
 }
 
+/// Writes a message of the path to the items. `put_child` writes the content of a field `number`, and returns whether it has an
+/// item. Children without one are left out. `put_other` gets each other field, with its key.
+pub(super) fn put_level<'a, E: From<BrokenWire>>(
+    out: &mut Vec<u8>,
+    message: &'a [u8],
+    number: u32,
+    put_other: impl Fn(&mut Vec<u8>, &[u8]) -> Result<(), E>,
+    mut put_child: impl FnMut(&mut Vec<u8>, &'a [u8]) -> Result<bool, E>,
+) -> Result<bool, E> {
+    let mut has_item = false;
+    for field in fields(message) {
+        let (field, start) = (field?, out.len());
+        if !field.is(number) {
+            put_other(out, field.whole)?;
+        } else if put_nested(out, number, |out| put_child(out, field.value))? {
+            has_item = true;
+        } else {
+            out.truncate(start);
+        }
+    }
+    Ok(has_item)
+}
+
 /// Appends a field whose content `write` appends.
 pub(super) fn put_nested<T, E>(
     out: &mut Vec<u8>,

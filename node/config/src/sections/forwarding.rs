@@ -19,6 +19,10 @@ section! {
         pub limit: Size = Size::gib(5),
         /// What a full queue does: `drop_oldest`, or `wait`, which tells clients to retry. Their spans are then not counted either.
         pub when_full: WhenFull = WhenFull::DropOldest,
+        /// The disk space for spans that wait for tail sampling, beside the queue. If it is too small, they wait for a shorter time.
+        pub sampling_limit: Size = Size::gib(5),
+        /// The same for the memory that has the ids of kept traces, and the index of the spans that wait.
+        pub sampling_memory: Size = Size::mib(128),
     }
 }
 
@@ -38,6 +42,7 @@ pub struct Destination {
     pub protocol: Protocol,
     pub signals: Vec<Signal>,
     pub tenants: Option<Vec<String>>,
+    pub sampled: bool,
     pub headers: BTreeMap<String, String>,
     pub tls: ClientTls,
     pub proxy: String,
@@ -77,6 +82,7 @@ impl Default for Destination {
             protocol,
             signals,
             tenants,
+            sampled: false,
             headers,
             tls,
             proxy,
@@ -99,6 +105,8 @@ impl ToYaml for BTreeMap<String, Destination> {
 impl Forwarding {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("limit", self.limit, Size::mib(1)..=Size::gib(4096));
+        checks.within("sampling_limit", self.sampling_limit, Size::mib(1)..=Size::gib(4096));
+        checks.within("sampling_memory", self.sampling_memory, Size::mib(1)..=Size::gib(64));
     }
 }
 
@@ -190,6 +198,13 @@ impl Destination {
                     "at least one entry, or no such field for all",
                 );
             }
+        }
+        if self.sampled && !self.signals.contains(&Signal::Traces) {
+            checks.invalid(
+                "sampled",
+                true,
+                "false for a destination without traces, since only those are sampled",
+            );
         }
         let Edits { only, leave_out, attributes } = self.edits();
         for (field, filters) in [("only", only), ("leave_out", leave_out)] {

@@ -1,0 +1,64 @@
+//! What the samplers of all tenants share.
+
+use std::sync::Arc;
+
+use tributary_access::Access;
+use tributary_journal::disk::Files;
+use tributary_proto::{Clock, DecisionRelay, Gauge};
+
+use super::waiting::Waiting;
+use crate::forwarder::ForwarderHandle;
+
+pub struct SamplerOptions {
+    /// The folder in which each tenant has one of its own.
+    pub dir: String,
+    /// The size of all waiting logs, and of what is in memory of them. Near these limits, spans wait for a shorter time.
+    pub disk_bytes: u64,
+    pub memory_bytes: u64,
+    pub files: Arc<dyn Files>,
+    pub clock: Arc<dyn Clock>,
+    /// It has the policies.
+    pub access: Arc<Access>,
+    pub relay: Arc<dyn DecisionRelay>,
+    pub forwarder: ForwarderHandle,
+}
+
+pub(super) struct Environment {
+    pub(super) options: SamplerOptions,
+    pub(super) usage: Usage,
+}
+
+/// The sums over all tenants.
+#[derive(Default)]
+pub(super) struct Usage {
+    pub(super) tenants: Gauge,
+    pub(super) disk_bytes: Gauge,
+    pub(super) memory_bytes: Gauge,
+}
+
+impl Environment {
+    /// Whether all tenants together use more than this part of a limit, and this one more than its equal share of that.
+    pub(super) fn is_above(&self, part: f64, own: &Waiting) -> bool {
+        let Environment { options, usage } = self;
+        let exceeds = |own: u64, all: &Gauge, limit: u64| {
+            all.get().min(own * usage.tenants.get()) as f64 > part * limit as f64
+        };
+        exceeds(own.disk_bytes, &usage.disk_bytes, options.disk_bytes)
+            || exceeds(own.memory_bytes, &usage.memory_bytes, options.memory_bytes)
+    }
+}
+
+impl Usage {
+    /// Adds or removes records of a tenant, and keeps the sums right.
+    pub(super) fn track<T>(
+        &self,
+        waiting: &mut Waiting,
+        change: impl FnOnce(&mut Waiting) -> T,
+    ) -> T {
+        let (disk_bytes, memory_bytes) = (waiting.disk_bytes, waiting.memory_bytes);
+        let result = change(waiting);
+        self.disk_bytes.add(waiting.disk_bytes.wrapping_sub(disk_bytes));
+        self.memory_bytes.add(waiting.memory_bytes.wrapping_sub(memory_bytes));
+        result
+    }
+}

@@ -1,0 +1,104 @@
+//! Applies the policies of a tenant to the spans of a request.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Duration, Limit, TailSampling, Threshold};
+use tributary_receivers::{IngestError, Signal};
+
+use super::record::{Decision, Summary, hash};
+use crate::message::filter::Filter;
+use crate::message::span::each_span;
+
+pub(crate) struct Policies {
+    pub(crate) config: TailSampling,
+    /// Those that have conditions, by ascending threshold.
+    conditional: Vec<Policy>,
+    baseline: Threshold,
+    spans_per_second: u64,
+}
+
+struct Policy {
+    threshold: Threshold,
+    needs_error: bool,
+    slower_than_ns: Option<u64>,
+    filter: Filter,
+}
+
+impl Policies {
+    pub(crate) fn new(config: TailSampling) -> Self {
+        let (mut conditional, mut baseline, mut spans_per_second) =
+            (Vec::new(), Threshold::NEVER, 0);
+        for policy in &config.policies {
+            let threshold = policy
+                .keep
+                .map_or(Threshold::NEVER, |keep| Threshold::of_probability(keep.probability()));
+            if policy.has_conditions() {
+                conditional.push(Policy {
+                    threshold,
+                    needs_error: policy.errors.is_some(),
+                    slower_than_ns: policy.slower_than.map(Duration::as_ns),
+                    // The cores have checked the expressions. If this build disagrees, it had better keep too much.
+                    filter: Filter::of_policy(policy).unwrap_or_default(),
+                });
+            } else {
+                (baseline, spans_per_second) = (threshold, policy.spans_per_second.unwrap_or(0));
+            }
+        }
+        conditional.sort_by_key(|policy| policy.threshold);
+        Policies { config, conditional, baseline, spans_per_second }
+    }
+
+    /// The threshold of the traces that match no condition, when all edges together receive `rate` spans per second.
+    pub(crate) fn threshold_at(&self, rate: f64) -> Threshold {
+        self.baseline.min(Threshold::of_probability(self.spans_per_second as f64 / rate.max(1.0)))
+    }
+
+    /// The threshold of a budget differs between edges and over time. So it is no baseline: each trace that passes it gets a decision.
+    pub(crate) fn apply(
+        &self,
+        request: &[u8],
+        rate: f64,
+        time_ms: i64,
+    ) -> Result<Summary, IngestError> {
+        let (usual, baseline) = (self.threshold_at(rate), self.baseline);
+        let (mut decisions, mut traces) = (BTreeMap::new(), Vec::new());
+        let filters = |resource: &[u8]| {
+            Vec::from_iter(
+                self.conditional.iter().map(|policy| policy.filter.for_resource(resource)),
+            )
+        };
+        each_span(request, filters, |filters, span| {
+            let randomness = span.randomness();
+            let candidates = self.conditional.iter().zip(filters);
+            let matched = candidates
+                .take_while(|(policy, _)| policy.threshold.keeps(randomness))
+                .find(|(policy, filter)| {
+                    policy.slower_than_ns.is_none_or(|bound_ns| span.duration_ns() > bound_ns)
+                        && (!policy.needs_error || span.has_failed())
+                        && filter.matches(Signal::Traces, span.encoded)
+                });
+            let threshold = matched.map_or(usual, |(policy, _)| usual.min(policy.threshold));
+            if threshold < baseline
+                && threshold.keeps(randomness)
+                && decisions.len() <= Limit::SAMPLED_TRACES.allowed
+            {
+                let lowest = decisions.entry(span.trace).or_insert(threshold);
+                *lowest = threshold.min(*lowest);
+            }
+            if !baseline.keeps(randomness) && traces.last() != Some(&hash(span.trace)) {
+                traces.push(hash(span.trace));
+            }
+        })
+        .map_err(|error| {
+            IngestError::BadData(format!("the request is not valid protobuf: {error}"))
+        })?;
+        Limit::SAMPLED_TRACES
+            .check(decisions.len())
+            .map_err(|error| IngestError::TooLarge(format!("{error}: split the request")))?;
+        traces.sort_unstable();
+        traces.dedup();
+        let decisions =
+            decisions.into_iter().map(|(trace, threshold)| Decision { trace, threshold }).collect();
+        Ok(Summary { is_own: true, time_ms, baseline, decisions, traces })
+    }
+}

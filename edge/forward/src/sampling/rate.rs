@@ -1,0 +1,31 @@
+//! The rate of a tenant's spans, from which a budget gets its probability.
+
+use tokio::time::Instant;
+
+/// The time after which a request has lost 63 % of its weight. SDKs export every five seconds.
+const SMOOTHING_S: f64 = 5.0;
+
+#[derive(Default)]
+pub(super) struct SpanRate {
+    /// The rate of this edge after its last request, and the time of that.
+    own: Option<(f64, Instant)>,
+    /// The rate of the other edges. It stays as it was while the relay cannot be reached.
+    pub(super) of_others: f64,
+}
+
+impl SpanRate {
+    pub(super) fn own(&self) -> f64 {
+        self.own.map_or(0.0, |(rate, at)| rate * (-at.elapsed().as_secs_f64() / SMOOTHING_S).exp())
+    }
+
+    pub(super) fn total(&self) -> f64 {
+        self.own() + self.of_others
+    }
+
+    /// Adds a request, and returns the rate of all edges in its middle.
+    pub(super) fn add(&mut self, spans: u32) -> f64 {
+        let (before, step) = (self.own(), f64::from(spans) / SMOOTHING_S);
+        self.own = Some((before + step, Instant::now()));
+        before + step / 2.0 + self.of_others
+    }
+}

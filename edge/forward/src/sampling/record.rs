@@ -1,0 +1,95 @@
+//! A record of a waiting log.
+//!
+//! ```text
+//! format 1 · own 1 · time 8 · baseline 8 · decisions · hashes of traces · the entry, if it is a request
+//! ```
+
+use bytes::Bytes;
+use tributary_model::Threshold;
+use tributary_model::codec::{Reader, Writer};
+
+use crate::entry::Entry;
+use crate::message::span::TraceId;
+
+const FORMAT: u8 = 1;
+
+/// A trace that is kept, with the threshold that it has passed. That of an exemplar's trace is [`Threshold::NEVER`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Decision {
+    pub(crate) trace: TraceId,
+    pub(crate) threshold: Threshold,
+}
+
+/// The part of a record that is also in memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    /// Whether the record comes from this edge, and not from the relay.
+    pub(crate) is_own: bool,
+    pub(crate) time_ms: i64,
+    /// The tenant's baseline when the request arrived.
+    pub(crate) baseline: Threshold,
+    pub(crate) decisions: Vec<Decision>,
+    /// The [`hash`] of each trace in the request that has not passed the baseline.
+    pub(crate) traces: Vec<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) summary: Summary,
+    pub(crate) request: Option<Entry>,
+}
+
+/// A collision only makes the sampler read a request in vain.
+pub(crate) fn hash(trace: TraceId) -> u32 {
+    let id = u128::from_be_bytes(trace);
+    ((id as u64 ^ ((id >> 64) as u64).rotate_left(29)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32)
+        as u32
+}
+
+impl Decision {
+    pub(crate) const BYTES: usize = 24;
+
+    pub(crate) fn encode_all(decisions: &[Decision]) -> Vec<u8> {
+        let bytes = |one: &Decision| one.trace.into_iter().chain(one.threshold.0.to_le_bytes());
+        decisions.iter().flat_map(bytes).collect()
+    }
+
+    pub(crate) fn decode_all(encoded: &[u8]) -> impl Iterator<Item = Decision> {
+        let mut r = Reader::new(encoded);
+        std::iter::from_fn(move || {
+            let (trace, threshold) = (r.fixed().ok()?, u64::from_le_bytes(r.fixed().ok()?));
+            Some(Decision { trace, threshold: Threshold(threshold).min(Threshold::NEVER) })
+        })
+    }
+}
+
+impl Record {
+    pub(crate) fn encode(&self) -> [Bytes; 2] {
+        let Summary { is_own, time_ms, baseline, decisions, traces } = &self.summary;
+        let [head, body] = self.request.as_ref().map(Entry::encode).unwrap_or_default();
+        let mut w = Writer::new();
+        w.fixed([FORMAT, u8::from(*is_own)]);
+        w.fixed(time_ms.to_le_bytes());
+        w.fixed(baseline.0.to_le_bytes());
+        w.bytes(&Decision::encode_all(decisions));
+        w.bytes(&Vec::from_iter(traces.iter().flat_map(|hash| hash.to_le_bytes())));
+        w.raw(&head);
+        [w.into_bytes().into(), body]
+    }
+
+    /// Returns `None` for a record of another format.
+    pub(crate) fn decode(record: Bytes) -> Option<Self> {
+        let mut r = Reader::new(&record);
+        let [FORMAT, is_own] = r.fixed().ok()? else { return None };
+        let summary = Summary {
+            is_own: is_own == 1,
+            time_ms: i64::from_le_bytes(r.fixed().ok()?),
+            baseline: Threshold(u64::from_le_bytes(r.fixed().ok()?)),
+            decisions: Decision::decode_all(r.bytes().ok()?).collect(),
+            traces: r.bytes().ok()?.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect(),
+        };
+        let rest = record.slice(record.len() - r.left()..);
+        let request = if rest.is_empty() { None } else { Some(Entry::decode(rest)?) };
+        Some(Record { summary, request })
+    }
+}

@@ -1,0 +1,172 @@
+//! Copies the spans of kept traces from a waiting log to the queue, and deletes what has waited long enough.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+use tributary_journal::log::{Index, LogError};
+use tributary_proto::off_runtime_if_large;
+use tributary_receivers::Signal;
+
+use super::record::Record;
+use super::tenant::TenantSampler;
+use super::waiting::{MARGIN_MS, Waiting, WaitingRecord};
+use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
+use crate::message::span::select_spans;
+use crate::message::{count_items, split};
+use crate::queue::{APPEND_BYTES, Queue, QueueReader};
+
+/// The pause between two rounds. A request is read once for all decisions of a round.
+const ROUND_EVERY: Duration = Duration::from_secs(2);
+/// With long traces, each round may read much of the log again. The pause is then longer, so that this takes a tenth of the time.
+const PAUSE_FACTOR: u32 = 10;
+const LONGEST_PAUSE: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Nothing expires for this long after a start, so that the decisions arrive that were made while the edge was down.
+const CATCH_UP: Duration = Duration::from_secs(60);
+/// Records are evicted above this part of a limit. The rest is for those that arrive until the next round.
+const EVICT_ABOVE: f64 = 0.875;
+
+pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.sampling_limit or sampling_memory, or lower the tenant's sampling.wait";
+
+/// Never returns.
+pub(super) async fn run(sampler: &TenantSampler) {
+    let (began, mut pause) = (Instant::now(), ROUND_EVERY);
+    loop {
+        let _ = timeout(pause, sampler.hurry.notified()).await;
+        // The writer reports an error to the clients.
+        let Ok(log) = sampler.log().await else { continue };
+        let now_ms = sampler.environment.options.clock.now_ms();
+        let reading_again = match release(sampler, log).await {
+            Ok(time) => time,
+            Err(error) => {
+                warn!(tenant = %sampler.tenant, "the spans that wait for tail sampling cannot be read, so check the disk: {error}");
+                sleep(LONGEST_PAUSE).await;
+                continue;
+            }
+        };
+        expire(sampler, now_ms, began.elapsed() >= CATCH_UP);
+        let longest = if sampler.has_evicted_lately() { ROUND_EVERY } else { LONGEST_PAUSE };
+        pause = (PAUSE_FACTOR * reading_again).clamp(ROUND_EVERY, longest);
+        let first = sampler.state().waiting.needed().start;
+        if let Err(error) = log.trim(first).await {
+            warn!(tenant = %sampler.tenant, "the spans that tail sampling has dropped cannot be deleted: {error}");
+        }
+    }
+}
+
+/// Runs one round, and returns the time that it has spent on the requests of earlier rounds.
+async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, LogError> {
+    let (round, memory_bytes) = {
+        let waiting = &sampler.state().waiting;
+        (waiting.next_round(), waiting.memory_bytes as usize)
+    };
+    let (new, began, mut reading_again) = (round.new.clone(), Instant::now(), Duration::ZERO);
+    let (mut reader, mut kept, mut kept_bytes) =
+        (QueueReader::new(log.clone(), Index(0)), Vec::new(), 0);
+    for record in off_runtime_if_large(memory_bytes, || round.into_requests()) {
+        reader.skip_to(record.index);
+        let request = reader.read_with(Record::decode).await?.and_then(|read| read.request);
+        let Some(request) = request.filter(|_| reader.position() == record.index.next()) else {
+            // The reader has reported the damage, and has gone beyond it.
+            reader = QueueReader::new(log.clone(), record.index.next());
+            continue;
+        };
+        match off_runtime_if_large(request.plain_bytes as usize, || {
+            kept_of(sampler, &new, &record, &request)
+        }) {
+            Ok(entries) => {
+                kept.extend(entries.into_iter().inspect(|entry| kept_bytes += entry.body.len()));
+            }
+            Err(reason) => reader.report_damage(&reason),
+        }
+        if kept_bytes >= APPEND_BYTES {
+            forward(sampler, std::mem::take(&mut kept)).await;
+            kept_bytes = 0;
+        }
+        if record.index < new.start {
+            reading_again = began.elapsed();
+        }
+    }
+    forward(sampler, kept).await;
+    // The round counts all the same, because on a full disk trimming is what makes room.
+    if !new.is_empty()
+        && let Err(error) = sampler.store_released(new.end).await
+    {
+        warn!(tenant = %sampler.tenant, "the progress of tail sampling cannot be stored: {error}");
+    }
+    sampler.state().waiting.released = new.end;
+    Ok(reading_again)
+}
+
+/// The entries with those spans of a request that this round releases. There are several only if the thresholds make it too large.
+fn kept_of(
+    sampler: &TenantSampler,
+    new: &Range<Index>,
+    record: &WaitingRecord,
+    request: &Entry,
+) -> Result<Vec<Entry>, String> {
+    let (plain, mut last) = (request.plain().map_err(|error| error.to_string())?, None);
+    let kept = select_spans(&plain, |span| {
+        // The spans of a trace are often neighbours.
+        let key = (span.trace, span.randomness());
+        last.take_if(|(known, _)| *known != key);
+        last.get_or_insert_with(|| (key, sampler.state().waiting.releases(new, record, span))).1
+    });
+    let parts =
+        kept.and_then(|kept| split(kept, MAX_BODY_BYTES)).map_err(|error| error.to_string())?;
+    let entry = |body: Bytes| {
+        Ok(Entry {
+            audience: Audience::Sampled,
+            items: count_items(Signal::Traces, &body)? as u32,
+            arrival_ms: sampler.environment.options.clock.now_ms(),
+            plain_bytes: body.len() as u32,
+            is_gzip: false,
+            body,
+            ..request.clone()
+        })
+    };
+    parts.into_iter().filter(|body| !body.is_empty()).map(entry).collect()
+}
+
+/// Waits until the queue has taken all entries.
+async fn forward(sampler: &TenantSampler, entries: Vec<Entry>) {
+    let options = &sampler.environment.options;
+    let is_shared = options.access.is_shared(&sampler.tenant);
+    join_all(entries.into_iter().map(|entry| async move {
+        while options.forwarder.append(entry.clone(), Bytes::new(), is_shared).await.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+        sampler.metrics.kept_spans.add(entry.items.into());
+    }))
+    .await;
+}
+
+/// Removes the records for which there is no room, and with `by_age` those whose time was over at `now_ms`.
+fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
+    let TenantSampler { tenant, environment, metrics, .. } = sampler;
+    let (waited_ms, has_warned) =
+        (now_ms - sampler.policies().config.wait.as_ms() as i64, sampler.has_evicted_lately());
+    let remove = |waiting: &mut Waiting| {
+        waiting.remove_oldest_if(|waiting, oldest| {
+            (by_age && oldest.time_ms < waited_ms - MARGIN_MS)
+                || environment.is_above(EVICT_ABOVE, waiting)
+        })
+    };
+    let mut state = sampler.state();
+    while let Some(record) = environment.usage.track(&mut state.waiting, remove) {
+        metrics.unpublished_decisions.add(state.waiting.unpublished_of(&record).len() as u64);
+        if record.summary.time_ms > waited_ms {
+            metrics.evicted_spans.add(record.spans.into());
+            state.last_eviction = Some(Instant::now());
+        }
+    }
+    drop(state);
+    if !has_warned && sampler.has_evicted_lately() {
+        warn!(%tenant, "{EVICTING}");
+    }
+}

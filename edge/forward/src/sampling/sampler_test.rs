@@ -1,0 +1,348 @@
+//! One edge, with a relay that the test fills. The simulator has several edges and real cores.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+use prost::Message;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+use tributary_access::{Access, TenantRegistry, TenantSpec};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{Encoding, Tenant, Threshold};
+use tributary_proto::link::{ShareDecisions, SharedDecisions};
+use tributary_proto::{Clock, DecisionRelay, Shutdown};
+use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError, Signal};
+
+use super::record::Decision;
+use crate::*;
+
+const DISK_BYTES: u64 = 4 << 20;
+
+/// What outlives the edge: its disk, the time, the relay, and a destination with sampling and one without.
+struct World {
+    disk: MemoryDisk,
+    began: Instant,
+    access: Arc<Access>,
+    /// The next answer of the relay, unless that is down.
+    answer: Mutex<Option<SharedDecisions>>,
+    published: Mutex<Vec<Decision>>,
+    sampled: Arc<Server>,
+    unsampled: Arc<Server>,
+}
+
+#[derive(Default)]
+struct Server(Mutex<Vec<Span>>);
+
+struct Running {
+    forwarding: Forwarding,
+    task: JoinHandle<Result<(), Undelivered>>,
+    stop: watch::Sender<bool>,
+}
+
+impl World {
+    /// The tenants `a` and `b` have these policies.
+    fn new(policies: Value) -> Arc<Self> {
+        let spec = TenantSpec {
+            sampling: serde_json::from_value(json!({"policies": policies})).unwrap(),
+            ..TenantSpec::default()
+        };
+        let tenants = ["a", "b"].map(|name| (Tenant::new(name).unwrap(), spec.clone())).into();
+        let (access, (published, sampled, unsampled)) =
+            (Arc::<Access>::default(), Default::default());
+        access.offer(&Arc::new(TenantRegistry { tenants, ..TenantRegistry::first() }));
+        let answer = Some(SharedDecisions { relay: 1, ..Default::default() }).into();
+        Arc::new(World {
+            disk: MemoryDisk::new(),
+            began: Instant::now(),
+            access,
+            answer,
+            published,
+            sampled,
+            unsampled,
+        })
+    }
+
+    async fn start(self: &Arc<Self>) -> Running {
+        let destinations =
+            [(true, &self.sampled), (false, &self.unsampled)].map(|(is_sampled, server)| {
+                Destination {
+                    is_sampled,
+                    ..Destination::of_traces(&is_sampled.to_string(), server.clone())
+                }
+            });
+        let options = Options {
+            dir: "forwarding".into(),
+            limit_bytes: 64 << 20,
+            clients_wait: true,
+            shutdown_timeout: Duration::from_secs(10),
+            needs_all_destinations: true,
+        };
+        let (files, access, clock) =
+            (Arc::new(self.disk.reopen()), self.access.clone(), self.clone());
+        let (running, forwarder) =
+            Forwarder::open(options, destinations.into(), files.clone()).await.unwrap();
+        let options = SamplerOptions {
+            dir: "sampling".into(),
+            disk_bytes: DISK_BYTES,
+            memory_bytes: 64 << 20,
+            files,
+            clock: clock.clone(),
+            access: access.clone(),
+            relay: self.clone(),
+            forwarder: forwarder.clone(),
+        };
+        let ((sampling, sampler), (stop, shutdown)) =
+            (Sampler::open(options).await.unwrap(), Shutdown::channel());
+        let context =
+            Context { access, clock, metrics: Arc::default(), memory_limits: Default::default() };
+        let task = tokio::spawn(running.run(sampling.run(shutdown.clone()), shutdown));
+        Running {
+            forwarding: Forwarding { forwarder, sampler, next: self.clone(), context },
+            task,
+            stop,
+        }
+    }
+
+    /// The trace and the trace state of each span that has arrived since the last call.
+    async fn arrived_after(&self, seconds: u64) -> Vec<(u64, String)> {
+        sleep(Duration::from_secs(seconds)).await;
+        let number = |span: &Span| u64::from_be_bytes(*span.trace_id.first_chunk().unwrap());
+        self.sampled
+            .0
+            .lock()
+            .unwrap()
+            .drain(..)
+            .map(|span| (number(&span), span.trace_state))
+            .collect()
+    }
+
+    fn set_answer(&self, answer: Option<SharedDecisions>) {
+        *self.answer.lock().unwrap() = answer;
+    }
+}
+
+impl Running {
+    async fn send(&self, tenant: &str, spans: Vec<Span>) -> Result<(), IngestError> {
+        let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
+        let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
+        let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
+        let request = ExportRequest::new(
+            Signal::Traces,
+            Tenant::new(tenant).unwrap(),
+            Encoding::Protobuf,
+            body,
+        );
+        self.forwarding.consume(request).await.map(drop)
+    }
+
+    /// The value of each tenant.
+    fn metric(&self, name: &str) -> Vec<f64> {
+        let metrics = self.forwarding.sampler.collect().into_iter();
+        metrics
+            .filter(|metric| metric.name.ends_with(name))
+            .map(|metric| metric.samples()[0].value)
+            .collect()
+    }
+}
+
+impl Clock for World {
+    fn now_ns(&self) -> u64 {
+        self.began.elapsed().as_nanos() as u64
+    }
+}
+
+impl Consumer for World {
+    fn admit(&self, _: &Tenant) -> Result<(), IngestError> {
+        Ok(())
+    }
+
+    fn consume(&self, _: ExportRequest) -> Consumed<'_> {
+        Box::pin(async { Ok(None) })
+    }
+}
+
+#[async_trait]
+impl DecisionRelay for World {
+    async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
+        let answer = self.answer.lock().unwrap().clone().ok_or("it is down")?;
+        self.published.lock().unwrap().extend(Decision::decode_all(&request.decisions));
+        Ok(answer)
+    }
+}
+
+#[async_trait]
+impl Exporter for Server {
+    async fn export(&self, request: &Export) -> Outcome {
+        let blocks = ExportTraceServiceRequest::decode(&*request.body).unwrap().resource_spans;
+        self.0.lock().unwrap().extend(
+            blocks.into_iter().flat_map(|block| block.scope_spans).flat_map(|scope| scope.spans),
+        );
+        Outcome::Accepted { rejected: 0, reason: String::new() }
+    }
+}
+
+/// The last two digits of `number` are the trace's randomness in percent: 10 % keeps the traces 90 to 99.
+fn trace(number: u64) -> [u8; 16] {
+    (u128::from(number) << 64 | u128::from(Threshold::NEVER.0 / 200 * (number % 100 * 2 + 1)))
+        .to_be_bytes()
+}
+
+fn spans(traces: Range<u64>) -> Vec<Span> {
+    traces.map(|number| Span { trace_id: trace(number).into(), ..Span::default() }).collect()
+}
+
+fn failed(traces: Range<u64>) -> Vec<Span> {
+    let status = Some(Status { code: 2, ..Status::default() });
+    spans(traces).into_iter().map(|span| Span { status: status.clone(), ..span }).collect()
+}
+
+fn with_state(traces: impl IntoIterator<Item = u64>, state: &str) -> Vec<(u64, String)> {
+    traces.into_iter().map(|number| (number, state.into())).collect()
+}
+
+fn usual_world() -> Arc<World> {
+    World::new(json!([
+        {"span_name": "gold.*", "keep": "50%"}, {"errors": true, "keep": "100%"}, {"slower_than": "1s", "keep": "75%"}, {"keep": "10%"}
+    ]))
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_span_is_sent_once_and_as_soon_as_a_policy_keeps_its_trace() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", spans(0..100)).await.unwrap();
+    assert_eq!(world.arrived_after(3).await, with_state(90..100, "ot=th:e666"));
+    assert_eq!(world.arrived_after(280).await, []);
+    let gold = |span| Span { name: "golden".into(), ..span };
+    edge.send("a", spans(48..52).into_iter().map(gold).collect()).await.unwrap();
+    assert_eq!(world.arrived_after(3).await, with_state([50, 51, 50, 51], "ot=th:8"));
+    let slow = |span| Span { end_time_unix_nano: 2_000_000_000, ..gold(span) };
+    edge.send("a", [spans(24..26), spans(60..61)].concat().into_iter().map(slow).collect())
+        .await
+        .unwrap();
+    assert_eq!(world.arrived_after(3).await, with_state([25, 60, 25, 60], "ot=th:4"));
+    edge.send("a", [failed(1..2), failed(50..51), failed(99..100)].concat()).await.unwrap();
+    assert_eq!(world.arrived_after(280).await, with_state([1, 1, 50, 99], "ot=th:0"));
+    // The decision still holds, and the first span of trace 2 has expired.
+    edge.send("a", [spans(1..2), failed(2..3)].concat()).await.unwrap();
+    assert_eq!(world.arrived_after(400).await, with_state([1, 2], "ot=th:0"));
+    assert_eq!(
+        (edge.metric("memory_bytes"), world.unsampled.0.lock().unwrap().len()),
+        (vec![0.0], 112)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decision_holds_only_for_its_tenant_and_a_tenant_without_policies_keeps_all() {
+    let world = usual_world();
+    let edge = world.start().await;
+    for (tenant, traces) in [("c", 0..2), ("a", 5..9), ("b", 5..9)] {
+        edge.send(tenant, spans(traces)).await.unwrap();
+    }
+    edge.forwarding
+        .sampler
+        .keep_exemplars([(Tenant::new("a").unwrap(), vec![trace(7)])].into())
+        .await;
+    edge.stop.send_replace(true);
+    edge.task.await.unwrap().unwrap();
+    assert_eq!(world.arrived_after(0).await, with_state([0, 1, 7], ""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edge_that_was_down_for_longer_than_the_wait_follows_the_decisions_that_it_has_missed() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", spans(0..100)).await.unwrap();
+    world.arrived_after(5).await;
+    edge.send("a", failed(1..2)).await.unwrap();
+    edge.task.abort();
+    world.disk.crash(1);
+    world.set_answer(None);
+    assert_eq!(world.arrived_after(600).await, []);
+    let edge = world.start().await;
+    assert_eq!(world.arrived_after(20).await, with_state([1, 1], "ot=th:0"));
+    assert_eq!((edge.metric("alone"), edge.forwarding.sampler.problems().len()), (vec![1.0], 1));
+    let [own, other] =
+        [1, 2].map(|number| Decision { trace: trace(number), threshold: Threshold::ALWAYS });
+    world.set_answer(Some(SharedDecisions {
+        relay: 1,
+        decisions: vec![Decision::encode_all(&[other]).into()],
+        ..Default::default()
+    }));
+    assert_eq!(world.arrived_after(100).await, with_state([2], "ot=th:0"));
+    assert_eq!(
+        (edge.metric("alone"), &world.published.lock().unwrap()[..]),
+        (vec![0.0], &[own][..])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
+    let world = usual_world();
+    let edge = world.start().await;
+    assert!(matches!(edge.send("a", failed(0..100_001)).await, Err(IngestError::TooLarge(_))));
+    edge.send("a", failed(0..25_000)).await.unwrap();
+    for relay in [1, 2] {
+        world.set_answer(Some(SharedDecisions { relay, ..Default::default() }));
+        world.arrived_after(10).await;
+        assert!(
+            world
+                .published
+                .lock()
+                .unwrap()
+                .drain(..)
+                .map(|decision| decision.trace)
+                .eq((0..25_000).map(trace))
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_budget_is_shared_with_the_other_edges_and_splits_no_trace_when_their_rate_changes() {
+    let world = World::new(json!([{"spans_per_second": 100}]));
+    let (edge, mut by_trace) = (world.start().await, BTreeMap::<u64, u32>::new());
+    for second in 0..120 {
+        let spans_per_second = if second < 60 { 800.0 } else { 200.0 };
+        world.set_answer(Some(SharedDecisions {
+            relay: 1,
+            spans_per_second,
+            ..Default::default()
+        }));
+        edge.send("a", spans(100 * second..100 * second + 200)).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+    }
+    world
+        .arrived_after(3)
+        .await
+        .iter()
+        .for_each(|(number, _)| *by_trace.entry(*number).or_default() += 1);
+    assert!(by_trace.range(100..12_000).all(|(_, spans)| *spans == 2));
+    assert_eq!([4000..5000, 9000..10_000].map(|traces| by_trace.range(traces).count()), [100, 250]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_that_fills_the_disk_shortens_only_its_own_wait() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("b", spans(1..2)).await.unwrap();
+    for _ in 0..100 {
+        edge.send("a", vec![Span { name: "x".repeat(100_000), ..spans(99..100).remove(0) }])
+            .await
+            .unwrap();
+        sleep(Duration::from_secs(1)).await;
+        assert!(edge.metric("waiting_bytes")[0] < DISK_BYTES as f64);
+    }
+    edge.send("b", failed(1..2)).await.unwrap();
+    assert_eq!(world.arrived_after(3).await.len(), 102);
+    assert_eq!(
+        (edge.metric("evicted_spans_total"), edge.forwarding.sampler.problems().len()),
+        (vec![64.0, 0.0], 1)
+    );
+}

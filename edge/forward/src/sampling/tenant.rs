@@ -1,0 +1,283 @@
+//! The sampler of one tenant: its state, and the writer of its waiting log.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
+use tokio::time::Instant;
+use tributary_journal::log::{Index, LogError, MAX_RECORD_BYTES};
+use tributary_model::{TailSampling, Tenant, Threshold};
+use tributary_proto::{Metric, MetricValue};
+use tributary_receivers::IngestError;
+
+use super::environment::Environment;
+use super::metrics::SamplerMetrics;
+use super::policies::Policies;
+use super::rate::SpanRate;
+use super::record::{Decision, Record, Summary};
+use super::waiting::{Waiting, WaitingRecord};
+use crate::entry::Entry;
+use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
+
+/// An edge counts as cut off when the relay has not answered for this long. An election takes less.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
+/// How long health reports that spans were evicted.
+const REPORT_EVICTION_FOR: Duration = Duration::from_secs(60);
+
+pub(crate) struct TenantSampler {
+    pub(super) tenant: Tenant,
+    pub(super) environment: Arc<Environment>,
+    pub(super) metrics: SamplerMetrics,
+    /// It ends the pause before the next round of the release.
+    pub(super) hurry: Notify,
+    log: OnceCell<Arc<Queue>>,
+    /// The receivers' memory for bodies limits this channel.
+    appends: mpsc::UnboundedSender<Append>,
+    policies: Mutex<Arc<Policies>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) waiting: Waiting,
+    pub(super) rate: SpanRate,
+    /// Since when the edge waits for an answer of the relay.
+    pub(super) unanswered_since: Option<Instant>,
+    pub(super) last_eviction: Option<Instant>,
+}
+
+pub(super) struct Append {
+    record: Record,
+    encoded: [Bytes; 2],
+    /// The request's body, which counts against the receivers' memory also if its client is gone.
+    _body: Bytes,
+    answer: oneshot::Sender<Result<(), IngestError>>,
+}
+
+impl TenantSampler {
+    /// The receiver is for [`TenantSampler::write`].
+    pub(super) fn new(
+        tenant: Tenant,
+        environment: Arc<Environment>,
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Append>) {
+        let ((appends, appended), (metrics, hurry, log, state)) =
+            (mpsc::unbounded_channel(), Default::default());
+        let policies = Mutex::new(Arc::new(Policies::new(TailSampling::default())));
+        environment.usage.tenants.add(1);
+        (
+            Arc::new(TenantSampler {
+                tenant,
+                environment,
+                metrics,
+                hurry,
+                log,
+                appends,
+                policies,
+                state,
+            }),
+            appended,
+        )
+    }
+
+    /// Applies the policies to a request whose uncompressed message is `plain`. The future ends when it is durable.
+    pub(crate) fn add_request(
+        &self,
+        request: Entry,
+        plain: &[u8],
+        body: Bytes,
+    ) -> Result<impl Future<Output = Result<(), IngestError>> + use<>, IngestError> {
+        self.check_room()?;
+        let rate = self.state().rate.add(request.items);
+        let summary = self.policies().apply(plain, rate, request.arrival_ms)?;
+        Ok(self.append(Record { summary, request: Some(request) }, body))
+    }
+
+    pub(super) fn add_decisions(
+        &self,
+        decisions: Vec<Decision>,
+        is_own: bool,
+    ) -> impl Future<Output = Result<(), IngestError>> + use<> {
+        let time_ms = self.environment.options.clock.now_ms();
+        let summary =
+            Summary { is_own, time_ms, baseline: Threshold::NEVER, decisions, traces: Vec::new() };
+        self.append(Record { summary, request: None }, Bytes::new())
+    }
+
+    /// Only released records can be evicted, so the limits are reached if the release does not keep up.
+    pub(super) fn check_room(&self) -> Result<(), IngestError> {
+        if self.environment.is_above(1.0, &self.state().waiting) {
+            self.hurry.notify_one();
+            return Err(IngestError::Queue(
+                "tail sampling has reached forwarding.sampling_limit or sampling_memory".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// The tenant's policies, or the last ones that it has had.
+    pub(super) fn policies(&self) -> Arc<Policies> {
+        let mut known = self.policies.lock().expect("nothing panics while it is held");
+        let registry = self.environment.options.access.tenant_registry();
+        if let Some(changed) =
+            registry.sampling(&self.tenant).filter(|latest| **latest != known.config)
+        {
+            *known = Arc::new(Policies::new(changed.clone()));
+        }
+        known.clone()
+    }
+
+    /// Opens and replays the waiting log at its first use.
+    pub(super) async fn log(&self) -> Result<&Arc<Queue>, LogError> {
+        self.log.get_or_try_init(|| Box::pin(self.recover())).await
+    }
+
+    /// Stores how far the release has come.
+    pub(super) async fn store_released(&self, released: Index) -> Result<(), LogError> {
+        let text = released.0.to_string().into();
+        Ok(self.environment.options.files.replace(&self.path("released"), text).await?)
+    }
+
+    /// Never returns. All records that wait share one sync.
+    pub(super) async fn write(&self, mut appends: mpsc::UnboundedReceiver<Append>) {
+        while let Some(first) = appends.recv().await {
+            let (mut bytes, mut batch) = (record_bytes(&first.encoded), vec![first]);
+            while bytes < APPEND_BYTES
+                && let Ok(append) = appends.try_recv()
+            {
+                bytes += record_bytes(&append.encoded);
+                batch.push(append);
+            }
+            let records = batch.iter().map(|append| append.encoded.clone()).collect();
+            let written = self
+                .write_records(records)
+                .await
+                .map_err(|error| IngestError::Queue(error.to_string()));
+            for (at, Append { record, encoded, answer, .. }) in (0..).zip(batch) {
+                let _ = answer.send(written.clone().map(|first| {
+                    let record = in_memory(Index(first.0 + at), record, record_bytes(&encoded));
+                    self.metrics.received_spans.add(record.spans.into());
+                    self.environment
+                        .usage
+                        .track(&mut self.state().waiting, |waiting| waiting.add(record));
+                }));
+            }
+        }
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        self.state().unanswered_since.is_some_and(|since| since.elapsed() > ALONE_AFTER)
+    }
+
+    pub(super) fn has_evicted_lately(&self) -> bool {
+        self.state().last_eviction.is_some_and(|last| last.elapsed() < REPORT_EVICTION_FOR)
+    }
+
+    pub(super) fn collect(&self) -> Vec<Metric> {
+        let gauge = |name, help, value| Metric {
+            name,
+            help,
+            labels: Vec::new(),
+            value: MetricValue::Gauge(value),
+        };
+        let (is_alone, policies) = (self.is_alone(), self.policies());
+        let (State { waiting, rate, .. }, mut metrics) = (&*self.state(), self.metrics.collect());
+        metrics.extend([
+            gauge(
+                "tributary_sampling_alone",
+                "Whether the edge samples without the decisions of other edges.",
+                is_alone.into(),
+            ),
+            gauge(
+                "tributary_sampling_probability",
+                "The share that is kept of the traces that match no condition.",
+                policies.threshold_at(rate.total()).probability(),
+            ),
+            gauge(
+                "tributary_sampling_waiting_bytes",
+                "Bytes of spans and decisions that wait on disk.",
+                waiting.disk_bytes as f64,
+            ),
+            gauge(
+                "tributary_sampling_memory_bytes",
+                "Memory for decisions, and for the index of the spans that wait.",
+                waiting.memory_bytes as f64,
+            ),
+        ]);
+        let help = "Records of tail sampling that could not be read.";
+        metrics.extend(
+            self.log
+                .get()
+                .map(|log| log.damaged.metric("tributary_sampling_damaged_records_total", help)),
+        );
+        metrics
+            .iter_mut()
+            .for_each(|metric| metric.labels.push(("tenant", self.tenant.to_string())));
+        metrics
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics while it is held")
+    }
+
+    fn append(
+        &self,
+        mut record: Record,
+        _body: Bytes,
+    ) -> impl Future<Output = Result<(), IngestError>> + use<> {
+        let (Summary { decisions, time_ms, .. }, state) = (&mut record.summary, self.state());
+        decisions.retain(|decision| !state.waiting.knows(decision, *time_ms));
+        drop(state);
+        let (encoded, (answer, answered)) = (record.encode(), oneshot::channel());
+        if record.request.is_none() && record.summary.decisions.is_empty() {
+            let _ = answer.send(Ok(()));
+        } else if record_bytes(&encoded) > MAX_RECORD_BYTES {
+            let reason = format!(
+                "tail sampling takes requests of up to {MAX_RECORD_BYTES} bytes: split the request"
+            );
+            let _ = answer.send(Err(IngestError::TooLarge(reason)));
+        } else {
+            let _ = self.appends.send(Append { record, encoded, _body, answer });
+        }
+        async { answered.await.unwrap_or(Err(IngestError::Stopping)) }
+    }
+
+    /// Returns the index of the first record.
+    async fn write_records(&self, records: Vec<[Bytes; 2]>) -> Result<Index, LogError> {
+        let log = self.log().await?;
+        let first = log.extent().next;
+        log.append(records).await.map(|_| first)
+    }
+
+    async fn recover(&self) -> Result<Arc<Queue>, LogError> {
+        let Environment { options, usage } = &*self.environment;
+        let log =
+            Queue::open(options.files.clone(), self.path("log"), options.disk_bytes, 0).await?;
+        // Without a valid index, the kept spans of the whole log are sent again.
+        let stored = options.files.read(&self.path("released")).await?;
+        let stored = stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(0);
+        let (mut recovered, mut reader) =
+            (Waiting::default(), QueueReader::new(log.clone(), Index(0)));
+        recovered.released = Index(stored).min(log.extent().next);
+        while let Some((bytes, record)) =
+            reader.read_with(|bytes| Some((bytes.len(), Record::decode(bytes)?))).await?
+        {
+            recovered.add(in_memory(Index(reader.position().0 - 1), record, bytes));
+        }
+        usage.track(&mut self.state().waiting, |waiting| *waiting = recovered);
+        Ok(log)
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{}/{name}", self.environment.options.dir, self.tenant)
+    }
+}
+
+fn in_memory(index: Index, Record { summary, request }: Record, bytes: usize) -> WaitingRecord {
+    WaitingRecord {
+        index,
+        summary,
+        spans: request.map_or(0, |request| request.items),
+        disk_bytes: bytes as u64,
+    }
+}

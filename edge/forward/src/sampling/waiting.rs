@@ -1,0 +1,205 @@
+//! What is in memory of a waiting log: which traces are kept, and which requests have spans of a trace.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use tributary_journal::log::Index;
+use tributary_model::Threshold;
+
+use super::record::{Decision, Summary, hash};
+use crate::message::span::{Span, TraceId};
+
+/// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated within this time, and it has time to travel.
+pub(super) const MARGIN_MS: i64 = 15_000;
+/// What a record takes in memory besides its lists, and what a decision takes in its record and in the table.
+const RECORD_BYTES: usize = 160;
+const DECISION_BYTES: usize = 100;
+
+#[derive(Default)]
+pub(super) struct Waiting {
+    records: VecDeque<Arc<WaitingRecord>>,
+    kept: BTreeMap<TraceId, KeptTrace>,
+    /// The queue has all spans that the records before this one keep.
+    pub(super) released: Index,
+    /// The relay has the own decisions before this position.
+    pub(super) published: DecisionPosition,
+    pub(super) memory_bytes: u64,
+    pub(super) disk_bytes: u64,
+}
+
+pub(super) struct WaitingRecord {
+    pub(super) index: Index,
+    pub(super) summary: Summary,
+    pub(super) spans: u32,
+    pub(super) disk_bytes: u64,
+}
+
+struct KeptTrace {
+    /// The lowest of its decisions.
+    threshold: Threshold,
+    /// The records of its first and its last decision, and the time of the last.
+    first: Index,
+    last: Index,
+    last_ms: i64,
+}
+
+/// A record, and a number of its decisions.
+pub(super) type DecisionPosition = (Index, usize);
+
+/// One step of the release. It is a copy, so that requests need not wait while it is searched.
+pub(super) struct Round {
+    /// The records that are new since the last round.
+    pub(super) new: Range<Index>,
+    records: Vec<Arc<WaitingRecord>>,
+    /// The hashes of the traces that the new records are the first to keep.
+    decided: Vec<u32>,
+}
+
+impl Waiting {
+    /// Whether a decision adds nothing to one that was written a moment ago.
+    pub(super) fn knows(&self, decision: &Decision, now_ms: i64) -> bool {
+        let known = self.kept.get(&decision.trace);
+        known.is_some_and(|known| {
+            known.threshold <= decision.threshold && now_ms < known.last_ms + MARGIN_MS
+        })
+    }
+
+    pub(super) fn add(&mut self, mut record: WaitingRecord) {
+        let (last, last_ms) = (record.index, record.summary.time_ms);
+        for &Decision { trace, threshold } in &record.summary.decisions {
+            let known = self.kept.entry(trace).or_insert(KeptTrace {
+                threshold,
+                first: last,
+                last,
+                last_ms,
+            });
+            *known = KeptTrace {
+                threshold: threshold.min(known.threshold),
+                first: known.first,
+                last,
+                last_ms,
+            };
+        }
+        record.summary.decisions.shrink_to_fit();
+        record.summary.traces.shrink_to_fit();
+        self.memory_bytes += record.memory_bytes();
+        self.disk_bytes += record.disk_bytes;
+        self.records.push_back(Arc::new(record));
+    }
+
+    /// Removes the oldest record, if it is released and `is_due`.
+    pub(super) fn remove_oldest_if(
+        &mut self,
+        is_due: impl FnOnce(&Self, &Summary) -> bool,
+    ) -> Option<Arc<WaitingRecord>> {
+        self.records
+            .front()
+            .filter(|oldest| oldest.index < self.released && is_due(self, &oldest.summary))?;
+        let record = self.records.pop_front()?;
+        for Decision { trace, .. } in &record.summary.decisions {
+            if self.kept.get(trace).is_some_and(|known| known.last == record.index) {
+                self.kept.remove(trace);
+            }
+        }
+        self.memory_bytes -= record.memory_bytes();
+        self.disk_bytes -= record.disk_bytes;
+        Some(record)
+    }
+
+    /// The records that the log has to keep.
+    pub(super) fn needed(&self) -> Range<Index> {
+        let first = self.records.front().map_or(self.released, |oldest| oldest.index);
+        first..self.records.back().map_or(first, |newest| newest.index.next()).max(self.released)
+    }
+
+    /// Whether the edge has spans or decisions of its own, and so needs the relay.
+    pub(super) fn is_active(&self) -> bool {
+        self.records.iter().rev().any(|record| record.summary.is_own)
+    }
+
+    /// Up to `most` own decisions that are not published, and the position after them.
+    pub(super) fn unpublished(&self, most: usize) -> (Vec<Decision>, DecisionPosition) {
+        let (mut decisions, mut end) = (Vec::new(), self.published);
+        for record in self.records_from(self.published.0) {
+            let left = self.unpublished_of(record);
+            let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
+            decisions.extend_from_slice(taken);
+            end = (record.index, record.summary.decisions.len() - rest.len());
+            if !rest.is_empty() {
+                break;
+            }
+        }
+        (decisions, end)
+    }
+
+    pub(super) fn unpublished_of<'a>(&self, record: &'a WaitingRecord) -> &'a [Decision] {
+        let (index, count) = self.published;
+        if !record.summary.is_own || record.index < index {
+            return &[];
+        }
+        &record.summary.decisions[if record.index == index { count } else { 0 }..]
+    }
+
+    pub(super) fn next_round(&self) -> Round {
+        let decisions =
+            self.records_from(self.released).flat_map(|record| &record.summary.decisions);
+        let firsts = decisions.filter(|decision| self.kept[&decision.trace].first >= self.released);
+        let decided = Vec::from_iter(firsts.map(|decision| hash(decision.trace)));
+        let searched = self.records_from(if decided.is_empty() { self.released } else { Index(0) });
+        Round {
+            new: self.released..self.needed().end,
+            records: searched.cloned().collect(),
+            decided,
+        }
+    }
+
+    /// The threshold of a span of `record`, if it is released in the round of the `new` records. That holds for exactly one round if
+    /// the span is kept.
+    pub(super) fn releases(
+        &self,
+        new: &Range<Index>,
+        record: &WaitingRecord,
+        span: &Span,
+    ) -> Option<Threshold> {
+        let (baseline, decided) = (record.summary.baseline, || self.kept.get(&span.trace));
+        if baseline.keeps(span.randomness()) {
+            let lowest = || decided().map_or(baseline, |decided| decided.threshold.min(baseline));
+            return new.contains(&record.index).then(lowest);
+        }
+        let decided = decided()?;
+        new.contains(&decided.first.max(record.index)).then_some(decided.threshold)
+    }
+
+    fn records_from(&self, index: Index) -> impl Iterator<Item = &Arc<WaitingRecord>> {
+        self.records.range(self.records.partition_point(|record| record.index < index)..)
+    }
+}
+
+impl WaitingRecord {
+    fn memory_bytes(&self) -> u64 {
+        let Summary { decisions, traces, .. } = &self.summary;
+        (RECORD_BYTES + DECISION_BYTES * decisions.len() + size_of_val(&traces[..])) as u64
+    }
+}
+
+impl Round {
+    /// The requests that may have spans to release, in the order of the log.
+    pub(super) fn into_requests(self) -> Vec<Arc<WaitingRecord>> {
+        let Round { new, mut records, mut decided } = self;
+        decided.sort_unstable();
+        // Millions of hashes are looked up, and this bitmap of their first 18 bits answers for nearly all.
+        let (mut bitmap, place) =
+            (Box::new([0u64; 4096]), |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63)));
+        decided.iter().map(|hash| place(*hash)).for_each(|(word, bit)| bitmap[word] |= bit);
+        let is_decided = |hash: &u32| {
+            let (word, bit) = place(*hash);
+            bitmap[word] & bit != 0 && decided.binary_search(hash).is_ok()
+        };
+        records.retain(|record| {
+            record.spans > 0
+                && (new.contains(&record.index) || record.summary.traces.iter().any(is_decided))
+        });
+        records
+    }
+}
