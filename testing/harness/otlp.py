@@ -1,5 +1,7 @@
 """OTLP requests that are encoded without the product's code and without an SDK, so that a test knows every field."""
 
+import contextlib
+import http.client
 import itertools
 import json
 import struct
@@ -9,7 +11,7 @@ from dataclasses import dataclass
 import grpc
 
 from testing.harness.ports import OTLP_GRPC, OTLP_HTTP
-from testing.harness.waiting import DEADLINE_SECONDS
+from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 KINDS = ("UNSPECIFIED", "INTERNAL", "SERVER", "CLIENT", "PRODUCER", "CONSUMER")
 JSON, PROTOBUF = "application/json", "application/x-protobuf"
@@ -164,6 +166,16 @@ def partial_success_bytes(body):
 
 def post(client, body, content_type=JSON, path="/v1/traces", **headers):
     return client.request(OTLP_HTTP, "POST", path, body, {"Content-Type": content_type, **headers})
+
+
+def post_until_acknowledged(client, body):
+    """Repeats a request in protobuf while the node is down or refuses it."""
+
+    def is_acknowledged():
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return post(client, body, PROTOBUF).status == 200
+
+    eventually(is_acknowledged, every=0.05)
 
 
 def send(client, batch, content_type=JSON):

@@ -4,9 +4,13 @@ import contextlib
 import http.server
 import threading
 
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+
 
 class Sink(http.server.ThreadingHTTPServer):
     """`requests` has the path, the headers and the body of each accepted request. `status` decides on the response."""
+
+    request_queue_size = 128
 
     def __init__(self, tls=None):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -15,6 +19,10 @@ class Sink(http.server.ThreadingHTTPServer):
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def spans(self):
+        """All spans that have arrived. The requests must be uncompressed."""
+        return [span for _, _, body in self.requests for span in spans_in(body)]
 
     def __exit__(self, *details):
         self.shutdown()
@@ -30,3 +38,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.send_response_only(status)
             self.send_header("Content-Length", 0)
             self.end_headers()
+
+
+def spans_in(body):
+    blocks = ExportTraceServiceRequest.FromString(body).resource_spans
+    return [span for block in blocks for scope in block.scope_spans for span in scope.spans]

@@ -7,6 +7,7 @@ mod backups;
 mod changes;
 mod copies;
 mod faults;
+mod sampling;
 mod steps;
 
 use std::time::Duration;
@@ -68,6 +69,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     faults::an_edge_delivers_to_the_other_shards_while_one_has_no_majority {}
     faults::a_leader_whose_log_or_tables_fail_gives_up_leadership { head_bytes: 0 }
     faults::an_entry_that_panics_stops_only_its_shard_until_it_is_skipped {}
+    sampling::traces_stay_whole_when_an_edge_and_the_relay_lose_power {}
 };
 
 impl Script {

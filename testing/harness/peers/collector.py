@@ -11,6 +11,16 @@ from testing.harness.waiting import eventually
 
 VERSION = "0.159.0"
 RECIPE = Path(__file__).with_name("otelcol-builder.yaml")
+# The same policies for tail sampling, for a tenant and for a Collector.
+POLICIES = [{"errors": True, "keep": "100%"}, {"keep": "10%"}]
+TAIL_SAMPLING = {
+    "decision_wait": "5m",
+    "num_traces": 3_000_000,
+    "policies": [
+        {"name": "errors", "type": "status_code", "status_code": {"status_codes": ["ERROR"]}},
+        {"name": "others", "type": "probabilistic", "probabilistic": {"sampling_percentage": 10}},
+    ],
+}
 
 
 def collector_binary():
@@ -34,13 +44,15 @@ def collector(
     batches=False,
     sampler=None,
     actions=None,
+    tail_sampling=None,
 ):
     """Runs a Collector that passes spans to these exporters, and yields a client with the attribute `process`.
 
     It has a node's ports for OTLP and self-metrics. If `dimensions` is a list, it also counts the spans with the
     `span_metrics` connector and Tributary's default buckets, and serves the result on the port SPAN_METRICS.
     `sampler` is the configuration of a `probabilistic_sampler` that all spans pass first, and `actions` are those of an
-    `attributes` processor.
+    `attributes` processor. `tail_sampling` is the configuration of that processor, which spans pass
+    after they were counted.
     """
     client = Client(ports.free_offset())
 
@@ -48,7 +60,8 @@ def collector(
         return {"endpoint": f"127.0.0.1:{client.port(port)}"}
 
     protocols = {"grpc": endpoint(ports.OTLP_GRPC) | {"max_recv_msg_size_mib": 32}, "http": endpoint(ports.OTLP_HTTP)}
-    processors = {"memory_limiter": {"check_interval": "1s", "limit_mib": 4096}, "batch": {}} if batches else {}
+    limiter = {"check_interval": "1s", "limit_mib": 18_000 if tail_sampling else 4096}
+    processors = {"memory_limiter": limiter, "batch": {}} if batches else {}
     processors = ({"probabilistic_sampler": sampler} if sampler else {}) | processors
     processors |= {"attributes": {"actions": actions}} if actions else {}
     pipelines = {"traces": {"receivers": ["otlp"], "processors": list(processors), "exporters": list(exporters)}}
@@ -74,6 +87,12 @@ def collector(
         config["exporters"]["prometheus"] = endpoint(ports.SPAN_METRICS)
         pipelines["traces"]["exporters"].append("span_metrics")
         pipelines["metrics"] = {"receivers": ["span_metrics"], "exporters": ["prometheus"]}
+    if tail_sampling:
+        config["processors"]["tail_sampling"] = tail_sampling
+        if dimensions is not None:
+            pipelines["traces/counted"] = pipelines["traces"] | {"exporters": ["span_metrics"]}
+        order = sorted(config["processors"], key=lambda name: name == "batch")
+        pipelines["traces"] |= {"processors": order, "exporters": list(exporters)}
     home = Path(directory, f"collector-{client.offset}")
     command, log = [collector_binary(), "--config", write_file(home, "config.yaml", config)], home / "server.log"
     with processes.background(command, log) as client.process:

@@ -1,17 +1,15 @@
 """An edge is killed again and again while its destination is down."""
 
-import http.client
 import random
 import threading
 import time
 
 import pytest
-from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from testing.harness import otlp
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
-from testing.harness.sink import Sink
+from testing.harness.sink import Sink, spans_in
 from testing.harness.waiting import eventually
 
 SPANS_PER_REQUEST, REQUESTS_PER_SECOND, KILLS, OUTAGE_SECONDS = 500, 20, 10, 300
@@ -25,17 +23,11 @@ def test_every_acknowledged_span_arrives_and_counts_once(tmp_path):
         edge.config |= {"destinations": {"sink": {"endpoint": sink.url, "protocol": "http"}}}
         cluster.start(*cluster.cores, edge)
 
-        def is_acknowledged(body):
-            try:
-                return otlp.post(edge, body, otlp.PROTOBUF).status == 200
-            except (OSError, http.client.HTTPException):
-                return False
-
         def send():
             due = time.monotonic()
             while not over.wait(max(0, (due := due + 1 / REQUESTS_PER_SECOND) - time.monotonic())):
                 body = otlp.as_protobuf(otlp.spans(SPANS_PER_REQUEST, "load", "GET /"))
-                eventually(lambda body=body: is_acknowledged(body), every=0.05)
+                otlp.post_until_acknowledged(edge, body)
                 acknowledged.update(span_ids(body))
 
         (sender := threading.Thread(target=send, daemon=True)).start()
@@ -61,5 +53,4 @@ def test_every_acknowledged_span_arrives_and_counts_once(tmp_path):
 
 
 def span_ids(body):
-    blocks = ExportTraceServiceRequest.FromString(body).resource_spans
-    return [span.span_id for block in blocks for scope in block.scope_spans for span in scope.spans]
+    return [span.span_id for span in spans_in(body)]

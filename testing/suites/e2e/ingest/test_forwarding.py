@@ -7,6 +7,7 @@ import grpc
 
 from testing.harness import otlp, ports, tools, write_file
 from testing.harness.client import CALLS
+from testing.harness.cluster import Cluster
 from testing.harness.server import Server, quick
 from testing.harness.sink import Sink
 from testing.harness.waiting import eventually
@@ -79,3 +80,27 @@ def test_data_waits_for_a_corrected_secret_and_then_arrives_byte_for_byte(tmp_pa
         eventually(lambda: "invalid" in problem(node) and "destinations.logs.endpoint" in node.log.read_text())
         assert send() == (0, "")
         eventually(lambda: len(sink.requests) == 2)
+
+
+def test_an_error_or_an_exemplar_on_a_core_releases_the_spans_that_wait_on_an_edge(tmp_path):
+    with Sink() as sink:
+        destinations = {"sink": {"endpoint": sink.url, "protocol": "http", "sampled": True}}
+        with Cluster(tmp_path, "a", **quick(destinations=destinations)) as cluster:
+            [core], edge = cluster.cores, cluster.add_edge("eu")
+            edge.config |= {"destinations": destinations}
+            cluster.start()
+            cluster.apply_tenant("default", sampling={"policies": [{"errors": True, "keep": "100%"}]})
+            cluster.await_tenant_registry()
+            # A span without a duration is never an exemplar.
+            for node, trace, duration_ns, status in [
+                (edge, 1, 0, 0),
+                (edge, 2, 0, 0),
+                (edge, 3, 0, 0),
+                (core, 2, 0, 2),
+                (core, 3, 9, 0),
+            ]:
+                spans = otlp.spans(1, "shop", "step", trace_id=trace, duration_ns=duration_ns, status=status)
+                otlp.send(node, spans, otlp.PROTOBUF)
+            eventually(lambda: len(sink.spans()) >= 4)
+            arrived = sorted((span.trace_id[-1], span.trace_state) for span in sink.spans())
+            assert arrived == [(2, "ot=th:0")] * 2 + [(3, "")] * 2
