@@ -77,6 +77,19 @@ groups:
           description: "The destination is down or slow, or its address or credential is wrong. The node's /health/status says which."
           runbook: docs/guides/operations.md#tributarydestinationbehind
 
+      - alert: TributaryTracesIncomplete
+        expr: >-
+          max by (instance) (last_over_time(tributary_sampling_alone[1m])) > 0
+          or sum by (instance) (increase(tributary_sampling_evicted_spans_total[5m])) > 0
+          or sum by (instance) (increase(tributary_sampling_unpublished_decisions_total[5m])) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tail sampling on {{ $labels.instance }} may keep only parts of traces."
+          description: "The node cannot exchange trace ids with the cores, or has no room to let spans wait. Its /health/status says which."
+          runbook: docs/guides/operations.md#tributarytracesincomplete
+
       - alert: TributaryDestinationMisconfigured
         expr: sum by (destination, cause) (increase(tributary_forward_failures_total{cause=~"credential|address"}[1m])) > 0
         for: 1m

@@ -247,7 +247,15 @@ tests:
         values: 0x20 5+5x20
       - series: 'tributary_forward_failures_total{instance="edge-1:8888", destination="loki", cause="credential"}'
         values: 0+2x40
+      - series: 'tributary_sampling_alone{instance="edge-1:8888", tenant="shop"}'
+        values: 0x40
+      - series: 'tributary_sampling_evicted_spans_total{instance="edge-2:8888", tenant="shop"}'
+        values: 0+9x40
     promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertname="TributaryTracesIncomplete", alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{instance="edge-2:8888"}', value: 1 }
       - expr: sum by (cause) (ALERTS{alertname="TributaryDestinationMisconfigured", alertstate="firing"})
         eval_time: 4m
         exp_samples:
