@@ -118,6 +118,7 @@ impl Edge {
             journal_limit_bytes,
             memory_limits,
             pods: options.pods,
+            recovered_offsets: Arc::new(sequencer.offsets().clone()),
             keep_traces: sequencer.keep_traces.clone(),
         };
         Ok((opened, handle))

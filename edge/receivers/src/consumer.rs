@@ -13,6 +13,7 @@ use crate::ingest_error::IngestError;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
 use crate::signal::Signal;
+use crate::source_offsets::SourceOffset;
 
 /// Takes the OTLP requests that the receivers have authorized, read and decompressed.
 ///
@@ -57,11 +58,13 @@ pub struct ExportRequest {
     pub gzip: Option<Bytes>,
     /// The address at the other end of the connection, unless the headers show that it is a proxy.
     pub sender: Option<IpAddr>,
+    /// Where the request was read, if it comes from Kafka. The journal has it in one record with the counts.
+    pub offset: Option<SourceOffset>,
 }
 
 impl ExportRequest {
     pub fn new(signal: Signal, tenant: Tenant, encoding: Encoding, body: Bytes) -> Self {
-        ExportRequest { signal, tenant, encoding, body, gzip: None, sender: None }
+        ExportRequest { signal, tenant, encoding, body, gzip: None, sender: None, offset: None }
     }
 }
 

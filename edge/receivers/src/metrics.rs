@@ -50,7 +50,7 @@ impl ReceiverMetrics {
             IngestError::Journal(_) => &self.refused_journal,
             IngestError::Queue(_) => &self.refused_queue,
             IngestError::Unfinished => &self.refused_unfinished,
-            IngestError::OverLimit(_) => &self.refused_tenant_limit,
+            IngestError::OverLimit(_) | IngestError::UnknownTenant => &self.refused_tenant_limit,
         };
         counter.add(1);
     }

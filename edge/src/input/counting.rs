@@ -12,7 +12,7 @@ use tributary_receivers::{
 };
 
 use crate::input::answer::TraceAnswer;
-use crate::input::ingest::{EdgeHandle, TraceRequest, fingerprint};
+use crate::input::ingest::{EdgeHandle, Origin, TraceRequest, fingerprint};
 
 impl Consumer for EdgeHandle {
     fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
@@ -33,10 +33,11 @@ impl Consumer for EdgeHandle {
     }
 
     fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        let ExportRequest { signal, tenant, encoding, body, sender, .. } = request;
+        let ExportRequest { signal, tenant, encoding, body, sender, offset, .. } = request;
         let (items, counter, name, reason) = match signal {
             Signal::Traces => {
-                let begun = self.begin(TraceRequest { tenant, encoding, body }, sender);
+                let begun =
+                    self.begin(TraceRequest { tenant, encoding, body }, Origin { sender, offset });
                 return async { Ok(self.partial_success(&self.answer(begun).await?)) }.boxed();
             }
             Signal::Metrics => (

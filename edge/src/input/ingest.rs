@@ -14,7 +14,7 @@ use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamples
 use tributary_otlp::pod::{FindPod, PodKey};
 use tributary_otlp::{Config, RequestDeltas, WalkError, Walked};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
-use tributary_receivers::{IngestError, MemoryLimits};
+use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -35,6 +35,13 @@ pub struct TraceRequest {
     pub tenant: Tenant,
     pub encoding: Encoding,
     pub body: Bytes,
+}
+
+/// Where a request comes from.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Origin {
+    pub(crate) sender: Option<IpAddr>,
+    pub(crate) offset: Option<SourceOffset>,
 }
 
 /// A sample that is stored as it is, such as one of the node's own metrics.
@@ -64,6 +71,7 @@ pub struct EdgeHandle {
     pub(crate) journal_limit_bytes: u64,
     pub(crate) memory_limits: MemoryLimits,
     pub(crate) pods: Option<Arc<Pods>>,
+    pub(crate) recovered_offsets: Arc<SourceOffsets>,
     pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
 }
 
@@ -99,6 +107,7 @@ pub(crate) struct PendingRequest {
     pub(crate) counts: RequestCounts,
     pub(crate) uptime: Uptime,
     pub(crate) registered: RegistrationGuard,
+    pub(crate) offset: Option<SourceOffset>,
 }
 
 impl PendingRequest {
@@ -145,6 +154,11 @@ impl EdgeHandle {
         &self.totals
     }
 
+    /// How far earlier processes have counted the partitions of Kafka.
+    pub fn recovered_offsets(&self) -> &SourceOffsets {
+        &self.recovered_offsets
+    }
+
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -159,13 +173,13 @@ impl EdgeHandle {
 
     /// Counts a request. Once it has begun it is completed, even if the caller drops the future.
     pub async fn ingest(&self, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
-        let stage = self.begin(request, None);
+        let stage = self.begin(request, Origin::default());
         self.answer(stage).await
     }
 
     /// Does all work that needs the request's body, and then frees the body. It never waits between the registration of
     /// the request and the journal's queue.
-    pub(crate) fn begin(&self, request: TraceRequest, from: Option<IpAddr>) -> IngestStage {
+    pub(crate) fn begin(&self, request: TraceRequest, from: Origin) -> IngestStage {
         self.metrics.requests_received.add(1);
         self.try_begin(request, from).unwrap_or_else(IngestStage::Rejected)
     }
@@ -225,11 +239,7 @@ impl EdgeHandle {
         wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
     }
 
-    fn try_begin(
-        &self,
-        request: TraceRequest,
-        from: Option<IpAddr>,
-    ) -> Result<IngestStage, IngestError> {
+    fn try_begin(&self, request: TraceRequest, from: Origin) -> Result<IngestStage, IngestError> {
         let uptime = self.running.now();
         let fingerprint = fingerprint(&request.tenant, &request.body);
         match self.dedup.register(fingerprint, uptime) {
@@ -253,14 +263,14 @@ impl EdgeHandle {
     fn queue(
         &self,
         request: TraceRequest,
-        from: Option<IpAddr>,
+        from: Origin,
         fingerprint: Fingerprint,
         uptime: Uptime,
         registered: RegistrationGuard,
     ) -> Result<IngestStage, IngestError> {
         let arrival_ns = self.clock.now_ns();
         let sender = self.tenants.get(&request.tenant);
-        let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, from);
+        let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, from.sender);
         let pods = self.pods.is_some().then_some::<FindPod<'_>>(&find_pod);
         let walked =
             match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns, pods)) {
@@ -296,11 +306,20 @@ impl EdgeHandle {
             arrival_ns,
             uptime,
             answer,
+            offset: from.offset,
         };
         let record = header.record(&walked.partial);
         let Walked { partial: deltas, exemplars, .. } = walked;
         let (config, bytes) = (sender.walkers.config.clone(), record.len());
-        let pending = PendingRequest { deltas, config, exemplars, counts, uptime, registered };
+        let pending = PendingRequest {
+            deltas,
+            config,
+            exemplars,
+            counts,
+            uptime,
+            registered,
+            offset: from.offset,
+        };
         let synced = self.send(record, CommandPayload::Request(Box::new(pending)))?;
         self.tenants.add_record(&sender, Volume::Spans, bytes);
         sender.account.add(Volume::Spans, answer.accepted);

@@ -21,7 +21,7 @@ impl Clock for ResendingClock {
         if let Some(handle) = self.handle.get() {
             let mut second = self.second.lock().unwrap();
             assert!(second.is_none(), "a duplicate does not read the clock");
-            *second = Some(handle.begin(empty(), None));
+            *second = Some(handle.begin(empty(), Default::default()));
         }
         1_700_000_000_000_000_000
     }

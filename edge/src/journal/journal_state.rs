@@ -20,6 +20,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, WindowEnd};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
+use tributary_receivers::SourceOffsets;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::journal::record::{
@@ -43,6 +44,7 @@ pub(crate) struct JournalState {
     is_damaged: bool,
     /// Deltas that were dropped because a damaged record may have been the flush that sent them.
     dropped_deltas: u64,
+    pub(crate) offsets: SourceOffsets,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +81,7 @@ impl JournalState {
             running_ms: 0,
             is_damaged: false,
             dropped_deltas: 0,
+            offsets: SourceOffsets::default(),
         }
     }
 
@@ -95,6 +98,7 @@ impl JournalState {
             Record::Request(request) => {
                 let deltas = self.decode_deltas(&request)?;
                 self.merge(at, request.header.producer, &deltas);
+                self.offsets.extend(request.header.offset);
             }
             Record::Samples { producer, content } => self.merge_samples(at, producer, content),
             Record::Flush(flush) => return Ok(Some(self.replay_flush(at, flush))),
@@ -195,6 +199,7 @@ impl JournalState {
         Record::Checkpoint(JournalCheckpoint {
             producers: producers.collect(),
             unstored: unstored.collect(),
+            offsets: self.offsets.iter().collect(),
         })
     }
 
@@ -359,6 +364,7 @@ impl JournalState {
             self.producer(producer).is_damaged |= is_damaged;
         }
         self.unstored.retain(|at, _| checkpoint.unstored.contains(at));
+        self.offsets.extend(checkpoint.offsets);
     }
 
     /// Sets a producer's last batch numbers as a record states them. If they differ from the derived ones, a flush

@@ -64,6 +64,7 @@ fn deltas(spans: &[(&str, i64)]) -> RequestDeltas {
 fn request(boot: u8, spans: &[(&str, i64)]) -> Record {
     let answer = TraceAnswer { accepted: spans.len() as u64, late: 0, future: 0 };
     let header = RequestHeader {
+        offset: None,
         producer: producer(boot),
         tenant: Tenant::default(),
         fingerprint: Fingerprint(1),

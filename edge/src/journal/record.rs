@@ -19,6 +19,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Group, Layout, RequestSamples, Tenant};
 use tributary_otlp::{ConfigVersion, GroupNumber, RequestDeltas};
 use tributary_proto::{ProducerId, Seq, ShardId};
+use tributary_receivers::SourceOffset;
 
 use crate::dedup::{Fingerprint, Uptime};
 use crate::input::answer::TraceAnswer;
@@ -79,6 +80,7 @@ pub(crate) struct RequestHeader {
     /// The edge's running time when the request came. The fingerprint expires by it.
     pub(crate) uptime: Uptime,
     pub(crate) answer: TraceAnswer,
+    pub(crate) offset: Option<SourceOffset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +101,8 @@ pub(crate) struct JournalCheckpoint {
     pub(crate) producers: Vec<ProducerCheckpoint>,
     /// The flushes whose batches are not in the outbox yet, by their index in the journal, in order.
     pub(crate) unstored: Vec<Index>,
+    /// How far the partitions of Kafka are counted.
+    pub(crate) offsets: Vec<SourceOffset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +137,7 @@ const DEFINITIONS: u8 = 6;
 const SAMPLES: u8 = 7;
 const CHECKPOINT: u8 = 8;
 const FLUSH: u8 = 9;
+const REQUEST_WITH_OFFSET: u8 = 10;
 
 impl Record {
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -148,7 +153,6 @@ impl Record {
                 define.encode(&mut w);
             }
             Record::Request(request) => {
-                w.u8(REQUEST);
                 request.header.encode(&mut w);
                 w.raw(&request.deltas);
             }
@@ -182,8 +186,8 @@ impl Record {
         let record = match r.u8()? {
             BOOT => Record::Boot { producer: producer(&mut r)? },
             DEFINITIONS => Record::Definitions(DefinitionsRecord::decode(&mut r)?),
-            REQUEST => {
-                let header = RequestHeader::decode(&mut r)?;
+            kind @ (REQUEST | REQUEST_WITH_OFFSET) => {
+                let header = RequestHeader::decode(&mut r, kind)?;
                 let deltas = bytes.slice(bytes.len() - r.left()..);
                 return Ok(Record::Request(RequestRecord { header, deltas }));
             }
@@ -239,13 +243,13 @@ impl RequestHeader {
     pub(crate) fn record(&self, deltas: &RequestDeltas) -> Bytes {
         let mut w = Writer::onto(Vec::with_capacity(128 + 8 * deltas.cells.len()));
         w.u8(RECORD_V3);
-        w.u8(REQUEST);
         self.encode(&mut w);
         deltas.encode(&mut w);
         w.into_bytes().into()
     }
 
     fn encode(&self, w: &mut Writer) {
+        w.u8(if self.offset.is_some() { REQUEST_WITH_OFFSET } else { REQUEST });
         w.fixed(self.producer.to_bytes());
         w.str(self.tenant.as_str());
         w.fixed(self.fingerprint.0.to_le_bytes());
@@ -254,9 +258,10 @@ impl RequestHeader {
         w.varint_u64(self.uptime.0);
         let TraceAnswer { accepted, late, future } = self.answer;
         [accepted, late, future].into_iter().for_each(|spans| w.varint_u64(spans));
+        self.offset.iter().for_each(|offset| offset.encode(w));
     }
 
-    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn decode(r: &mut Reader<'_>, kind: u8) -> Result<Self, DecodeError> {
         Ok(RequestHeader {
             producer: producer(r)?,
             tenant: Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?,
@@ -265,6 +270,7 @@ impl RequestHeader {
             arrival_ns: r.varint()?,
             uptime: Uptime(r.varint()?),
             answer: TraceAnswer { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
+            offset: (kind == REQUEST_WITH_OFFSET).then(|| SourceOffset::decode(r)).transpose()?,
         })
     }
 }
@@ -303,13 +309,15 @@ impl JournalCheckpoint {
         }
         w.varint(self.unstored.len() as u64);
         self.unstored.iter().for_each(|at| w.varint(at.0));
+        self.offsets.iter().for_each(|offset| offset.encode(w));
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let producers =
             (0..r.varint()?).map(|_| ProducerCheckpoint::decode(r)).collect::<Result<_, _>>()?;
         let unstored = (0..r.varint()?).map(|_| r.varint().map(Index)).collect::<Result<_, _>>()?;
-        Ok(JournalCheckpoint { producers, unstored })
+        let offsets = std::iter::from_fn(|| (!r.is_empty()).then(|| SourceOffset::decode(r)));
+        Ok(JournalCheckpoint { producers, unstored, offsets: offsets.collect::<Result<_, _>>()? })
     }
 }
 
@@ -408,6 +416,7 @@ mod tests {
             vec![GroupDefinition { number: GroupNumber(300), tenant: Tenant::default(), group }];
         let layouts = vec![Layout::new(10_000, vec![5, 9]).expect("ascends")];
         let header = RequestHeader {
+            offset: None,
             producer,
             tenant: Tenant::default(),
             fingerprint: Fingerprint(0x0102),
@@ -441,6 +450,7 @@ mod tests {
             Record::Flush(flush(FlushScope::All)),
             Record::Flush(flush(FlushScope::FirstPart)),
             Record::Checkpoint(JournalCheckpoint {
+                offsets: Vec::new(),
                 producers: vec![checkpoint(false), checkpoint(true)],
                 unstored: vec![Index(500)],
             }),

@@ -21,7 +21,7 @@ mod flushing;
 mod journal;
 mod sync_delay;
 
-use tributary_receivers::IngestError;
+use tributary_receivers::{IngestError, SourceOffsets};
 
 use self::flushing::{ByShard, by_shard};
 use self::sync_delay::{DELAY, SyncDelay};
@@ -164,6 +164,10 @@ impl Sequencer {
 
     pub(crate) fn groups(&self) -> &Arc<GroupTable> {
         &self.groups
+    }
+
+    pub(crate) fn offsets(&self) -> &SourceOffsets {
+        &self.journal_state.offsets
     }
 
     pub(crate) fn dedup(&self) -> &Dedup {
@@ -328,6 +332,7 @@ impl Sequencer {
                         counts,
                         uptime,
                         registered,
+                        offset,
                     } = *waiting;
                     if deltas.generation != generation {
                         for cell in &mut deltas.cells {
@@ -339,6 +344,7 @@ impl Sequencer {
                     }
                     let merge = || self.journal_state.merge(at, producer, &deltas);
                     off_runtime_if_large(deltas.bytes(), merge);
+                    self.journal_state.offsets.extend(offset);
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
                     self.metrics.exemplars_left_out.add(left_out);
                     self.metrics.count(&counts, self.is_group_memory_full);

@@ -132,7 +132,11 @@ impl ExportHandler {
             _ => None,
         };
         let consumed = off_runtime_if_large(body.len(), || {
-            self.consumer.consume(ExportRequest { signal, tenant, encoding, body, gzip, sender })
+            self.consumer.consume(ExportRequest {
+                gzip,
+                sender,
+                ..ExportRequest::new(signal, tenant, encoding, body)
+            })
         });
         drop(processing_permit);
         Ok(ExportResponse { signal, partial: consumed.await? })

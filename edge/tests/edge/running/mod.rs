@@ -5,6 +5,7 @@ mod clock;
 mod full;
 mod memory;
 mod metrics;
+mod offsets;
 mod restart;
 mod totals;
 mod under_load;

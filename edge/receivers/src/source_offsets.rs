@@ -1,0 +1,70 @@
+//! How far an edge has counted the partitions of Kafka (decision 0062).
+
+use std::collections::BTreeMap;
+
+use tributary_model::codec::{DecodeError, Reader, Writer};
+
+/// The most partitions that an edge remembers. Beyond it, the one whose last message is oldest is forgotten.
+const MAX_PARTITIONS: usize = 4096;
+
+/// A message in a partition, or the end of a run of messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceOffset {
+    /// A hash of the source's name, the topic and the partition's number.
+    pub partition: u64,
+    pub offset: u64,
+    /// The latest timestamp of the messages. A topic that is created again repeats the offsets, but with later timestamps.
+    pub time_ms: i64,
+}
+
+/// The end of the counted messages in each partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceOffsets(BTreeMap<u64, SourceOffset>);
+
+impl SourceOffset {
+    /// The end of a run that goes on to `next`.
+    #[must_use]
+    pub fn followed_by(self, next: SourceOffset) -> Self {
+        SourceOffset { time_ms: self.time_ms.max(next.time_ms), ..next }
+    }
+
+    pub fn encode(&self, w: &mut Writer) {
+        w.fixed(self.partition.to_le_bytes());
+        w.varint_u64(self.offset);
+        w.signed(self.time_ms);
+    }
+
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(SourceOffset {
+            partition: u64::from_le_bytes(r.fixed()?),
+            offset: r.varint()?,
+            time_ms: r.signed()?,
+        })
+    }
+}
+
+impl SourceOffsets {
+    pub fn has_counted(&self, message: SourceOffset) -> bool {
+        let end = self.0.get(&message.partition);
+        end.is_some_and(|end| message.offset <= end.offset && message.time_ms <= end.time_ms)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = SourceOffset> {
+        self.0.values().copied()
+    }
+}
+
+impl Extend<SourceOffset> for SourceOffsets {
+    fn extend<I: IntoIterator<Item = SourceOffset>>(&mut self, counted: I) {
+        for next in counted {
+            if self.0.len() >= MAX_PARTITIONS && !self.0.contains_key(&next.partition) {
+                let oldest = self.iter().min_by_key(|end| end.time_ms).expect("there are many");
+                self.0.remove(&oldest.partition);
+            }
+            self.0
+                .entry(next.partition)
+                .and_modify(|end| *end = end.followed_by(next))
+                .or_insert(next);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The journal knows which messages of Kafka are counted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_edge::{Options, TraceRequest};
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_proto::Clock;
+use tributary_receivers::{Consumer, ExportRequest, Signal, SourceOffset};
+
+use super::world::{FLUSHED, World, numbered_request};
+
+#[tokio::test(start_paused = true)]
+async fn offsets_outlive_a_crash_and_the_records_that_had_them() {
+    let (disk, options) = (MemoryDisk::new(), Options { segment_bytes: 256, ..Options::default() });
+    let world = World::start_on(Arc::new(disk.reopen()), options.clone(), Duration::ZERO).await;
+    for partition in 0..20 {
+        tokio::time::sleep(FLUSHED).await;
+        let TraceRequest { tenant, encoding, body } =
+            numbered_request(world.clock.now_ns(), "a", partition);
+        let offset = Some(SourceOffset { partition, offset: 7, time_ms: 1000 });
+        let request =
+            ExportRequest { offset, ..ExportRequest::new(Signal::Traces, tenant, encoding, body) };
+        world.edge.consume(request).await.expect("it is counted");
+    }
+    assert!(world.metrics().journal_bytes.get() < 4000, "the first records are trimmed");
+    world.end().await;
+    disk.crash(1);
+    let world = World::start_on(Arc::new(disk.reopen()), options, Duration::ZERO).await;
+    for partition in [0, 19] {
+        let is_counted = |(offset, time_ms)| {
+            world.edge.recovered_offsets().has_counted(SourceOffset { partition, offset, time_ms })
+        };
+        // The last message is from a topic that was created again.
+        assert_eq!(
+            [(6, 900), (7, 1000), (8, 1000), (0, 2000)].map(is_counted),
+            [true, true, false, false]
+        );
+    }
+}
