@@ -13,6 +13,7 @@ DEMO ?= 0
 DIR ?= ./cluster
 DIST ?= ./dist
 EDGES ?= 2
+FEATURES ?= kafka
 NAME ?=
 SUITE ?= e2e
 TIME ?= 1m
@@ -39,8 +40,8 @@ cluster: ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DI
 	    exec deploy/cluster --binary "$$CARGO_TARGET_DIR/debug/tributary" --cores $(CORES) --edges $(EDGES) --dir "$(DIR)" \
 	    $(if $(filter-out 0,$(DEMO)),--demo) $(ARGS)
 
-build: ## build the release binary
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-node
+build: ## build the release binary; FEATURES= leaves Kafka out, which saves some minutes
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-node --features "$(FEATURES)"
 
 install: build ## install the release binary: BIN=/usr/local/bin
 	@$(WITH_ENV); install "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)"; \

@@ -35,9 +35,11 @@ pub use error::Error;
 pub use machine::Machine;
 pub use rule_files::{read_file, read_matching};
 pub use sections::backup::Backup;
+pub use sections::client_tls::ClientTls;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
-pub use sections::forwarding::{ClientTls, Destination, Forwarding, Protocol, WhenFull};
+pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
+pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
 pub use sections::link::{CongestionControl, Link};
 pub use sections::listen::{Listen, ListenAddress, Tls};
@@ -68,6 +70,9 @@ section! {
         pub edge: Edge = Edge::default(),
         /// Limits and timeouts of the OTLP ports.
         pub receivers: Receivers = Receivers::default(),
+        /// The Kafka clusters from which OTLP is read, by name: `{bus: {kafka: {brokers: ["kafka:9092"]}}}`. docs/guides/kafka.md
+        /// describes the fields.
+        pub sources: BTreeMap<String, Source> = BTreeMap::new(),
         /// The servers to which OTLP requests are forwarded, by name: `{jaeger: {endpoint: "http://jaeger:4317"}}`. A change takes
         /// effect within seconds, without a restart. docs/guides/forwarding.md describes the fields.
         pub destinations: BTreeMap<String, Destination> = BTreeMap::new(),
@@ -137,6 +142,20 @@ impl Config {
         checks.section("listen", |checks| self.listen.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
+        checks.count("sources", self.sources.len(), 0..=16);
+        for (name, source) in &self.sources {
+            let path = format!("sources.{name}");
+            checks.section(&path, |checks| source.check(checks));
+            let mut written =
+                self.destinations.values().filter_map(|to| Some((to.kafka.as_ref()?, &to.signals)));
+            if written.any(|(kafka, signals)| source.reads_from(kafka, signals)) {
+                checks.invalid(
+                    &path,
+                    "a topic that a destination writes to",
+                    "another topic, or the data would go round in a circle",
+                );
+            }
+        }
         checks.count("destinations", self.destinations.len(), 0..=64);
         for (name, destination) in &self.destinations {
             checks.section(&format!("destinations.{name}"), |checks| destination.check(checks));

@@ -22,9 +22,7 @@ use tributary_forward::{Cause, Export, Exporter, Outcome};
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
 
 use crate::http_client::{self, describe};
-
-/// In the value of a header, it stands for the tenant of the request.
-pub(super) const TENANT: &str = "${tenant}";
+use crate::placeholders::TENANT;
 
 /// A request may take this long, and the time that its body needs on a slow link which other requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);

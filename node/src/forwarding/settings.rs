@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
-use tributary_config::{ClientTls, Config, Destination};
-use tributary_forward::ForwarderHandle;
+use tributary_config::{ClientTls, Config, Destination, Kafka};
+use tributary_forward::{Compression, Exporter, ForwarderHandle};
 use tributary_model::Tenant;
 
-use super::exporter::{OtlpExporter, TENANT};
+use super::exporter::OtlpExporter;
+use crate::kafka;
+use crate::placeholders::fill_in;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -24,10 +26,15 @@ impl Settings {
     pub(super) fn read(destinations: &BTreeMap<String, Destination>) -> Result<Self> {
         let read = |(name, destination): (&String, &Destination)| {
             let mut destination = destination.clone();
-            for text in destination.headers.values_mut().chain([&mut destination.proxy]) {
+            let of_kafka = destination.kafka.iter_mut().flat_map(Kafka::secrets);
+            for text in
+                destination.headers.values_mut().chain([&mut destination.proxy]).chain(of_kafka)
+            {
                 *text = fill_in(text).with_context(|| format!("the destination {name}"))?;
             }
-            let ClientTls { ca_file, certificate_file, key_file } = &destination.tls;
+            let of_kafka = destination.kafka.as_ref().and_then(|kafka| kafka.tls.as_ref());
+            let ClientTls { ca_file, certificate_file, key_file } =
+                of_kafka.unwrap_or(&destination.tls);
             let files = [ca_file, certificate_file, key_file]
                 .map(|file| std::fs::read(file).unwrap_or_default());
             Ok((name.clone(), (destination, files)))
@@ -48,12 +55,15 @@ impl Settings {
                     .collect::<Result<_, _>>()?,
                 is_sampled: config.sampled,
                 edits: config.edits(),
-                compression: config.compression,
-                message_bytes: config.max_message.in_memory(),
+                // Kafka compresses batches of messages itself.
+                compression: if config.kafka.is_some() {
+                    Compression::None
+                } else {
+                    config.compression
+                },
+                message_bytes: config.max_message().in_memory(),
                 concurrency: config.concurrency as usize,
-                exporter: Arc::new(
-                    OtlpExporter::new(config).with_context(|| format!("the destination {name}"))?,
-                ),
+                exporter: exporter(config).with_context(|| format!("the destination {name}"))?,
             })
         };
         self.0.iter().map(build).collect()
@@ -97,23 +107,9 @@ impl Settings {
     }
 }
 
-/// Replaces `${env:NAME}` and `${file:PATH}`. Errors quote no value.
-fn fill_in(mut text: &str) -> Result<String> {
-    let mut filled = String::new();
-    while let Some((before, rest)) = text.split_once("${") {
-        let (placeholder, after) = rest.split_once('}').context("a placeholder lacks its }")?;
-        let value = match placeholder.split_once(':') {
-            Some(("env", name)) => std::env::var(name)
-                .ok()
-                .with_context(|| format!("the variable {name} is not set"))?,
-            Some(("file", path)) => {
-                std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?
-            }
-            None if placeholder == "tenant" => TENANT.into(),
-            _ => bail!("the placeholders are ${{env:NAME}}, ${{file:PATH}} and {TENANT}"),
-        };
-        filled.extend([before, value.trim()]);
-        text = after;
+fn exporter(config: &Destination) -> Result<Arc<dyn Exporter>> {
+    match &config.kafka {
+        Some(cluster) => kafka::exporter(config, cluster),
+        None => Ok(Arc::new(OtlpExporter::new(config)?)),
     }
-    Ok(filled + text)
 }

@@ -74,7 +74,8 @@ impl Process {
         relay: Arc<dyn DecisionRelay>,
     ) -> anyhow::Result<()> {
         let context = edge.receiver_context();
-        let forwarding = Box::pin(self.start_forwarding(edge, relay)).await?;
+        let forwarding = Box::pin(self.start_forwarding(edge.clone(), relay)).await?;
+        self.start_sources(&edge, &forwarding)?;
         self.receive(listeners, forwarding, context, self.protection.clone());
         Ok(())
     }

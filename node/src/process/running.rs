@@ -63,6 +63,7 @@ impl Process {
         health: Health,
     ) -> Result<Self> {
         crate::forwarding::check(&options.config)?;
+        crate::kafka::check_sources(&options.config)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
         remind_of_open_ports(listen);

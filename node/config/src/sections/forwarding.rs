@@ -8,6 +8,8 @@ use tributary_forward::{AttributeEdits, Compression, Edits, Filter};
 use tributary_model::Tenant;
 use tributary_receivers::Signal;
 
+use super::client_tls::ClientTls;
+use super::kafka::Kafka;
 use crate::Size;
 use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter, choice, section};
@@ -40,6 +42,7 @@ choice! {
 pub struct Destination {
     pub endpoint: String,
     pub protocol: Protocol,
+    pub kafka: Option<Kafka>,
     pub signals: Vec<Signal>,
     pub tenants: Option<Vec<String>>,
     pub sampled: bool,
@@ -47,7 +50,7 @@ pub struct Destination {
     pub tls: ClientTls,
     pub proxy: String,
     pub compression: Compression,
-    pub max_message: Size,
+    max_message: Option<Size>,
     pub concurrency: u64,
     pub only: Option<Vec<Filter>>,
     pub leave_out: Vec<Filter>,
@@ -61,25 +64,16 @@ pub enum Protocol {
     Http,
 }
 
-/// Files in PEM.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ClientTls {
-    /// The CA certificates to trust, instead of those of the system.
-    pub ca_file: String,
-    pub certificate_file: String,
-    pub key_file: String,
-}
-
 impl Default for Destination {
     fn default() -> Self {
         let (endpoint, tenants, headers, tls, proxy, compression, only, leave_out, attributes) =
             Default::default();
         let (protocol, signals, max_message, concurrency) =
-            (Protocol::Grpc, vec![Signal::Traces], Size::mib(4), 8);
+            (Protocol::Grpc, vec![Signal::Traces], None, 8);
         Destination {
             endpoint,
             protocol,
+            kafka: None,
             signals,
             tenants,
             sampled: false,
@@ -111,6 +105,11 @@ impl Forwarding {
 }
 
 impl Destination {
+    /// By default, Collectors take messages of up to 4 MiB, and Kafka a little more than 1 MiB.
+    pub fn max_message(&self) -> Size {
+        self.max_message.unwrap_or(if self.kafka.is_some() { Size::kib(900) } else { Size::mib(4) })
+    }
+
     pub fn edits(&self) -> Edits {
         Edits {
             only: self.only.clone().unwrap_or_default(),
@@ -120,6 +119,38 @@ impl Destination {
     }
 
     pub(crate) fn check(&self, checks: &mut Checks) {
+        match &self.kafka {
+            Some(kafka) => self.check_kafka(kafka, checks),
+            None => self.check_endpoint(checks),
+        }
+        if self.proxy.contains('@') && !self.proxy.contains("${") {
+            checks.invalid(
+                "proxy",
+                "a URL with a password",
+                "a URL whose password is ${env:NAME} or ${file:PATH}",
+            );
+        }
+        checks.count("signals", self.signals.len(), 1..=Signal::ALL.len());
+        checks.within("max_message", self.max_message(), Size::kib(16)..=Size::mib(64));
+        checks.within("concurrency", self.concurrency, 1..=256);
+        for tenant in self.tenants.iter().flatten().filter(|name| Tenant::new(name).is_err()) {
+            checks.invalid("tenants", tenant, "names of tenants");
+        }
+        for name in self.headers.keys().filter(|name| HeaderName::try_from(*name).is_err()) {
+            checks.invalid("headers", name, "names of HTTP headers");
+        }
+        if !self.headers.values().chain([&self.proxy]).all(|text| has_only_known_placeholders(text))
+        {
+            checks.invalid(
+                "headers",
+                "an unknown placeholder, here or in proxy",
+                "${env:NAME}, ${file:PATH} and ${tenant}",
+            );
+        }
+        self.check_selection(checks);
+    }
+
+    fn check_endpoint(&self, checks: &mut Checks) {
         let url =
             self.endpoint.parse::<Uri>().ok().filter(|_| super::rules::is_url(&self.endpoint));
         // The text may have a password.
@@ -146,43 +177,27 @@ impl Destination {
             }
             Some(_) => {}
         }
-        if self.proxy.contains('@') && !self.proxy.contains("${") {
-            checks.invalid(
-                "proxy",
-                "a URL with a password",
-                "a URL whose password is ${env:NAME} or ${file:PATH}",
-            );
-        }
-        checks.count("signals", self.signals.len(), 1..=Signal::ALL.len());
-        checks.within("max_message", self.max_message, Size::kib(16)..=Size::mib(64));
-        checks.within("concurrency", self.concurrency, 1..=256);
-        for tenant in self.tenants.iter().flatten().filter(|name| Tenant::new(name).is_err()) {
-            checks.invalid("tenants", tenant, "names of tenants");
-        }
-        for name in self.headers.keys().filter(|name| HeaderName::try_from(*name).is_err()) {
-            checks.invalid("headers", name, "names of HTTP headers");
-        }
-        if self.tls.certificate_file.is_empty() != self.tls.key_file.is_empty() {
-            checks.invalid(
-                "tls",
-                "only one of them",
-                "both certificate_file and key_file, or neither",
-            );
-        }
+        self.tls.check(checks);
         if self.tls != ClientTls::default()
             && !self.endpoint.to_ascii_lowercase().starts_with("https:")
         {
             checks.invalid("endpoint", shown, "a URL with https://, since tls is set");
         }
-        if !self.headers.values().chain([&self.proxy]).all(|text| has_only_known_placeholders(text))
+    }
+
+    fn check_kafka(&self, kafka: &Kafka, checks: &mut Checks) {
+        checks.section("kafka", |checks| kafka.check(&self.signals, checks));
+        if !(self.endpoint.is_empty()
+            && self.proxy.is_empty()
+            && self.protocol == Protocol::Grpc
+            && self.tls == ClientTls::default())
         {
             checks.invalid(
-                "headers",
-                "an unknown placeholder, here or in proxy",
-                "${env:NAME}, ${file:PATH} and ${tenant}",
+                "kafka",
+                "kafka beside endpoint, protocol, proxy or tls",
+                "none of these. TLS is set in kafka.tls",
             );
         }
-        self.check_selection(checks);
     }
 
     /// Refuses settings that would silently send more, or less, than they seem to say.

@@ -1,9 +1,11 @@
 //! The sections of the configuration file, each with its defaults and its checks.
 
 pub(crate) mod backup;
+pub(crate) mod client_tls;
 pub(crate) mod cluster;
 pub(crate) mod edge;
 pub(crate) mod forwarding;
+pub(crate) mod kafka;
 pub(crate) mod kubernetes;
 pub(crate) mod link;
 pub(crate) mod listen;
