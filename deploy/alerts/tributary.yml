@@ -90,6 +90,18 @@ groups:
           description: "The node cannot exchange trace ids with the cores, or has no room to let spans wait. Its /health/status says which."
           runbook: docs/guides/operations.md#tributarytracesincomplete
 
+      - alert: TributarySourceFailing
+        expr: >-
+          min by (instance, source) (min_over_time(tributary_source_up[1m])) == 0
+          or sum by (instance, source) (increase(tributary_source_messages_total{outcome="rejected"}[5m])) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the Kafka source {{ $labels.source }}, or skips messages of it."
+          description: "The node's /health/status and its log say why."
+          runbook: docs/guides/operations.md#tributarysourcefailing
+
       - alert: TributaryDestinationMisconfigured
         expr: sum by (destination, cause) (increase(tributary_forward_failures_total{cause=~"credential|address"}[1m])) > 0
         for: 1m

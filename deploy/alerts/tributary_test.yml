@@ -251,7 +251,13 @@ tests:
         values: 0x40
       - series: 'tributary_sampling_evicted_spans_total{instance="edge-2:8888", tenant="shop"}'
         values: 0+9x40
+      - series: 'tributary_source_up{instance="edge-2:8888", source="bus"}'
+        values: 0x40
     promql_expr_test:
+      - expr: sum by (source) (ALERTS{alertname="TributarySourceFailing", alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{source="bus"}', value: 1 }
       - expr: sum by (instance) (ALERTS{alertname="TributaryTracesIncomplete", alertstate="firing"})
         eval_time: 4m
         exp_samples:

@@ -16,6 +16,7 @@ NAMES = (
     "accuracy",
     "spans",
     "forwarding",
+    "sampling",
     "queries",
     "storage",
     "remote-write",

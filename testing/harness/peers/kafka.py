@@ -1,0 +1,63 @@
+"""A real Kafka broker, from its Maven artifacts."""
+
+import contextlib
+import types
+from pathlib import Path
+
+from testing.harness import ports, processes, tools, write_file
+from testing.harness.waiting import eventually
+
+VERSION, USER, PASSWORD, PARTITIONS = "4.4.0", "edge", "secret", 4
+POM = f"""<project><modelVersion>4.0.0</modelVersion>
+<groupId>test</groupId><artifactId>kafka</artifactId><version>1</version><dependencies><dependency>
+<groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>{VERSION}</version>
+</dependency></dependencies></project>"""
+
+
+def java():
+    def install(home):
+        tools.require(mvn="maven")
+        write_file(home, "pom.xml", POM)
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+        tools.run(["mvn", "-q", "-B", goal, "-DoutputDirectory=libs"], cwd=home)
+
+    return [
+        "java",
+        "-Xmx512m",
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        tools.installed(f"kafka-{VERSION}", install) / "libs/*",
+    ]
+
+
+@contextlib.contextmanager
+def kafka(directory):
+    """Yields the address `plain`, the address `secure` for TLS with SCRAM-SHA-512, and the `ca_file` for that."""
+    home = Path(directory, "kafka")
+    home.mkdir()
+    offset, (certificate, key) = ports.free_offset(), tools.self_signed_certificate(home)
+    plain, secure, controller = (f"127.0.0.1:{offset + port}" for port in ports.PORTS[:3])
+    login = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+    settings = {
+        "process.roles": "broker,controller",
+        "node.id": 1,
+        "controller.quorum.voters": f"1@{controller}",
+        "controller.listener.names": "CONTROLLER",
+        "listeners": f"PLAINTEXT://{plain},SASL_SSL://{secure},CONTROLLER://{controller}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": login,
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": write_file(home, "keystore.pem", key.read_text() + certificate.read_text()),
+        "log.dirs": home / "data",
+        "num.partitions": PARTITIONS,
+        "offsets.topic.num.partitions": 1,
+        "offsets.topic.replication.factor": 1,
+        "group.initial.rebalance.delay.ms": 0,
+    }
+    file = write_file(home, "server.properties", "".join(f"{name}={value}\n" for name, value in settings.items()))
+    user = "--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
+    processes.run([*java(), "kafka.tools.StorageTool", "format", "-t", "dHJpYnV0YXJ5LXRlc3RzMQ", "-c", file, *user])
+    with processes.background([*java(), "kafka.Kafka", file], home / "server.log"):
+        eventually(lambda: len(ports.taken(offset)) == 3)
+        yield types.SimpleNamespace(plain=plain, secure=secure, ca_file=certificate)
