@@ -594,7 +594,7 @@ async fn a_tenant_is_told_what_was_rejected_of_its_own_data() {
     let world = World::start().await;
     let account = |name| world.rig.cluster.node.access.account(&Tenant::new(name).unwrap());
     account("default").reject("otlp_logs", 7, "");
-    account("other").reject("otlp_metrics", 1, "");
+    account("other").reject("otlp_profiles", 1, "");
     assert_eq!(world.data("/api/v1/status/rejections").await, json!({ "otlp_logs": 7 }));
 }
 

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{
-    AttributeSum, Limit, LimitExceeded, METRIC_NAME, Sampling, SpanProcessing, TailSampling, Tenant,
+    AttributeSum, Limit, LimitExceeded, METRIC_NAME, OtlpMetrics, Sampling, SpanProcessing,
+    TailSampling, Tenant,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,6 +15,7 @@ pub struct TenantSpec {
     pub metrics: MetricRules,
     /// Without it, all traces are kept.
     pub sampling: Option<TailSampling>,
+    pub otlp_metrics: Option<OtlpMetrics>,
 }
 
 /// How long each tier of the tenant's data is kept.

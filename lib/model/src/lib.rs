@@ -15,6 +15,7 @@ mod id_hasher;
 mod labels;
 mod limits;
 mod metadata;
+mod otlp_metrics;
 mod sample;
 mod spans;
 mod tenant;
@@ -28,9 +29,10 @@ pub use encoding::Encoding;
 pub use labels::{Labels, METRIC_NAME};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;
+pub use otlp_metrics::OtlpMetrics;
 pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
 pub use spans::attribute_sum::AttributeSum;
-pub use spans::delta::{Delta, SPAN_WEIGHT};
+pub use spans::delta::{Delta, SPAN_WEIGHT, TOTAL_UNITS};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };

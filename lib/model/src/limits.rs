@@ -52,6 +52,9 @@ limits! {
     WRITE_SERIES_BYTES "write_series_bytes" = 2 << 20, "bytes in one series of a request";
     WRITE_SYMBOLS "write_symbols" = 1 << 20, "symbols in a remote write request";
 
+    OTLP_POINT_BYTES "otlp_point_bytes" = 128 << 10, "bytes in a data point, a resource or the texts of a metric";
+    OTLP_DECODED_BYTES "otlp_decoded_bytes" = 48 << 20, "bytes of series from an OTLP request";
+
     SAMPLED_TRACES "sampled_traces" = 100_000, "traces that policies single out in one request";
     DECISION_BYTES "decision_bytes" = 256 << 10, "bytes of sampling decisions in one message";
     KAFKA_MESSAGE_BYTES "kafka_message_bytes" = 16 << 20, "bytes in a message from Kafka";

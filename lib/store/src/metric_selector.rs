@@ -65,8 +65,10 @@ impl<'a> MetricSelector<'a> {
         }
         let unselected =
             Family::BUILT_IN.into_iter().filter(|family| self.metrics(family).is_empty());
-        let matchers = Vec::from_iter(unselected.map(|family| matcher(MatchOp::NotEqual, &family)));
-        (matchers.len() < Family::BUILT_IN.len() || self.may_select_sums()).then_some(matchers)
+        let matchers = Vec::from_iter(
+            unselected.chain([Family::Otlp]).map(|family| matcher(MatchOp::NotEqual, &family)),
+        );
+        (matchers.len() <= Family::BUILT_IN.len() || self.may_select_sums()).then_some(matchers)
     }
 
     fn search(&self, family: &Family) -> Vec<Metric> {

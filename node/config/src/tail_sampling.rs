@@ -25,7 +25,10 @@ pub(crate) fn check(TailSampling { policies, wait, .. }: &TailSampling, checks: 
             ),
             (_, Some(_), None) | (false, None, Some(_)) => {}
             (true, ..) => {
-                refuse("this policy", "keep, and no spans_per_second, in a policy with a condition");
+                refuse(
+                    "this policy",
+                    "keep, and no spans_per_second, in a policy with a condition",
+                );
             }
             (false, ..) => refuse("this policy", "either keep or spans_per_second"),
         }

@@ -6,8 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TenantSpec};
 use tributary_model::{
-    AttributeSum, Duration, Family, Rename, Sampling, SpanFilter, SpanProcessing, TailSampling,
-    Tenant, Weight,
+    AttributeSum, Duration, Family, METRIC_NAME, OtlpMetrics, Rename, Sampling, SpanFilter,
+    SpanProcessing, TailSampling, Tenant, Weight,
 };
 
 use crate::checks::{Checks, InvalidValue};
@@ -40,6 +40,8 @@ pub struct TenantFile {
     metrics: Metrics,
     #[serde(skip_serializing_if = "is_default")]
     sampling: Option<TailSampling>,
+    #[serde(skip_serializing_if = "is_default")]
+    otlp_metrics: Option<OtlpMetrics>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -104,6 +106,7 @@ impl TenantFile {
             retention: spec.retention.into(),
             limits: spec.limits,
             sampling: spec.sampling,
+            otlp_metrics: spec.otlp_metrics,
             metrics: Metrics {
                 dimensions,
                 histogram,
@@ -143,6 +146,7 @@ impl TenantFile {
             retention: self.retention.into(),
             limits: self.limits,
             sampling: self.sampling,
+            otlp_metrics: self.otlp_metrics,
             metrics: MetricRules {
                 dimensions,
                 bounds_ns,
@@ -175,6 +179,9 @@ impl TenantFile {
         if let Some(sampling) = &self.sampling {
             checks.section("sampling", |checks| tail_sampling::check(sampling, checks));
         }
+        if let Some(metrics) = &self.otlp_metrics {
+            checks.section("otlp_metrics", |checks| check_otlp_metrics(metrics, checks));
+        }
         checks.into_invalid_values()
     }
 }
@@ -200,6 +207,24 @@ impl Metrics {
         if attributes.len() > MAX_FILTER_ATTRIBUTES {
             let found = format!("a list with {} different attributes", attributes.len());
             checks.invalid("leave_out", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
+        }
+    }
+}
+
+fn check_otlp_metrics(metrics: &OtlpMetrics, checks: &mut Checks) {
+    let OtlpMetrics { promote_resource_attributes, drop_metrics, drop_labels } = metrics;
+    checks.count("promote_resource_attributes", promote_resource_attributes.len(), 0..=MAX_RULES);
+    checks.count("drop_metrics", drop_metrics.len(), 0..=MAX_RULES);
+    checks.count("drop_labels", drop_labels.len(), 0..=MAX_RULES);
+    drop_metrics.iter().take(MAX_RULES).for_each(|pattern| checks.pattern("drop_metrics", pattern));
+    for label in drop_labels {
+        let is_name = label.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if !is_name || [METRIC_NAME, "le", "quantile"].contains(&label.as_str()) {
+            checks.invalid(
+                "drop_labels",
+                quoted(label),
+                "names as queries show them, such as http_route, but not __name__, le or quantile",
+            );
         }
     }
 }

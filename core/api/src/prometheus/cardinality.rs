@@ -56,6 +56,10 @@ impl<'a> SeriesCounts<'a> {
             .flat_map(|field| &field.largest)
             .filter_map(|(key, count)| Some((Family::of_key(key)?, *count)));
         let others = Vec::from_iter(families.filter(|(family, _)| *family != Family::Spans));
+        let counters = others
+            .iter()
+            .find(|(family, _)| *family == Family::Otlp)
+            .map_or(0, |(_, count)| *count);
         let of_spans = groups.count.saturating_sub(others.iter().map(|(_, count)| count).sum());
         for (family, count) in
             others.into_iter().chain([(Family::Spans, of_spans)]).filter(|(_, count)| *count > 0)
@@ -70,10 +74,13 @@ impl<'a> SeriesCounts<'a> {
             }
         }
         // The statistics do not say which family the groups with a label have.
-        let series_per_group = (self.series - series_before).div_ceil(groups.count);
+        let series_per_group =
+            (self.series - series_before).div_ceil(groups.count.saturating_sub(counters).max(1));
+        self.series += counters;
         for field in &groups.fields {
             if let Some(name) = Field::of_name(&field.name).filter(|name| *name != Field::Family) {
-                self.add_field(&naming.label(name), field, series_per_group);
+                let series = if matches!(name, Field::Label(_)) { 1 } else { series_per_group };
+                self.add_field(&naming.label(name), field, series);
             }
         }
     }

@@ -15,7 +15,7 @@ pub(super) struct RequestedSeries<'a> {
 }
 
 /// One of the series that each group of a family has.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct GroupSeries {
     pub(super) metric: Metric,
     pub(super) name: String,
@@ -25,6 +25,10 @@ pub(super) struct GroupSeries {
 }
 
 impl GroupSeries {
+    /// The only series of a group of [`Family::Otlp`], whose own labels have the name.
+    pub(super) const OTLP_COUNTER: Self =
+        GroupSeries { metric: Metric::Total, name: String::new(), bucket: 0, le: String::new() };
+
     /// All series of one metric.
     pub(super) fn of(
         family: &Family,
@@ -50,8 +54,10 @@ impl GroupSeries {
     /// The labels of this series of a group.
     pub(super) fn labels(&self, base: &Labels) -> Labels {
         let mut labels = base.clone();
-        labels.set(METRIC_NAME, &self.name);
-        labels.set("le", &self.le);
+        if !self.name.is_empty() {
+            labels.set(METRIC_NAME, &self.name);
+            labels.set("le", &self.le);
+        }
         labels
     }
 }

@@ -42,8 +42,8 @@ pub(super) struct ShardReader<'a> {
 impl ShardReader<'_> {
     pub(super) async fn run(&self) -> Result<Vec<Series>, SourceError> {
         let mut answer = Vec::new();
+        let range = self.delta_range();
         if self.requested.any_span_metric() {
-            let range = self.delta_range();
             for (family, groups) in self.groups(range).await? {
                 self.read_family(
                     &self.requested.series(&family, self.reading),
@@ -55,8 +55,13 @@ impl ShardReader<'_> {
             }
         }
         let Selection { tenant, start, end, .. } = self.selection;
-        let series =
-            self.view.find_series(tenant, &self.requested.series_matchers(), *start, *end).await;
+        let matchers = self.requested.series_matchers();
+        let counters =
+            self.view.find_otlp_counters(tenant, &matchers, range).await.map_err(store_error)?;
+        if !counters.is_empty() {
+            self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, &mut answer).await?;
+        }
+        let series = self.view.find_series(tenant, &matchers, *start, *end).await;
         let mut series: Vec<_> = series.map_err(store_error)?.into_iter().collect();
         if !self.requested.is_metadata() {
             series.retain(|(_, labels)| labels.get(METRIC_NAME) != Some(Metadata::SERIES));
@@ -185,6 +190,8 @@ impl ShardReader<'_> {
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
         let projection = if self.visit.is_some() {
             Projection::default()
+        } else if metrics == [GroupSeries::OTLP_COUNTER] {
+            Projection { sums: true, ..Projection::default() }
         } else {
             self.requested.projection(self.reading)
         };

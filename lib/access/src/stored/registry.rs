@@ -1,8 +1,8 @@
 //! Maps the tenant registry to the messages of `tenants.proto`.
 
 use tributary_model::{
-    AttributeSum, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter, SpanProcessing,
-    TailSampling, Tenant,
+    AttributeSum, OtlpMetrics, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter,
+    SpanProcessing, TailSampling, Tenant,
 };
 
 use crate::key::{Key, Role, Scope};
@@ -12,7 +12,8 @@ use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
 
 stored_struct!(TenantRegistry { version, tenants, keys, full_tenants });
-stored_struct!(TenantSpec { revision, retention, limits, metrics, sampling });
+stored_struct!(TenantSpec { revision, retention, limits, metrics, sampling, otlp_metrics });
+stored_struct!(OtlpMetrics { promote_resource_attributes, drop_metrics, drop_labels });
 stored_struct!(TailSampling { policies, wait, exemplars });
 stored_struct!(SamplingPolicy {
     errors,

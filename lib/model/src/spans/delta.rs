@@ -8,6 +8,8 @@ use crate::spans::layout::Layout;
 
 /// The weight of a span that stands only for itself. A span that was sampled with a probability of 1/10 has ten times this weight.
 pub const SPAN_WEIGHT: u64 = 1024;
+/// How many units of a delta's sum make 1 in a counter: a million times the weight of a span.
+pub const TOTAL_UNITS: u64 = SPAN_WEIGHT * 1_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {

@@ -21,6 +21,9 @@ pub enum Family {
     Inbound,
     /// The sum of a numeric attribute by service and labels of its own. It has a name, such as `input_tokens`, and no buckets.
     Sum(String),
+    /// The counters of OTLP metrics with delta temporality. A group is one series, and its dimensions are all labels of that, with
+    /// `__name__` and `le`.
+    Otlp,
 }
 
 /// What a metric shows of a group's deltas.
@@ -83,12 +86,18 @@ const INSTANCES: u8 = 1;
 const SUM: u8 = 2;
 const DEPENDENCIES: u8 = 3;
 const INBOUND: u8 = 4;
+const OTLP: u8 = 5;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;
-    /// All families but the sums, whose names tenants choose.
+    /// All families of spans but the sums, whose names tenants choose.
     pub const BUILT_IN: [Family; 4] =
         [Family::Spans, Family::Instances, Family::Dependencies, Family::Inbound];
+
+    /// The families whose labels come and go in any number, as pods and their addresses do. Their groups do not count towards a
+    /// tenant's daily limit. Each edge limits how many it has at one time.
+    pub const VOLATILE: [Family; 4] =
+        [Family::Instances, Family::Dependencies, Family::Inbound, Family::Otlp];
 
     /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no other family has.
     pub fn sum(name: &str) -> Option<Self> {
@@ -110,27 +119,26 @@ impl Family {
             }
             Family::Inbound => &[Metric::Calls],
             Family::Sum(_) => &[Metric::Total],
+            Family::Otlp => &[],
         }
     }
 
     pub fn has_histogram(&self) -> bool {
-        !matches!(self, Family::Sum(_) | Family::Inbound)
+        !matches!(self, Family::Sum(_) | Family::Inbound | Family::Otlp)
     }
 
     pub fn has_span_name(&self) -> bool {
         matches!(self, Family::Spans | Family::Dependencies)
     }
 
-    /// Whether its labels come and go in any number, as pods and their addresses do. The groups of such a family do not count towards
-    /// a tenant's daily limit. Each edge limits how many it has at one time.
     pub fn is_volatile(&self) -> bool {
-        matches!(self, Family::Instances | Family::Dependencies | Family::Inbound)
+        Self::VOLATILE.contains(self)
     }
 
     /// What the names of its metrics have after the prefix of all families.
     pub(crate) fn infix(&self) -> &'static str {
         match self {
-            Family::Spans | Family::Sum(_) => "",
+            Family::Spans | Family::Sum(_) | Family::Otlp => "",
             Family::Instances => "instance_",
             Family::Dependencies => "dependency_",
             Family::Inbound => "inbound_",
@@ -145,12 +153,17 @@ impl Family {
             Family::Instances => "Instances",
             Family::Dependencies => "Dependencies",
             Family::Inbound => "Inbound",
+            Family::Otlp => "Otlp",
             Family::Sum(name) => name,
         }
     }
 
     pub fn of_key(key: &str) -> Option<Self> {
-        Self::BUILT_IN.into_iter().find(|family| family.key() == key).or_else(|| Family::sum(key))
+        Self::BUILT_IN
+            .into_iter()
+            .chain([Family::Otlp])
+            .find(|family| family.key() == key)
+            .or_else(|| Family::sum(key))
     }
 
     /// The family of an encoded group.
@@ -164,6 +177,7 @@ impl Family {
             Family::Instances => w.u8(INSTANCES),
             Family::Dependencies => w.u8(DEPENDENCIES),
             Family::Inbound => w.u8(INBOUND),
+            Family::Otlp => w.u8(OTLP),
             Family::Sum(name) => {
                 w.u8(SUM);
                 w.str(name);
@@ -177,6 +191,7 @@ impl Family {
             INSTANCES => Ok(Family::Instances),
             DEPENDENCIES => Ok(Family::Dependencies),
             INBOUND => Ok(Family::Inbound),
+            OTLP => Ok(Family::Otlp),
             SUM => Family::sum(r.str()?).ok_or(DecodeError::Bad("the name of a sum")),
             _ => Err(DecodeError::Bad("metric family")),
         }

@@ -18,10 +18,13 @@ pub enum Field<'a> {
     Dimension(&'a str),
     /// An external label of the edge, with its name.
     External(&'a str),
+    /// A label of a group of [`Family::Otlp`], which is never renamed.
+    Label(&'a str),
 }
 
 const DIMENSION: &str = "dimension/";
 const EXTERNAL: &str = "external/";
+const LABEL: &str = "label/";
 
 impl<'a> Field<'a> {
     pub fn name(self) -> Cow<'static, str> {
@@ -33,6 +36,7 @@ impl<'a> Field<'a> {
             Field::Status => "status".into(),
             Field::Dimension(name) => format!("{DIMENSION}{name}").into(),
             Field::External(name) => format!("{EXTERNAL}{name}").into(),
+            Field::Label(name) => format!("{LABEL}{name}").into(),
         }
     }
 
@@ -43,10 +47,11 @@ impl<'a> Field<'a> {
             "span name" => Field::SpanName,
             "kind" => Field::Kind,
             "status" => Field::Status,
-            _ => match name.strip_prefix(DIMENSION) {
-                Some(name) => Field::Dimension(name),
-                None => Field::External(name.strip_prefix(EXTERNAL)?),
-            },
+            _ => {
+                let dimension = name.strip_prefix(DIMENSION).map(Field::Dimension);
+                let label = name.strip_prefix(LABEL).map(Field::Label);
+                dimension.or(label).or(name.strip_prefix(EXTERNAL).map(Field::External))?
+            }
         })
     }
 }
@@ -63,8 +68,8 @@ impl Group {
             has_histogram.then_some((Field::Kind, self.kind.name())),
             has_histogram.then_some((Field::Status, self.status.name())),
         ];
-        let dimensions =
-            self.dimensions.iter().map(|(name, value)| (Field::Dimension(name), value));
+        let field = if self.family == Family::Otlp { Field::Label } else { Field::Dimension };
+        let dimensions = self.dimensions.iter().map(move |(name, value)| (field(name), value));
         let external = self.external.iter().map(|(name, value)| (Field::External(name), value));
         own.into_iter().flatten().chain(dimensions).chain(external)
     }

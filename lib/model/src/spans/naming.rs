@@ -8,7 +8,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
 use crate::spans::attribute_sum::AttributeSum;
-use crate::spans::delta::SPAN_WEIGHT;
+use crate::spans::delta::{SPAN_WEIGHT, TOTAL_UNITS};
 use crate::spans::family::{Family, Metric};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
@@ -92,7 +92,7 @@ impl Naming {
                 Field::Service | Field::SpanName | Field::Kind | Field::Status => {
                     labels.set(name, value);
                 }
-                Field::Dimension(_) => add(&mut labels, name, value),
+                Field::Dimension(_) | Field::Label(_) => add(&mut labels, name, value),
                 Field::External(_) => {
                     if let Some(of_span) = labels.remove(&name) {
                         add(&mut labels, format!("{EXPORTED_PREFIX}{name}"), &of_span);
@@ -159,6 +159,7 @@ impl Naming {
             Field::Kind => self.kind.clone(),
             Field::Status => self.status.clone(),
             Field::Dimension(name) | Field::External(name) => label_name(name),
+            Field::Label(name) => name.into(),
         }
     }
 
@@ -229,7 +230,7 @@ impl Naming {
             Metric::Calls | Metric::Count | Metric::Buckets => SPAN_WEIGHT as f64,
             Metric::Sum => SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0,
             Metric::Seen => 1.0,
-            Metric::Total => SPAN_WEIGHT as f64 * 1e6,
+            Metric::Total => TOTAL_UNITS as f64,
         }
     }
 }

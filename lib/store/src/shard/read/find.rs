@@ -58,7 +58,8 @@ impl View {
         let of_labels = matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
         let matchers: Vec<_> = of_labels.filter(is_usable).chain(&of_family).collect();
         let carries = |matcher: &Matcher, field: &str| {
-            Field::of_name(field).is_some_and(|field| naming.carries(matcher.name(), field))
+            let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
+            of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
         };
         let is_service = |matcher: &&&Matcher| {
             matcher.name() == naming.service && matcher.op() == MatchOp::Equal
@@ -80,6 +81,35 @@ impl View {
             Definition::Series(..) => None,
         });
         Ok(groups.collect())
+    }
+
+    /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in the range.
+    pub async fn find_otlp_counters(
+        &self,
+        tenant: &Tenant,
+        matchers: &[&Matcher],
+        range: (i64, i64),
+    ) -> disk::Result<Vec<(GroupId, Labels)>> {
+        // No other group has this label.
+        let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
+        let name = matchers.iter().find(|one| {
+            one.name() == METRIC_NAME && one.op() == MatchOp::Equal && !one.value().is_empty()
+        });
+        let matchers =
+            Vec::from_iter(matchers.iter().copied().chain(name.is_none().then_some(&has_name)));
+        let carries = |matcher: &Matcher, field: &str| {
+            Field::of_name(field) == Some(Field::Label(matcher.name()))
+        };
+        let text = name.map_or(METRIC_NAME, |name| name.value());
+        let found = self.find(tenant, SeriesKind::Groups, &matchers, text, carries, range).await?;
+        let counters = found.into_iter().filter_map(|definition| match definition {
+            Definition::Group(id, Group { family: Family::Otlp, dimensions, .. }) => {
+                Matcher::all_match(matchers.iter().copied(), &dimensions)
+                    .then_some((id, dimensions))
+            }
+            Definition::Group(..) | Definition::Series(..) => None,
+        });
+        Ok(Vec::from_iter(BTreeMap::from_iter(counters)))
     }
 
     /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint has written yet is
@@ -147,10 +177,10 @@ impl View {
         let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
         let TimeRange { from_ms, to_ms } = *range;
         let mut of_groups = Vec::new();
+        // A group without data since the day before may still have samples in the range.
+        let day_before_ms = from_ms.saturating_sub(DAY_MS);
         if let Some(matchers) = groups {
             let matchers: Vec<_> = matchers.iter().collect();
-            // A group without data since the day before may still have samples in the range.
-            let day_before_ms = from_ms.saturating_sub(DAY_MS);
             let found = self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
             let of_labels =
                 matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
@@ -159,6 +189,8 @@ impl View {
             of_groups.extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
         }
         let matchers: Vec<_> = series.iter().collect();
+        let counters = self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
+        merge_ids(&mut of_groups, counters.into_iter().map(|(id, _)| id).collect());
         let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
         let series = series.into_keys().collect();
         Ok(DeleteCommand {
