@@ -119,8 +119,8 @@ struct Table {
 struct TenantUsage {
     groups: usize,
     overflow_groups: usize,
-    /// Those of `groups` that belong to each volatile family, by its index among the built-in ones.
-    volatile_groups: [usize; Family::BUILT_IN.len()],
+    /// Those of `groups` that belong to each volatile family.
+    volatile_groups: [usize; Family::VOLATILE.len()],
     encoded_bytes: usize,
 }
 
@@ -232,14 +232,30 @@ impl GroupTable {
     ) {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
-        let capacity = Capacity {
-            groups: self.limit,
-            bytes: self.limit_bytes.load(Relaxed),
-            other_bytes: self.other_bytes.load(Relaxed),
-        };
+        let capacity = self.capacity();
         for (at, (id, encoded)) in wanted.enumerate() {
             found(at, table.intern(tenant_at, id, encoded, capacity));
         }
+    }
+
+    /// Looks up groups that belong together, such as the buckets of a histogram. If there is room for one more, all that are missing
+    /// are added. Otherwise it returns `None`, and uses no overflow group.
+    pub fn intern_together(
+        &self,
+        tenant: &Tenant,
+        wanted: &[(GroupId, Vec<u8>)],
+    ) -> Option<Vec<Interned>> {
+        let mut table = self.writing();
+        let tenant_at = table.tenant(tenant);
+        let missing = wanted.iter().find(|(id, _)| table.find(*id).is_none());
+        if missing.is_some_and(|(_, encoded)| {
+            !table.has_room(tenant_at, volatile_family(encoded), self.capacity())
+        }) {
+            return None;
+        }
+        Some(
+            wanted.iter().map(|(id, encoded)| table.find_or_add(tenant_at, *id, encoded)).collect(),
+        )
     }
 
     /// Looks up groups and adds those that are missing, regardless of the limit. Replaying a journal uses
@@ -253,8 +269,7 @@ impl GroupTable {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
         for (at, (id, encoded)) in wanted.enumerate() {
-            let slot = table.find(id).unwrap_or_else(|| table.add(tenant_at, id, encoded, false));
-            found(at, table.interned(slot, false));
+            found(at, table.find_or_add(tenant_at, id, encoded));
         }
     }
 
@@ -274,6 +289,14 @@ impl GroupTable {
             table.retired.push(RetiredGroups { generation, slots });
         }
         retired
+    }
+
+    fn capacity(&self) -> Capacity {
+        Capacity {
+            groups: self.limit,
+            bytes: self.limit_bytes.load(Relaxed),
+            other_bytes: self.other_bytes.load(Relaxed),
+        }
     }
 
     fn current(&self) -> MutexGuard<'_, Generation> {
@@ -360,6 +383,11 @@ impl Table {
                 self.interned(slot, true)
             }
         }
+    }
+
+    fn find_or_add(&mut self, tenant: u32, id: GroupId, encoded: &[u8]) -> Interned {
+        let slot = self.find(id).unwrap_or_else(|| self.add(tenant, id, encoded, false));
+        self.interned(slot, false)
     }
 
     fn has_room(&self, tenant: u32, volatile: Option<usize>, capacity: Capacity) -> bool {
@@ -521,10 +549,10 @@ impl TenantUsage {
     }
 }
 
-/// The index of a group's family among the built-in ones, if it is volatile.
+/// The index of a group's family among the volatile ones.
 fn volatile_family(encoded: &[u8]) -> Option<usize> {
-    let family = Family::of_encoded(encoded).filter(Family::is_volatile)?;
-    Family::BUILT_IN.iter().position(|built_in| *built_in == family)
+    let family = Family::of_encoded(encoded)?;
+    Family::VOLATILE.iter().position(|volatile| *volatile == family)
 }
 
 /// The id is already a hash.

@@ -10,11 +10,13 @@
 //!   and end time.
 //! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the [`GroupIndex`] of an edge's
 //!   [`GroupTable`].
+//! - [`metrics`] translates OTLP metrics to the series of Prometheus.
 
 mod config;
 mod group_table;
 pub mod items;
 mod json;
+pub mod metrics;
 pub mod pod;
 mod request_deltas;
 mod text;

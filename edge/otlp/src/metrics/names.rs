@@ -1,0 +1,113 @@
+//! The names of metrics and labels, by OpenTelemetry's specification for compatibility with Prometheus.
+
+/// The units of UCUM that have a word.
+const UNITS: [(&str, &str); 26] = [
+    ("d", "days"),
+    ("h", "hours"),
+    ("min", "minutes"),
+    ("s", "seconds"),
+    ("ms", "milliseconds"),
+    ("us", "microseconds"),
+    ("ns", "nanoseconds"),
+    ("By", "bytes"),
+    ("KiBy", "kibibytes"),
+    ("MiBy", "mebibytes"),
+    ("GiBy", "gibibytes"),
+    ("TiBy", "tibibytes"),
+    ("KBy", "kilobytes"),
+    ("MBy", "megabytes"),
+    ("GBy", "gigabytes"),
+    ("TBy", "terabytes"),
+    ("m", "meters"),
+    ("V", "volts"),
+    ("A", "amperes"),
+    ("J", "joules"),
+    ("W", "watts"),
+    ("g", "grams"),
+    ("Cel", "celsius"),
+    ("Hz", "hertz"),
+    ("1", ""),
+    ("%", "percent"),
+];
+/// The same after a slash.
+const PER_UNITS: [(&str, &str); 7] = [
+    ("s", "second"),
+    ("m", "minute"),
+    ("h", "hour"),
+    ("d", "day"),
+    ("w", "week"),
+    ("mo", "month"),
+    ("y", "year"),
+];
+
+/// Appends the unit unless the name has it, and moves `suffix` to the end. It is empty if the name has no letter or digit.
+pub(super) fn metric_name(name: &str, unit: &str, suffix: Option<&str>) -> String {
+    let (mut parts, units) = (Vec::from_iter(words(name)), unit_parts(unit));
+    if parts.is_empty() {
+        return String::new();
+    }
+    for unit in &units {
+        if !parts.contains(&unit.as_str()) {
+            parts.push(unit);
+        }
+    }
+    parts.retain(|part| Some(*part) != suffix);
+    parts.extend(suffix);
+    let name = parts.join("_");
+    if name.starts_with(|c: char| c.is_ascii_digit()) { format!("_{name}") } else { name }
+}
+
+/// The unit in a metric's metadata: `By/s` becomes `bytes_per_second`.
+pub(super) fn unit_name(unit: &str) -> String {
+    unit_parts(unit).join("_")
+}
+
+pub(super) fn label_name(key: &str) -> String {
+    let name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    match name.as_bytes() {
+        [b'0'..=b'9', ..] => format!("key_{name}"),
+        [b'_', second, ..] if *second != b'_' => format!("key{name}"),
+        _ => name,
+    }
+}
+
+/// A part in braces, such as `{request}`, is only a remark.
+fn unit_parts(unit: &str) -> Vec<String> {
+    let translate = |(part, (prefix, table)): (&str, (&str, &[(&str, &str)]))| {
+        let word =
+            table.iter().find(|(symbol, _)| *symbol == part.trim()).map_or(part, |(_, word)| word);
+        let word = Vec::from_iter(words(word)).join("_");
+        (!word.is_empty() && !part.contains(['{', '}'])).then(|| format!("{prefix}{word}"))
+    };
+    unit.splitn(2, '/')
+        .zip([("", &UNITS[..]), ("per_", &PER_UNITS)])
+        .filter_map(translate)
+        .collect()
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != ':').filter(|word| !word.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_get_their_unit_and_suffix_once() {
+        for (name, unit, suffix, expected) in [
+            ("http.server.request.duration", "s", None, "http_server_request_duration_seconds"),
+            ("total.bytes..sent", "By", Some("total"), "bytes_sent_total"),
+            ("cpu.utilization", "1", Some("ratio"), "cpu_utilization_ratio"),
+            ("2xx", "{request}/s", None, "_2xx_per_second"),
+            ("speed", "km/h", None, "speed_km_per_hour"),
+            ("...", "s", Some("total"), ""),
+        ] {
+            assert_eq!(metric_name(name, unit, suffix), expected);
+        }
+        assert_eq!(
+            ["a..b", "1st", "_a", "__a", "größe"].map(label_name),
+            ["a__b", "key_1st", "key_a", "__a", "gr__e"]
+        );
+    }
+}
