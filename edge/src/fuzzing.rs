@@ -1,11 +1,15 @@
 //! Entry points for the fuzz targets (a feature): functions that decode untrusted or damaged bytes.
 
 use bytes::Bytes;
-use tributary_model::Layout;
-use tributary_model::codec::{DecodeError, Reader};
-use tributary_otlp::{GroupIndex, RequestDeltas};
+use tributary_access::{Access, Limits};
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{Labels, Layout, RequestSamples, Tenant};
+use tributary_otlp::{GroupIndex, GroupTable, RequestDeltas};
 
 use crate::journal::record::Record;
+use crate::otlp_metrics::request_series::RequestSeries;
+use crate::otlp_metrics::tenant_metrics::TenantMetrics;
+use crate::remote_write::SeriesChecks;
 
 /// Decodes a journal record as a replay does, as if all groups and layouts were defined. Returns its encoding.
 pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
@@ -17,4 +21,30 @@ pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
         r.finish()?;
     }
     Ok(record.encode())
+}
+
+/// Translates a request with OTLP metrics, and checks that a replay could read what the journal would get.
+pub fn otlp_metrics(request: &[u8]) {
+    let (account, layout, now_ms) =
+        (Access::default().account(&Tenant::default()), Layout::default(), 1 << 43);
+    let checks = SeriesChecks::new(&account, &Limits::default(), now_ms, std::time::Duration::MAX);
+    let tenant = TenantMetrics::new(Default::default(), &Labels::from_pairs([("a", "b")]));
+    let groups = GroupTable::new(100);
+    let Ok(RequestSeries { samples, deltas, .. }) =
+        RequestSeries::read(request, &tenant, checks, &groups, &layout, now_ms)
+    else {
+        return;
+    };
+    let mut w = Writer::new();
+    samples.encode(&mut w);
+    deltas.encode(&mut w);
+    let encoded = w.into_bytes();
+    let mut r = Reader::new(&encoded);
+    assert_eq!(RequestSamples::decode(&mut r), Ok(samples));
+    let decoded = RequestDeltas::decode(
+        &mut r,
+        |_| Some(layout.buckets()),
+        |number| Some(GroupIndex(number.0)),
+    );
+    assert_eq!(decoded.map(|decoded| decoded.cells), Ok(deltas.cells));
 }

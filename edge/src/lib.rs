@@ -33,6 +33,7 @@ mod input;
 mod journal;
 mod metrics;
 mod options;
+mod otlp_metrics;
 pub mod remote_write;
 mod sequencer;
 mod totals;

@@ -201,7 +201,8 @@ impl EdgeMetrics {
 
     fn rejection_metrics(&self) -> Vec<Metric> {
         const REJECTED: &str = "tributary_edge_items_rejected_total";
-        const REJECTED_HELP: &str = "Rejected items of unsupported signals, by signal.";
+        const REJECTED_HELP: &str =
+            "OTLP data points, log records and profiles that were rejected.";
         vec![
             self.rejected_data_points.labelled(REJECTED, REJECTED_HELP, &[("signal", "metrics")]),
             self.rejected_log_records.labelled(REJECTED, REJECTED_HELP, &[("signal", "logs")]),

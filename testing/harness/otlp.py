@@ -82,8 +82,8 @@ def as_protobuf(batch):
     )
 
 
-def metrics_protobuf(points):
-    point = fixed64(3, time.time_ns()) + fixed64(6, 1)
+def metrics_protobuf(points, time_ns):
+    point = fixed64(3, time_ns) + fixed64(6, 1)
     total = b"".join(field(1, point) for _ in range(points)) + number(2, 2) + number(3, 1)
     return field(1, resource("e2e") + field(2, field(2, field(1, "requests") + field(7, total))))
 

@@ -1,4 +1,4 @@
-//! The consumer that puts requests into the queue, and then passes traces on to the consumer that counts them.
+//! The consumer that puts requests into the queue, and then passes traces and metrics on to the consumer that stores them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::sampling::SamplerHandle;
 pub struct Forwarding {
     pub forwarder: ForwarderHandle,
     pub sampler: SamplerHandle,
-    /// It gets all traces, and the other requests if no destination takes them.
+    /// It gets all traces and metrics, and the other requests if no destination takes them.
     pub next: Arc<dyn Consumer>,
     pub context: Context,
 }
@@ -53,7 +53,7 @@ impl Consumer for Forwarding {
         };
         async move {
             try_join_all(writes).await.inspect_err(count_error)?;
-            if request.signal != Signal::Traces {
+            if matches!(request.signal, Signal::Logs | Signal::Profiles) {
                 return Ok(None);
             }
             let bytes = request.body.len();

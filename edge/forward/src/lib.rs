@@ -3,7 +3,7 @@
 //! ```text
 //! receivers ─▶ Forwarding ─append, sync─▶ queue ─┬─▶ sender: join or edit, split ─▶ Exporter ─▶ destination
 //!                  │                             └─▶ sender ─▶ …
-//!                  └─ then, for traces ─▶ the consumer that counts spans
+//!                  └─ then, for traces and metrics ─▶ the consumer that counts and stores them
 //! ```
 //!
 //! The queue has each request once, as it arrived, and each destination has a position in it. A position passes a request only
@@ -34,4 +34,5 @@ pub use forwarder::{Forwarder, ForwarderHandle, OpenError, Options, Undelivered}
 pub use forwarding::Forwarding;
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
+pub use message::json::to_protobuf as json_to_protobuf;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};

@@ -1,4 +1,4 @@
-//! The edge as a consumer of OTLP requests: it counts spans, and rejects the other signals.
+//! The edge as a consumer of OTLP requests: it counts spans, stores metrics, and rejects the other signals.
 
 use std::net::IpAddr;
 
@@ -28,7 +28,7 @@ impl Consumer for EdgeHandle {
     }
 
     fn has_accepted(&self, request: &ExportRequest) -> bool {
-        request.signal == Signal::Traces
+        matches!(request.signal, Signal::Traces | Signal::Metrics)
             && self.dedup.is_known(fingerprint(&request.tenant, &request.body), self.running.now())
     }
 
@@ -40,12 +40,10 @@ impl Consumer for EdgeHandle {
                     self.begin(TraceRequest { tenant, encoding, body }, Origin { sender, offset });
                 return async { Ok(self.partial_success(&self.answer(begun).await?)) }.boxed();
             }
-            Signal::Metrics => (
-                items::data_points(&body, encoding),
-                &self.metrics.rejected_data_points,
-                "metrics",
-                "otlp_metrics",
-            ),
+            Signal::Metrics => {
+                let request = ExportRequest::new(signal, tenant, encoding, body);
+                return self.consume_metrics(ExportRequest { offset, ..request });
+            }
             Signal::Logs => (
                 items::log_records(&body, encoding),
                 &self.metrics.rejected_log_records,
@@ -88,7 +86,7 @@ impl EdgeHandle {
     ) -> Option<PartialSuccess> {
         counter.add(rejected);
         (rejected > 0).then(|| {
-            let message = format!("this edge accepts only traces, unless it has a destination for {signal}: add one, or send them elsewhere");
+            let message = format!("this edge accepts only traces and metrics, unless it has a destination for {signal}: add one, or send them elsewhere");
             self.tenants.access.account(tenant).reject(reason, rejected, &message);
             PartialSuccess { rejected, message }
         })

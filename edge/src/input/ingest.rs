@@ -280,8 +280,7 @@ impl EdgeHandle {
                     return Err(error);
                 }
             };
-        let TraceRequest { tenant, body, .. } = request;
-        drop(body);
+        drop(request);
         let answer = TraceAnswer::of(&walked);
         if answer == TraceAnswer::default() {
             registered.dismiss(answer);
@@ -298,30 +297,36 @@ impl EdgeHandle {
             slow,
             answer,
         };
+        let Walked { partial: deltas, exemplars, .. } = walked;
+        let (config, offset) = (sender.walkers.config.clone(), from.offset);
+        let pending =
+            PendingRequest { deltas, config, exemplars, counts, uptime, registered, offset };
+        self.send_request(&sender, fingerprint, arrival_ns, pending)
+    }
+
+    /// Sends the record of a request with deltas to the journal.
+    pub(crate) fn send_request(
+        &self,
+        sender: &EdgeTenant,
+        fingerprint: Fingerprint,
+        arrival_ns: u64,
+        pending: PendingRequest,
+    ) -> Result<IngestStage, IngestError> {
+        let PendingRequest { uptime, offset, counts: RequestCounts { answer, .. }, .. } = pending;
         let header = RequestHeader {
             producer: self.producer,
-            tenant,
+            tenant: sender.account.tenant.clone(),
             fingerprint,
             config: self.config.version,
             arrival_ns,
             uptime,
             answer,
-            offset: from.offset,
+            offset,
         };
-        let record = header.record(&walked.partial);
-        let Walked { partial: deltas, exemplars, .. } = walked;
-        let (config, bytes) = (sender.walkers.config.clone(), record.len());
-        let pending = PendingRequest {
-            deltas,
-            config,
-            exemplars,
-            counts,
-            uptime,
-            registered,
-            offset: from.offset,
-        };
+        let record = header.record(&pending.deltas);
+        let bytes = record.len();
         let synced = self.send(record, CommandPayload::Request(Box::new(pending)))?;
-        self.tenants.add_record(&sender, Volume::Spans, bytes);
+        self.tenants.add_record(sender, Volume::Spans, bytes);
         sender.account.add(Volume::Spans, answer.accepted);
         Ok(IngestStage::Queued(answer, synced))
     }
@@ -335,7 +340,7 @@ impl EdgeHandle {
         admitted.inspect_err(|error| self.metrics.receivers.count_error(error))
     }
 
-    fn check_limits(&self) -> Result<(), IngestError> {
+    pub(crate) fn check_limits(&self) -> Result<(), IngestError> {
         if let Some(used_bytes) = self.memory_limits.used_above_soft_limit() {
             return Err(IngestError::Memory {
                 used_bytes,

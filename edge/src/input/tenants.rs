@@ -5,18 +5,19 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 
 use tributary_access::{
     Access, Account, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
-use tributary_model::{Layout, Tenant};
+use tributary_model::{Layout, OtlpMetrics, Tenant};
 use tributary_otlp::{Config, GroupTable, TenantLimits};
 
 use crate::dedup::{Dedup, RunningTime};
 use crate::input::walker_pool::WalkerPool;
 use crate::metrics::EdgeMetrics;
 use crate::options::Options;
+use crate::otlp_metrics::tenant_metrics::TenantMetrics;
 
 /// When a tenant that has used up a share may try again, in seconds.
 pub(crate) const SHARE_RETRY_S: u64 = 2;
@@ -25,7 +26,7 @@ pub(crate) struct Tenants {
     pub(crate) access: Arc<Access>,
     /// The walkers of all tenants without span processing of their own.
     usual_walkers: Arc<WalkerPool>,
-    groups: Arc<GroupTable>,
+    pub(crate) groups: Arc<GroupTable>,
     seed: u64,
     known: RwLock<Known>,
     journal_limit_bytes: u64,
@@ -48,7 +49,9 @@ pub(crate) struct EdgeTenant {
     version: u64,
     pub(crate) account: Arc<Account>,
     pub(crate) walkers: Arc<WalkerPool>,
-    limits: Limits,
+    pub(crate) limits: Limits,
+    otlp_rules: Option<OtlpMetrics>,
+    otlp_metrics: OnceLock<TenantMetrics>,
     /// Whether the tenant has to leave room for others.
     pub(crate) is_shared: bool,
     shares: Arc<Mutex<Shares>>,
@@ -126,6 +129,11 @@ impl Tenants {
                 Arc::new(WalkerPool::new(Arc::new(config), self.groups.clone(), self.seed))
             }),
             limits: tenant_registry.limits(tenant),
+            otlp_rules: tenant_registry
+                .tenants
+                .get(tenant)
+                .and_then(|spec| spec.otlp_metrics.clone()),
+            otlp_metrics: OnceLock::new(),
             is_shared: self.access.is_shared(tenant),
             shares: earlier.map(|earlier| earlier.shares.clone()).unwrap_or_default(),
         });
@@ -177,6 +185,15 @@ impl Tenants {
 }
 
 impl EdgeTenant {
+    pub(crate) fn otlp_metrics(&self) -> &TenantMetrics {
+        self.otlp_metrics.get_or_init(|| {
+            TenantMetrics::new(
+                self.otlp_rules.clone().unwrap_or_default(),
+                &self.walkers.config.external,
+            )
+        })
+    }
+
     fn shares(&self) -> MutexGuard<'_, Shares> {
         self.shares.lock().expect("nothing panics while it is held")
     }

@@ -10,7 +10,7 @@ use tributary_model::{
 };
 
 /// The number of characters of a metric's name that an error quotes.
-const MAX_NAME_CHARS: usize = 200;
+pub(crate) const MAX_NAME_CHARS: usize = 200;
 
 /// The checks for one request.
 pub struct SeriesChecks<'a> {
@@ -18,7 +18,7 @@ pub struct SeriesChecks<'a> {
     limits: SeriesLimits,
     oldest_ms: i64,
     latest_ms: i64,
-    rejected: Rejected,
+    pub(crate) rejected: Rejected,
     /// The series that this request has made active. They are forgotten unless it is read to its end.
     new_series: Vec<SeriesId>,
 }
@@ -43,32 +43,36 @@ impl<'a> SeriesChecks<'a> {
         }
     }
 
-    pub(super) fn tenant(&self) -> &Tenant {
+    pub(crate) fn tenant(&self) -> &Tenant {
         &self.account.tenant
     }
 
     /// Removes the points whose time the store would not keep.
-    pub(super) fn keep_storable(&mut self, points: &mut Vec<Point>) {
-        points.retain(|(time_ms, _)| {
-            let (reason, problem) = match *time_ms {
-                old if old < self.oldest_ms => ("too_old", "is older than the tenant's retention"),
-                new if new > self.latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
-                _ => return true,
-            };
-            self.rejected.add(reason, 1, || {
-                format!("the timestamp {time_ms} {problem}: check the sender's clock")
-            });
-            false
-        });
+    pub(crate) fn keep_storable(&mut self, points: &mut Vec<Point>) {
+        points.retain(|(time_ms, _)| self.is_storable(*time_ms, 1));
     }
 
-    /// Adds a series to `samples` if it is within the tenant's limits.
-    pub(super) fn add(
+    /// Checks the time of this many samples.
+    #[inline]
+    pub(crate) fn is_storable(&mut self, time_ms: i64, samples: u64) -> bool {
+        let (reason, problem) = match time_ms {
+            old if old < self.oldest_ms => ("too_old", "is older than the tenant's retention"),
+            new if new > self.latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
+            _ => return true,
+        };
+        self.rejected.add(reason, samples, || {
+            format!("the timestamp {time_ms} {problem}: check the sender's clock")
+        });
+        false
+    }
+
+    /// Adds a series to `samples` if it is within the tenant's limits, and returns whether it is.
+    pub(crate) fn add(
         &mut self,
         samples: &mut RequestSamplesBuilder,
         labels: &mut Vec<(&str, &str)>,
         points: &[Point],
-    ) {
+    ) -> bool {
         let added = samples.add_if(labels, points, |id, labels, bytes| {
             self.limits.check(labels, bytes)?;
             let Some(limit) = self.limits.active_series else { return Ok(()) };
@@ -78,9 +82,18 @@ impl<'a> SeriesChecks<'a> {
         if let Err(over) = added {
             self.rejected.add(over.limit.name, points.len() as u64, || describe(over, labels));
         }
+        added.is_ok()
     }
 
-    pub(super) fn finish(mut self, native_histograms: usize) -> Rejected {
+    /// Checks the labels of a series that does not count as an active one.
+    pub(crate) fn allows(&mut self, labels: &[(&str, &str)], bytes: usize) -> bool {
+        let checked = self.limits.check(labels, bytes);
+        checked
+            .map_err(|over| self.rejected.add(over.limit.name, 1, || describe(over, labels)))
+            .is_ok()
+    }
+
+    pub(crate) fn finish(mut self, native_histograms: usize) -> Rejected {
         if native_histograms > 0 {
             let problem = || "native histograms are not supported".to_owned();
             self.rejected.add("native_histogram", native_histograms as u64, problem);
@@ -110,7 +123,12 @@ impl Drop for SeriesChecks<'_> {
 }
 
 impl Rejected {
-    fn add(&mut self, reason: &'static str, count: u64, problem: impl FnOnce() -> String) {
+    pub(crate) fn add(
+        &mut self,
+        reason: &'static str,
+        count: u64,
+        problem: impl FnOnce() -> String,
+    ) {
         self.0.entry(reason).or_insert_with(|| (0, problem())).0 += count;
     }
 

@@ -3,5 +3,6 @@
 mod checks;
 mod decode;
 
+pub(crate) use checks::MAX_NAME_CHARS;
 pub use checks::{Rejected, SeriesChecks};
 pub use decode::{Format, decode};

@@ -12,7 +12,7 @@ use tributary_receivers::Signal;
 use super::schema::{self, Kind, Schema, enum_value};
 use super::wire::{put_message, put_nested};
 
-pub(crate) fn to_protobuf(signal: Signal, json: &[u8]) -> Result<Vec<u8>, String> {
+pub fn to_protobuf(signal: Signal, json: &[u8]) -> Result<Vec<u8>, String> {
     let schema = schema::request(signal).ok_or("profiles are forwarded only as protobuf")?;
     let invalid = |error: JsonError| format!("not an OTLP {} request: {error}", signal.name());
     let mut reader = serde_json::Deserializer::from_str(json_text(json).map_err(invalid)?);

@@ -111,7 +111,7 @@ async fn an_empty_request_succeeds() {
 }
 
 #[tokio::test]
-async fn all_metrics_and_logs_are_rejected_by_partial_success() {
+async fn invalid_metrics_and_all_logs_are_rejected_by_partial_success() {
     let rig = Rig::start(Options::default()).await;
     let data_points = vec![NumberDataPoint::default(); 3];
     let data = Some(metric::Data::Gauge(Gauge { data_points }));
@@ -122,7 +122,7 @@ async fn all_metrics_and_logs_are_rejected_by_partial_success() {
     let mut client = MetricsServiceClient::new(channel(rig.grpc).await);
     let partial = client.export(request).await.unwrap().into_inner().partial_success.unwrap();
     assert_eq!(partial.rejected_data_points, 3);
-    assert!(partial.error_message.contains("accepts only traces"), "{}", partial.error_message);
+    assert!(partial.error_message.contains("a name needs"), "{}", partial.error_message);
 
     let scope = ScopeLogs { log_records: vec![LogRecord::default(); 2], ..Default::default() };
     let resource = ResourceLogs { scope_logs: vec![scope], ..Default::default() };

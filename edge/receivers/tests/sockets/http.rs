@@ -114,7 +114,7 @@ async fn partial_success_has_the_content_type_of_the_request() {
 }
 
 #[tokio::test]
-async fn all_metrics_and_logs_are_rejected_by_partial_success() {
+async fn invalid_metrics_and_all_logs_are_rejected_by_partial_success() {
     let rig = Rig::start(Options::default()).await;
     let metrics = br#"{"resourceMetrics":[{"scopeMetrics":[{"metrics":[
         {"name":"a","sum":{"dataPoints":[{"asInt":"1"},{"asInt":"2"}]}},
@@ -122,8 +122,8 @@ async fn all_metrics_and_logs_are_rejected_by_partial_success() {
     let reply = send(rig.http, "POST /v1/metrics", &[JSON], metrics).await;
     assert_eq!(reply.status, 200, "{reply:?}");
     let partial = &serde_json::from_slice::<Value>(&reply.body).unwrap()["partialSuccess"];
-    let message = "this edge accepts only traces, unless it has a destination for metrics: add one, or send them elsewhere";
-    assert_eq!(*partial, json!({ "rejectedDataPoints": "3", "errorMessage": message }));
+    assert_eq!(partial["rejectedDataPoints"], json!("3"));
+    assert!(partial["errorMessage"].as_str().unwrap().contains("temporality is missing"));
 
     let logs = br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{},{"body":{}}]}]}]}"#;
     let reply = send(rig.http, "POST /v1/logs", &[JSON], logs).await;

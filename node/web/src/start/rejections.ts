@@ -3,18 +3,18 @@ import { api } from "../core/api";
 import { plural } from "../core/format";
 import { useLoad } from "../core/load";
 
-const OTLP_ADVICE = "Over OTLP, Tributary stores only span metrics, and no destination takes these.";
+const OTLP_ADVICE = "Over OTLP, Tributary stores only metrics, and no destination takes these.";
 
 function describe(reason: string, count: number): string {
   switch (reason) {
-    case "otlp_metrics":
-      return `${plural(count, "OTLP data point")} rejected. ${OTLP_ADVICE} Send metrics by remote write, or set OTEL_METRICS_EXPORTER=none.`;
+    case "kafka_message":
+      return `${plural(count, "message")} from Kafka skipped. The log of the edge says why.`;
     case "otlp_logs":
       return `${plural(count, "OTLP log record")} rejected. ${OTLP_ADVICE} Add a destination for logs, or set OTEL_LOGS_EXPORTER=none.`;
     case "otlp_profiles":
       return `${plural(count, "OTLP profile")} rejected. ${OTLP_ADVICE}`;
     default:
-      return `${plural(count, "sample")} of remote write rejected for the reason ${reason}, which docs/reference/limits.md explains.`;
+      return `${plural(count, "sample")} rejected for the reason ${reason}, which docs/reference/limits.md explains.`;
   }
 }
 

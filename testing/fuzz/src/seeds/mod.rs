@@ -4,6 +4,7 @@
 //! Small ones, since a mutation of a small input meets more often what matters.
 
 mod journal;
+mod metrics;
 mod packed;
 mod requests;
 
@@ -30,6 +31,7 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
     let records = journal::records(&requests)?;
     Ok(vec![
         ("forwarding", [requests.clone(), json.clone()].concat()),
+        ("otlp_metrics", metrics::requests()),
         ("protobuf", requests),
         ("json", json),
         ("decompressors", packed),
@@ -122,6 +124,7 @@ mod tests {
                 "remote_write_2" => remote_write::check_version_2,
                 "backup_objects" => tributary_backup::fuzzing::check,
                 "forwarding" => tributary_forward::fuzzing::check,
+                "otlp_metrics" => tributary_edge::fuzzing::otlp_metrics,
                 "rule_files" => rule_files::check,
                 "link_frames" => link_frames::check,
                 other => panic!("{other} has seeds and no target"),

@@ -1,4 +1,4 @@
-"""A node tells the client, and counts, what it does not keep: metrics, logs, and spans far from the present."""
+"""A node tells the client, and counts, what it does not keep: logs, and metrics and spans far from the present."""
 
 import json
 import time
@@ -17,7 +17,7 @@ TEXTS = {
     "metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [SUM]}]}]}),
     "logs": json.dumps({"resourceLogs": [{"scopeLogs": [{"logRecords": [RECORD] * 3}]}]}),
 }
-MESSAGES = {"metrics": otlp.metrics_protobuf(3), "logs": otlp.logs_protobuf(3)}
+MESSAGES = {"metrics": otlp.metrics_protobuf(3, YEAR_NS), "logs": otlp.logs_protobuf(3)}
 METHODS = {"traces": otlp.GRPC_TRACES, "metrics": otlp.GRPC_METRICS, "logs": otlp.GRPC_LOGS}
 
 

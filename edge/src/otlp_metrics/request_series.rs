@@ -1,0 +1,191 @@
+//! Collects the samples and the deltas of one request, within the tenant's limits.
+
+use std::collections::BTreeMap;
+
+use tributary_model::codec::Writer;
+use tributary_model::{
+    Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, RequestSamples,
+    RequestSamplesBuilder, SampleValue, TOTAL_UNITS, Weight, WindowEnd,
+};
+use tributary_otlp::metrics::{InvalidMetrics, Number, PointSeries, SeriesSink, Temporality};
+use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
+
+use super::tenant_metrics::TenantMetrics;
+use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
+
+/// The points of a counter bring a zero at its start time along until it is this old. A repeated sample changes nothing, so the edge
+/// need not know which point is the first.
+const YOUNG_MS: i64 = 15 * 60_000;
+/// A cell has 64 bits for its value. A larger increment takes a second cell, whose weight is two to this power.
+const HIGH_SHIFT: u32 = 31;
+
+pub(crate) struct RequestSeries {
+    pub(crate) samples: RequestSamples,
+    pub(crate) deltas: RequestDeltas,
+    pub(crate) rejected: Rejected,
+    pub(crate) rejected_points: u64,
+}
+
+struct Collector<'a> {
+    tenant: &'a TenantMetrics,
+    checks: SeriesChecks<'a>,
+    groups: &'a GroupTable,
+    layout: &'a Layout,
+    now_ms: i64,
+    samples: RequestSamplesBuilder,
+    deltas: RequestDeltas,
+    /// The index of each window in `deltas`.
+    windows: BTreeMap<WindowEnd, u32>,
+}
+
+impl RequestSeries {
+    /// Reads a request in protobuf. The counters of its deltas are added to `groups`.
+    pub(crate) fn read(
+        request: &[u8],
+        tenant: &TenantMetrics,
+        checks: SeriesChecks<'_>,
+        groups: &GroupTable,
+        layout: &Layout,
+        now_ms: i64,
+    ) -> Result<Self, InvalidMetrics> {
+        let (samples, mut deltas) =
+            (RequestSamplesBuilder::new(checks.tenant()), RequestDeltas::new(layout.id()));
+        deltas.generation = Some(groups.generation());
+        let mut collector = Collector {
+            tenant,
+            checks,
+            groups,
+            layout,
+            now_ms,
+            samples,
+            deltas,
+            windows: BTreeMap::new(),
+        };
+        let rejected_points = tenant.translator.translate(request, &mut collector)?;
+        let Collector { checks, samples, deltas, .. } = collector;
+        Ok(RequestSeries {
+            samples: samples.finish(),
+            deltas,
+            rejected: checks.finish(0),
+            rejected_points,
+        })
+    }
+}
+
+impl SeriesSink for Collector<'_> {
+    fn add(
+        &mut self,
+        time_ns: u64,
+        temporality: Temporality,
+        series: Vec<PointSeries<'_>>,
+    ) -> bool {
+        let time_ms = (time_ns / 1_000_000) as i64;
+        if !self.checks.is_storable(time_ms, series.len() as u64) {
+            return false;
+        }
+        let Temporality::Cumulative { start_ns } = temporality else {
+            return self.add_deltas(self.layout.window(time_ns), &series);
+        };
+        let (start_ms, mut has_all) = ((start_ns / 1_000_000) as i64, true);
+        for PointSeries { mut labels, value, is_counter } in series {
+            let points = [
+                (start_ms, 0.0.into()),
+                (time_ms, value.map_or(SampleValue::STALE, |value| f64::from(value).into())),
+            ];
+            let has_begun_lately =
+                is_counter && value.is_some() && (1..=YOUNG_MS).contains(&(time_ms - start_ms));
+            has_all &= self.checks.add(
+                &mut self.samples,
+                &mut labels,
+                &points[usize::from(!has_begun_lately)..],
+            );
+        }
+        has_all
+    }
+
+    fn describe(&mut self, mut metadata: Metadata) {
+        for text in [&mut metadata.metric, &mut metadata.help, &mut metadata.unit] {
+            text.truncate(text.floor_char_boundary(Limit::LABEL_VALUE_LENGTH.allowed));
+        }
+        let (labels, points) = (metadata.labels(), [(self.now_ms, 1.0.into())]);
+        let _ = self.samples.add_if(&mut labels.iter().collect(), &points, |id, _, _| {
+            self.tenant.is_due(id, self.now_ms).then_some(()).ok_or(())
+        });
+    }
+
+    fn reject(&mut self, reason: &'static str, problem: &str, metric: &str) {
+        self.checks.rejected.add(reason, 1, || {
+            format!(
+                "{problem}, in the metric {:?}",
+                String::from_iter(metric.chars().take(MAX_NAME_CHARS))
+            )
+        });
+    }
+}
+
+impl Collector<'_> {
+    /// Adds all series of a point or none, because the buckets of a histogram would otherwise disagree for ever.
+    fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
+        let (mut wanted, mut increments, mut name) = (Vec::new(), Vec::new(), "");
+        for PointSeries { labels, value, .. } in series {
+            // Other senders may go on adding to the series.
+            let Some(value) = value else { return true };
+            name =
+                labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
+            let Some(units) = units_of(*value) else {
+                self.reject(
+                    "invalid_delta",
+                    "a delta has to be between 0 and 2^64, so use cumulative temporality",
+                    name,
+                );
+                return false;
+            };
+            let group = Group {
+                family: Family::Otlp,
+                dimensions: Labels::from_pairs(labels.iter().copied()),
+                ..Group::default()
+            };
+            let mut encoded = Writer::new();
+            group.encode(&mut encoded);
+            if !self.checks.allows(labels, encoded.len()) {
+                return false;
+            }
+            wanted.push((group.id(self.checks.tenant()), encoded.into_bytes()));
+            increments.push(units);
+        }
+        let Some(groups) = self.groups.intern_together(self.checks.tenant(), &wanted) else {
+            self.reject("delta_series", "the edge has no room for more series of deltas, so drop labels or raise the limits of label sets", name);
+            return false;
+        };
+        let window = *self.windows.entry(window).or_insert_with(|| self.deltas.add_window(window));
+        for (Interned { slot, number, .. }, units) in groups.into_iter().zip(increments) {
+            let mut add = |weight, value| {
+                self.deltas.add_cell(
+                    slot,
+                    number,
+                    window,
+                    Observation { weight: Weight(weight), bucket: None, value },
+                )
+            };
+            add(1, units as u64);
+            if units >> 64 > 0 {
+                add(1 << HIGH_SHIFT, (units >> 64 << (64 - HIGH_SHIFT)) as u64);
+            }
+        }
+        true
+    }
+}
+
+/// An increment as an integer, so that sums do not depend on their order. Whole numbers stay exact.
+fn units_of(increment: Number) -> Option<u128> {
+    let (whole, fraction) = match increment {
+        Number::Integer(integer) => (u64::try_from(integer).ok()?, 0.0),
+        Number::Float(float) => {
+            (0.0..u64::MAX as f64).contains(&float).then(|| (float as u64, float.fract()))?
+        }
+    };
+    Some(
+        u128::from(whole) * u128::from(TOTAL_UNITS)
+            + (fraction * TOTAL_UNITS as f64).round() as u128,
+    )
+}

@@ -1,0 +1,124 @@
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tributary_access::{Access, Limits};
+use tributary_model::codec::Reader;
+use tributary_model::{Labels, Layout, SampleValue, TOTAL_UNITS, Tenant};
+use tributary_otlp::GroupTable;
+use tributary_otlp::metrics::InvalidMetrics;
+use tributary_receivers::Signal;
+
+use super::request_series::RequestSeries;
+use super::tenant_metrics::TenantMetrics;
+use crate::remote_write::SeriesChecks;
+
+const NOW_MS: i64 = 10_000_000;
+const NOW_NS: i64 = NOW_MS * 1_000_000;
+
+/// The edge has the region `eu`, and room for four series of deltas.
+fn read(rules: Value, metrics: Value) -> Result<RequestSeries, InvalidMetrics> {
+    let resource = json!({"attributes": attributes(&[("service.name", "cart"), ("service.namespace", "shop"), ("host.name", "a")])});
+    let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": metrics}]}]});
+    let request =
+        tributary_forward::json_to_protobuf(Signal::Metrics, request.to_string().as_bytes())
+            .unwrap();
+    let tenant = TenantMetrics::new(
+        serde_json::from_value(rules).unwrap(),
+        &Labels::from_pairs([("region", "eu")]),
+    );
+    let account = Access::default().account(&Tenant::default());
+    let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::from_secs(3600));
+    RequestSeries::read(&request, &tenant, checks, &GroupTable::new(16), &Layout::default(), NOW_MS)
+}
+
+fn attributes(pairs: &[(&str, &str)]) -> Value {
+    pairs.iter().map(|(key, value)| json!({"key": key, "value": {"stringValue": value}})).collect()
+}
+
+fn sum(name: &str, temporality: u8, points: Value) -> Value {
+    json!({"name": name, "sum": {"aggregationTemporality": temporality, "isMonotonic": true, "dataPoints": points}})
+}
+
+#[test]
+fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
+    let rules = json!({"promote_resource_attributes": ["host.name"], "drop_metrics": ["noise_.*"], "drop_labels": ["user_id"]});
+    let points = json!([{"timeUnixNano": NOW_NS, "attributes": attributes(&[("a_b", "2"), ("a.b", "1"), ("user.id", "7"), ("region", "own"), ("job", "x")])}]);
+    let series =
+        read(rules, json!([sum("orders", 2, points.clone()), sum("noise", 2, points)])).unwrap();
+    let text = |labels: Labels| {
+        Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
+    };
+    assert_eq!(
+        Vec::from_iter(
+            series
+                .samples
+                .rows()
+                .map(|row| text(Labels::decode(&mut Reader::new(row.labels)).unwrap()))
+        ),
+        [
+            "__name__=orders_total a_b=1;2 exported_region=own host_name=a job=shop/cart region=eu",
+            "__name__=__metadata__ metric=orders_total type=counter",
+            "__name__=target_info host_name=a job=shop/cart region=eu",
+            "__name__=__metadata__ help=Target metadata metric=target_info type=gauge",
+        ]
+    );
+}
+
+#[test]
+fn a_young_counter_begins_at_zero_and_an_ended_one_gets_a_stale_marker() {
+    let point = |age_s: i64, flags| json!({"startTimeUnixNano": NOW_NS - age_s * 1_000_000_000, "timeUnixNano": NOW_NS, "asInt": 5, "flags": flags});
+    let series = read(
+        json!({}),
+        json!([sum("a", 2, json!([point(60, 0), point(3000, 0), point(0, 0), point(60, 1)]))]),
+    )
+    .unwrap();
+    let (zero, five) = ((NOW_MS - 60_000, 0.0.into()), (NOW_MS, 5.0.into()));
+    let points = Vec::from_iter(series.samples.rows().take(4).map(|row| row.points));
+    assert_eq!(points, [&[zero, five][..], &[five], &[five], &[(NOW_MS, SampleValue::STALE)]]);
+}
+
+#[test]
+fn deltas_are_exact_from_millionths_to_the_largest_integer_and_never_negative() {
+    let points = [
+        ("asDouble", json!(0.000_001)),
+        ("asInt", json!(i64::MAX)),
+        ("asInt", json!(-1)),
+        ("asDouble", json!("NaN")),
+        ("asDouble", json!(1e30)),
+    ];
+    let points = points
+        .into_iter()
+        .map(|(field, value)| json!({"timeUnixNano": NOW_NS, field: value}))
+        .collect();
+    let series = read(json!({}), json!([sum("a", 1, points)])).unwrap();
+    let units: u128 = series
+        .deltas
+        .cells
+        .iter()
+        .map(|cell| u128::from(cell.sum) * u128::from(cell.weight.0))
+        .sum();
+    assert_eq!(
+        (units, series.rejected_points),
+        (i64::MAX as u128 * u128::from(TOTAL_UNITS) + 1024, 3)
+    );
+}
+
+fn histogram(name: &str, buckets: u32) -> Value {
+    let numbers = Vec::from_iter(0..buckets);
+    json!({"name": name, "histogram": {"aggregationTemporality": 1, "dataPoints": [{"timeUnixNano": NOW_NS, "explicitBounds": numbers, "bucketCounts": numbers}]}})
+}
+
+#[test]
+fn at_the_limit_a_histogram_is_stored_or_rejected_as_a_whole() {
+    let series =
+        read(json!({}), json!([histogram("a", 5), histogram("b", 5), histogram("a", 5)])).unwrap();
+    assert_eq!((series.deltas.cells.len(), series.rejected_points), (14, 1));
+    assert!(series.rejected.message().unwrap().contains("no room"));
+}
+
+#[test]
+fn a_small_request_cannot_grow_into_gigabytes_of_labels() {
+    for metric in [histogram(&"a".repeat(100_000), 5000), histogram("a", 50_000)] {
+        assert!(matches!(read(json!({}), json!([metric])), Err(InvalidMetrics::TooLarge(_))));
+    }
+}
