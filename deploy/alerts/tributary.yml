@@ -163,15 +163,15 @@ groups:
           description: "Requests of the tenant have been refused for five minutes."
           runbook: docs/guides/operations.md#tributarytenantatlimit
 
-      # OTLP metrics and logs are left out: many SDKs send them by default. The web UI and the log name them.
+      # OTLP logs are left out: many SDKs send them by default. The web UI and the log name them.
       - alert: TributarySamplesRejected
-        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*"}[2m])) > 0
+        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message"}[2m])) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Samples of the tenant {{ $labels.tenant }} are rejected: {{ $labels.reason }}."
-          description: "For five minutes, remote write requests have contained samples that cannot be stored. Senders do not retry them."
+          description: "For five minutes, remote write or OTLP requests have contained samples that cannot be stored. Senders do not retry them."
           runbook: docs/guides/operations.md#tributarysamplesrejected
 
   - name: tributary-nodes

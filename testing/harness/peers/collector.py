@@ -93,6 +93,26 @@ def collector(
             pipelines["traces/counted"] = pipelines["traces"] | {"exporters": ["span_metrics"]}
         order = sorted(config["processors"], key=lambda name: name == "batch")
         pipelines["traces"] |= {"processors": order, "exporters": list(exporters)}
+    with running(directory, client, config):
+        yield client
+
+
+def metrics_collector(directory, endpoints, receivers=None, processors=None):
+    """A Collector that passes the metrics from its port for OTLP over HTTP, and from `receivers`, to these URLs."""
+    client = Client(ports.free_offset())
+    otlp = {"protocols": {"http": {"endpoint": f"127.0.0.1:{client.port(ports.OTLP_HTTP)}"}}}
+    exporters = {
+        f"otlphttp/{at}": {"endpoint": url, "sending_queue": {"num_consumers": 1}} for at, url in enumerate(endpoints)
+    }
+    parts = {"receivers": {"otlp": otlp} | (receivers or {}), "processors": processors or {}, "exporters": exporters}
+    pipelines = {"metrics": {kind: list(names) for kind, names in parts.items()}}
+    return running(
+        directory, client, parts | {"service": {"telemetry": {"metrics": {"level": "none"}}, "pipelines": pipelines}}
+    )
+
+
+@contextlib.contextmanager
+def running(directory, client, config):
     home = Path(directory, f"collector-{client.offset}")
     command, log = [collector_binary(), "--config", write_file(home, "config.yaml", config)], home / "server.log"
     with processes.background(command, log) as client.process:

@@ -24,9 +24,9 @@ def prometheus_3_binary():
     return os.environ.get("PROMETHEUS_BIN") or tools.go_program("prometheus", *PROMETHEUS, "cmd/prometheus")
 
 
-def prometheus_3(directory):
+def prometheus_3(directory, *more):
     flags = "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time=100y", "--query.max-samples=2000000000"
-    return prometheus(directory, {}, *flags, "--query.timeout=10m", binary=prometheus_3_binary())
+    return prometheus(directory, {}, *flags, *more, "--query.timeout=10m", binary=prometheus_3_binary())
 
 
 @contextlib.contextmanager

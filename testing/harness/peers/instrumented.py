@@ -1,0 +1,62 @@
+"""Small applications in Python and Java that call their own HTTP server, with automatic instrumentation."""
+
+import os
+
+from testing.harness import processes, tools, write_file
+
+JAVA_AGENT = "2.34.0"
+PYTHON_PACKAGES = ["flask", "requests", "opentelemetry-exporter-otlp-proto-http==1.45.2"] + [
+    f"opentelemetry-{name}==0.66b2"
+    for name in ("distro", "instrumentation-flask", "instrumentation-requests", "instrumentation-system-metrics")
+]
+PYTHON = """
+import threading, time, flask, requests, werkzeug.serving
+app = flask.Flask("shop")
+app.get("/cart")(lambda: "empty")
+server = werkzeug.serving.make_server("127.0.0.1", 0, app)
+threading.Thread(target=server.serve_forever, daemon=True).start()
+for path in ["cart", "missing"] * 25:
+    requests.get(f"http://127.0.0.1:{server.port}/{path}")
+    time.sleep(0.1)
+"""
+JAVA = """
+import java.net.*;
+public class Shop {
+    public static void main(String[] arguments) throws Exception {
+        var server = com.sun.net.httpserver.HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+        server.createContext("/cart", exchange -> { exchange.sendResponseHeaders(204, -1); exchange.close(); });
+        server.start();
+        for (int call = 0; call < 50; call++) {
+            new URL("http://127.0.0.1:" + server.getAddress().getPort() + "/cart").openStream().close();
+            Thread.sleep(100);
+        }
+        System.exit(0);
+    }
+}
+"""
+
+
+def run_applications(directory, endpoint):
+    """Runs both to their end. They export only metrics, as the services `python` and `java`."""
+
+    def install(home):
+        artifact = f"-Dartifact=io.opentelemetry.javaagent:opentelemetry-javaagent:{JAVA_AGENT}"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+        tools.run(["mvn", "-q", "-B", goal, artifact, f"-DoutputDirectory={home}"], cwd=home)
+
+    tools.require(mvn="maven", javac="default-jdk-headless")
+    [agent] = tools.installed(f"java-agent-{JAVA_AGENT}", install).glob("*.jar")
+    programs = tools.venv("instrumented", PYTHON_PACKAGES)
+    commands = {
+        "python": [
+            programs / "opentelemetry-instrument",
+            programs / "python",
+            write_file(directory, "shop.py", PYTHON),
+        ],
+        "java": ["java", f"-javaagent:{agent}", write_file(directory, "Shop.java", JAVA)],
+    }
+    settings = {"EXPORTER_OTLP_ENDPOINT": endpoint, "EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
+    settings |= {"TRACES_EXPORTER": "none", "LOGS_EXPORTER": "none", "METRIC_EXPORT_INTERVAL": "2000"}
+    for service, command in commands.items():
+        environment = {f"OTEL_{name}": value for name, value in (settings | {"SERVICE_NAME": service}).items()}
+        processes.run(command, env=os.environ | environment)
