@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::FusedFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -16,7 +16,7 @@ use tributary_journal::disk::{DiskError, Files};
 use tributary_journal::log::{Index, LogError};
 use tributary_model::Tenant;
 use tributary_proto::{Gauge, Metric, Shutdown};
-use tributary_receivers::{IngestError, Signal};
+use tributary_receivers::{IngestError, LARGE_BYTES, Signal};
 
 use crate::destination::Destination;
 use crate::entry::{Audience, Entry};
@@ -29,7 +29,7 @@ use crate::sender::Sender;
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long the backlog of a removed destination is kept, in case that was a mistake.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
-/// How many large bodies are counted at once after their sync. The receivers have given up their own permit by then.
+/// How many large bodies are counted or sampled at once after their sync. The receivers have given up their own permit by then.
 const LARGE_BODIES: usize = 2;
 /// Memory for the latest records. Beyond it, the oldest are only on disk.
 const RECENT_BYTES: usize = 8 << 20;
@@ -83,7 +83,7 @@ pub struct Forwarder {
 
 #[derive(Clone)]
 pub struct ForwarderHandle {
-    pub(crate) large_bodies: Arc<Semaphore>,
+    large_bodies: Arc<Semaphore>,
     queue: Arc<Queue>,
     /// The receivers' memory for bodies limits this channel, because each element has a body.
     appends: mpsc::UnboundedSender<Append>,
@@ -178,26 +178,22 @@ impl Forwarder {
             }
         }
         self.keep_up().await;
-        let behind =
-            Vec::from_iter(self.behind().iter().map(|sender| sender.destination.name.clone()));
+        let (next, senders) = (self.queue.extent().next, self.senders.borrow());
+        let behind = senders.iter().filter(|sender| {
+            sender.progress.position() < next
+                || (sender.destination.is_sampled && !sampler.is_terminated())
+        });
+        let behind = Vec::from_iter(behind.map(|sender| sender.destination.name.clone()));
         if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind)) }
     }
 
     /// The largest backlog of a destination that takes data, if any has one.
     fn movable_bytes(&self) -> Option<u64> {
+        let (next, senders) = (self.queue.extent().next, self.senders.borrow());
+        let all = senders.iter().map(|sender| &sender.progress);
         let working =
-            self.behind().into_iter().filter(|sender| sender.progress.problem().is_none());
-        working.map(|sender| sender.progress.backlog_bytes.get()).max()
-    }
-
-    fn behind(&self) -> Vec<Sender> {
-        let next = self.queue.extent().next;
-        self.senders
-            .borrow()
-            .iter()
-            .filter(|sender| sender.progress.position() < next)
-            .cloned()
-            .collect()
+            all.filter(|progress| progress.position() < next && progress.problem().is_none());
+        working.map(|progress| progress.backlog_bytes.get()).max()
     }
 
     async fn append(&mut self, first: Append) {
@@ -431,6 +427,11 @@ impl ForwarderHandle {
             .borrow()
             .iter()
             .any(|sender| sender.destination.takes(signal, tenant, audience))
+    }
+
+    /// Waits until a body of this size may be processed.
+    pub(crate) async fn permit_for(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        if bytes >= LARGE_BYTES { self.large_bodies.acquire().await.ok() } else { None }
     }
 
     pub(crate) fn has_destinations(&self) -> bool {

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready, try_join_all};
+use futures::future::{BoxFuture, ready};
 use tributary_model::{Encoding, Tenant};
 use tributary_proto::off_runtime_if_large;
-use tributary_receivers::{
-    Consumed, Consumer, Context, ExportRequest, IngestError, LARGE_BYTES, Signal,
-};
+use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError, Signal};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::forwarder::ForwarderHandle;
@@ -52,16 +50,14 @@ impl Consumer for Forwarding {
             Err(error) => return ready(Err(error)).boxed(),
         };
         async move {
-            try_join_all(writes).await.inspect_err(count_error)?;
+            for write in writes {
+                write.await.inspect_err(count_error)?;
+            }
             if matches!(request.signal, Signal::Logs | Signal::Profiles) {
                 return Ok(None);
             }
             let bytes = request.body.len();
-            let permit = if bytes >= LARGE_BYTES {
-                Some(self.forwarder.large_bodies.acquire().await)
-            } else {
-                None
-            };
+            let permit = self.forwarder.permit_for(bytes).await;
             let counted = off_runtime_if_large(bytes, || self.next.consume(request));
             drop(permit);
             counted.await
@@ -71,7 +67,7 @@ impl Consumer for Forwarding {
 }
 
 impl Forwarding {
-    /// Hands a request to the tail sampler, the queue, or both. Each future ends when its copy is durable.
+    /// Hands a request to the tail sampler, the queue, or both. The futures have to be awaited in their order.
     fn write(
         &self,
         request: &ExportRequest,
@@ -89,7 +85,8 @@ impl Forwarding {
         }
         if self.forwarder.takes(*signal, tenant, entry.audience) {
             let is_shared = self.context.access.is_shared(tenant);
-            writes.push(self.forwarder.append(entry, body.clone(), is_shared).boxed());
+            // A full queue may refuse a request many times, and the sampler must not get each of them.
+            writes.insert(0, self.forwarder.append(entry, body.clone(), is_shared).boxed());
         }
         Ok(writes)
     }

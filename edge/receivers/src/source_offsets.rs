@@ -49,6 +49,11 @@ impl SourceOffsets {
         end.is_some_and(|end| message.offset <= end.offset && message.time_ms <= end.time_ms)
     }
 
+    /// The end of a partition if it went on to `next`.
+    pub fn followed_by(&self, next: SourceOffset) -> SourceOffset {
+        self.0.get(&next.partition).map_or(next, |end| end.followed_by(next))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = SourceOffset> {
         self.0.values().copied()
     }
@@ -61,10 +66,7 @@ impl Extend<SourceOffset> for SourceOffsets {
                 let oldest = self.iter().min_by_key(|end| end.time_ms).expect("there are many");
                 self.0.remove(&oldest.partition);
             }
-            self.0
-                .entry(next.partition)
-                .and_modify(|end| *end = end.followed_by(next))
-                .or_insert(next);
+            self.0.insert(next.partition, self.followed_by(next));
         }
     }
 }

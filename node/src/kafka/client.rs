@@ -12,7 +12,7 @@ use tracing::debug;
 use tributary_config::Kafka;
 use tributary_forward::Cause;
 
-/// librdkafka reports an error that lasts every 30 seconds.
+/// librdkafka reports a broken connection every 30 seconds.
 const ERROR_VALID: Duration = Duration::from_secs(45);
 
 /// The latest error that librdkafka has reported in the background. Its requests themselves only time out.
@@ -74,6 +74,7 @@ pub(super) fn explain(code: Code) -> (Cause, String) {
         Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
             (Cause::Address, "; create the topic, or correct kafka.topics")
         }
+        Code::FencedInstanceId | Code::Fatal => (Cause::Connection, "; restart the node"),
         Code::QueueFull | Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
             (Cause::Busy, "")
         }
@@ -89,7 +90,15 @@ impl LastError {
     /// The code and the details.
     pub(super) fn get(&self) -> Option<(Code, String)> {
         let (code, detail, at) = self.lock().clone()?;
-        (at.elapsed() < ERROR_VALID).then_some((code, detail))
+        let is_reported_once = matches!(
+            code,
+            Code::UnknownTopicOrPartition
+                | Code::TopicAuthorizationFailed
+                | Code::GroupAuthorizationFailed
+                | Code::FencedInstanceId
+                | Code::Fatal
+        );
+        (is_reported_once || at.elapsed() < ERROR_VALID).then_some((code, detail))
     }
 
     pub(super) fn clear(&self) {

@@ -206,6 +206,8 @@ impl SourceReader {
                 .range(..length)
                 .map(|message| message.offset)
                 .reduce(SourceOffset::followed_by)?;
+            // The record has to cover the timestamps of earlier messages that have none of their own.
+            let end = self.counted.followed_by(done.unwrap_or(end).followed_by(end));
             let body =
                 Vec::from_iter(messages.range(..length).map(|message| &*message.body)).concat();
             match self.consume(signal, body.into(), end).await {
@@ -235,7 +237,7 @@ impl SourceReader {
             }
             messages.drain(..length);
             self.commit(partition, end);
-            done = Some(done.unwrap_or(end).followed_by(end));
+            done = Some(end);
         }
         done
     }

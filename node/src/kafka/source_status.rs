@@ -82,6 +82,9 @@ impl ClientContext for SourceStatus {
 impl ConsumerContext for SourceStatus {
     fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         self.rebalances.add(1);
+        if matches!(rebalance, Rebalance::Assign(all) if all.count() > 0) {
+            self.last_error.clear();
+        }
         self.partitions.set(if let Rebalance::Assign(all) = rebalance {
             all.count() as u64
         } else {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_model::Limit;
-use tributary_proto::link::{ShareDecisions, SharedDecisions};
+use tributary_proto::link::ShareDecisions;
 
 use super::record::Decision;
 use super::tenant::TenantSampler;
+use super::waiting::Waiting;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
-/// The pause while the relay has more than fits into one answer.
+/// The pause while either side has more than fits into one message.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) const ALONE: &str =
@@ -19,16 +20,20 @@ pub(super) const ALONE: &str =
 
 /// Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
-    let (mut last, mut has_warned) = (SharedDecisions::default(), false);
+    let (mut has_more, mut has_warned) = (false, false);
     loop {
-        sleep(if std::mem::take(&mut last.has_more) { CATCH_UP_PAUSE } else { SHARE_EVERY }).await;
+        sleep(if std::mem::take(&mut has_more) { CATCH_UP_PAUSE } else { SHARE_EVERY }).await;
         if !sampler.state().waiting.is_active() {
             sampler.state().unanswered_since = None;
             continue;
         }
         sampler.state().unanswered_since.get_or_insert_with(Instant::now);
-        match share(sampler, &mut last).await {
-            Ok(()) => {
+        match share(sampler).await {
+            Ok(is_in_step) => {
+                has_more = !is_in_step;
+                if is_in_step {
+                    sampler.state().last_in_step = Some(Instant::now());
+                }
                 sampler.state().unanswered_since = None;
                 if std::mem::take(&mut has_warned) {
                     info!(tenant = %sampler.tenant, "tail sampling shares its decisions again");
@@ -43,32 +48,34 @@ pub(super) async fn run(sampler: &TenantSampler) {
     }
 }
 
-/// `last` has the relay that has answered last, and the position up to which the log has its decisions.
-async fn share(sampler: &TenantSampler, last: &mut SharedDecisions) -> Result<(), String> {
+/// Returns whether neither side has more for the other.
+async fn share(sampler: &TenantSampler) -> Result<bool, String> {
+    let Waiting { relay, relay_position: position, .. } = sampler.state().waiting;
     // The first request only finds the relay.
-    let most = if last.relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
+    let most = if relay == 0 { 0 } else { Limit::DECISION_BYTES.allowed / Decision::BYTES };
     let (own, published) = sampler.state().waiting.unpublished(most);
     let request = ShareDecisions {
         tenant: sampler.tenant.to_string(),
         decisions: Decision::encode_all(&own).into(),
-        relay: last.relay,
-        position: last.position,
+        relay,
+        position,
         spans_per_second: sampler.state().rate.own(),
         sender: String::new(),
     };
     let answer = sampler.environment.options.relay.share(request).await?;
     sampler.metrics.published_decisions.add(own.len() as u64);
     sampler.state().rate.of_others = answer.spans_per_second;
-    if answer.relay == last.relay {
+    if answer.relay == relay {
         sampler.state().waiting.published = published;
     } else {
-        sampler.state().waiting.published = Default::default();
-        (last.relay, last.position) = (answer.relay, 0);
+        let waiting = &mut sampler.state().waiting;
+        (waiting.published, waiting.relay, waiting.relay_position) =
+            (Default::default(), answer.relay, 0);
     }
     let decisions =
         answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded)).collect();
     sampler.check_room().map_err(|error| error.to_string())?;
     sampler.add_decisions(decisions, false).await.map_err(|error| error.to_string())?;
-    (last.position, last.has_more) = (answer.position, answer.has_more);
-    Ok(())
+    sampler.state().waiting.relay_position = answer.position;
+    Ok(answer.relay == relay && !answer.has_more && own.len() < most)
 }

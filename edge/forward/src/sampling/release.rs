@@ -76,6 +76,8 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
             reader = QueueReader::new(log.clone(), record.index.next());
             continue;
         };
+        let permit =
+            sampler.environment.options.forwarder.permit_for(request.plain_bytes as usize).await;
         match off_runtime_if_large(request.plain_bytes as usize, || {
             kept_of(sampler, &new, &record, &request)
         }) {
@@ -84,6 +86,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
             }
             Err(reason) => reader.report_damage(&reason),
         }
+        drop(permit);
         if kept_bytes >= APPEND_BYTES {
             forward(sampler, std::mem::take(&mut kept)).await;
             kept_bytes = 0;
@@ -95,7 +98,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
     forward(sampler, kept).await;
     // The round counts all the same, because on a full disk trimming is what makes room.
     if !new.is_empty()
-        && let Err(error) = sampler.store_released(new.end).await
+        && let Err(error) = sampler.store_progress(new.end).await
     {
         warn!(tenant = %sampler.tenant, "the progress of tail sampling cannot be stored: {error}");
     }
@@ -112,6 +115,9 @@ fn kept_of(
 ) -> Result<Vec<Entry>, String> {
     let (plain, mut last) = (request.plain().map_err(|error| error.to_string())?, None);
     let kept = select_spans(&plain, |span| {
+        if span.trace == [0; 16] {
+            return None;
+        }
         // The spans of a trace are often neighbours.
         let key = (span.trace, span.randomness());
         last.take_if(|(known, _)| *known != key);

@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_model::{Tenant, Threshold};
 use tributary_proto::{Metric, Shutdown};
@@ -17,7 +17,7 @@ use tributary_receivers::Signal;
 
 use super::environment::{Environment, SamplerOptions, Usage};
 use super::record::Decision;
-use super::tenant::TenantSampler;
+use super::tenant::{State, TenantSampler};
 use super::{exchange, release};
 use crate::entry::Audience;
 use crate::forwarder::OpenError;
@@ -57,7 +57,8 @@ impl Sampler {
         ))
     }
 
-    /// Runs until a shutdown is requested and the queue has what is kept by then. Spans that still wait stay on disk.
+    /// Runs until a shutdown is requested and the queue has what all edges have kept by then.
+    /// Spans that still wait stay on disk.
     pub async fn run(mut self, shutdown: Shutdown) {
         let mut finished = Box::pin(self.handle.finish(shutdown));
         loop {
@@ -144,7 +145,11 @@ impl SamplerHandle {
         shutdown.requested().await;
         let finish = |sampler: Arc<TenantSampler>| async move {
             if sampler.state().waiting.is_active() {
-                sleep(LINGER).await;
+                let until = Some(Instant::now() + LINGER);
+                let lags = |state: &State| state.last_in_step < until && state.waiting.is_active();
+                while lags(&sampler.state()) {
+                    sleep(LOOK_EVERY).await;
+                }
                 let end = sampler.state().waiting.needed().end;
                 sampler.hurry.notify_one();
                 while sampler.state().waiting.released < end {

@@ -346,3 +346,13 @@ async fn a_tenant_that_fills_the_disk_shortens_only_its_own_wait() {
         (vec![64.0, 0.0], 1)
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_without_the_relay_reports_that_data_stays() {
+    let world = usual_world();
+    let edge = world.start().await;
+    world.set_answer(None);
+    edge.send("a", spans(0..5)).await.unwrap();
+    edge.stop.send_replace(true);
+    assert!(edge.task.await.unwrap().is_err());
+}

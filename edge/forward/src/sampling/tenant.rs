@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_journal::log::{Index, LogError, MAX_RECORD_BYTES};
@@ -45,6 +46,17 @@ pub(super) struct State {
     /// Since when the edge waits for an answer of the relay.
     pub(super) unanswered_since: Option<Instant>,
     pub(super) last_eviction: Option<Instant>,
+    /// When the edge and the relay have last had all decisions of each other.
+    pub(super) last_in_step: Option<Instant>,
+}
+
+/// The fields of [`Waiting`] that do not follow from the log.
+#[derive(Default, Serialize, Deserialize)]
+struct Progress {
+    released: u64,
+    published: u64,
+    relay: u64,
+    relay_position: u64,
 }
 
 pub(super) struct Append {
@@ -80,9 +92,9 @@ impl TenantSampler {
         )
     }
 
-    /// Applies the policies to a request whose uncompressed message is `plain`. The future ends when it is durable.
+    /// Applies the policies to a request whose uncompressed message is `plain`. The future writes it to the log.
     pub(crate) fn add_request(
-        &self,
+        self: Arc<Self>,
         request: Entry,
         plain: &[u8],
         body: Bytes,
@@ -90,7 +102,7 @@ impl TenantSampler {
         self.check_room()?;
         let rate = self.state().rate.add(request.items);
         let summary = self.policies().apply(plain, rate, request.arrival_ms)?;
-        Ok(self.append(Record { summary, request: Some(request) }, body))
+        Ok(async move { self.append(Record { summary, request: Some(request) }, body).await })
     }
 
     pub(super) fn add_decisions(
@@ -132,10 +144,13 @@ impl TenantSampler {
         self.log.get_or_try_init(|| Box::pin(self.recover())).await
     }
 
-    /// Stores how far the release has come.
-    pub(super) async fn store_released(&self, released: Index) -> Result<(), LogError> {
-        let text = released.0.to_string().into();
-        Ok(self.environment.options.files.replace(&self.path("released"), text).await?)
+    /// Stores how far the release and the exchange have come.
+    pub(super) async fn store_progress(&self, released: Index) -> Result<(), LogError> {
+        let Waiting { published: (Index(published), _), relay, relay_position, .. } =
+            self.state().waiting;
+        let progress = Progress { released: released.0, published, relay, relay_position };
+        let text = serde_json::to_vec(&progress).expect("numbers can be encoded").into();
+        Ok(self.environment.options.files.replace(&self.path("progress"), text).await?)
     }
 
     /// Never returns. All records that wait share one sync.
@@ -254,11 +269,14 @@ impl TenantSampler {
         let log =
             Queue::open(options.files.clone(), self.path("log"), options.disk_bytes, 0).await?;
         // Without a valid index, the kept spans of the whole log are sent again.
-        let stored = options.files.read(&self.path("released")).await?;
-        let stored = stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(0);
+        let stored = options.files.read(&self.path("progress")).await?;
+        let stored: Progress =
+            stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         let (mut recovered, mut reader) =
             (Waiting::default(), QueueReader::new(log.clone(), Index(0)));
-        recovered.released = Index(stored).min(log.extent().next);
+        recovered.released = Index(stored.released).min(log.extent().next);
+        recovered.published = (Index(stored.published).min(log.extent().next), 0);
+        (recovered.relay, recovered.relay_position) = (stored.relay, stored.relay_position);
         while let Some((bytes, record)) =
             reader.read_with(|bytes| Some((bytes.len(), Record::decode(bytes)?))).await?
         {

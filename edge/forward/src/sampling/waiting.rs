@@ -24,6 +24,9 @@ pub(super) struct Waiting {
     pub(super) released: Index,
     /// The relay has the own decisions before this position.
     pub(super) published: DecisionPosition,
+    /// The id of the relay that has answered last, and its position up to which the log has the decisions of others.
+    pub(super) relay: u64,
+    pub(super) relay_position: u64,
     pub(super) memory_bytes: u64,
     pub(super) disk_bytes: u64,
 }
@@ -138,7 +141,11 @@ impl Waiting {
         if !record.summary.is_own || record.index < index {
             return &[];
         }
-        &record.summary.decisions[if record.index == index { count } else { 0 }..]
+        record
+            .summary
+            .decisions
+            .get(if record.index == index { count } else { 0 }..)
+            .unwrap_or_default()
     }
 
     pub(super) fn next_round(&self) -> Round {

@@ -1,5 +1,8 @@
 //! The names of metrics and labels, by OpenTelemetry's specification for compatibility with Prometheus.
 
+/// Symbols, each with its word.
+type Words<'a> = &'a [(&'a str, &'a str)];
+
 /// The units of UCUM that have a word.
 const UNITS: [(&str, &str); 26] = [
     ("d", "days"),
@@ -73,7 +76,7 @@ pub(super) fn label_name(key: &str) -> String {
 
 /// A part in braces, such as `{request}`, is only a remark.
 fn unit_parts(unit: &str) -> Vec<String> {
-    let translate = |(part, (prefix, table)): (&str, (&str, &[(&str, &str)]))| {
+    let translate = |(part, (prefix, table)): (&str, (&str, Words))| {
         let word =
             table.iter().find(|(symbol, _)| *symbol == part.trim()).map_or(part, |(_, word)| word);
         let word = Vec::from_iter(words(word)).join("_");
