@@ -87,6 +87,11 @@ pub fn used_without_queries_bytes() -> usize {
     used_bytes().saturating_sub(queries_bytes())
 }
 
+/// Has freed memory returned early enough for a process that rejects requests above this limit.
+pub fn respect_limit(soft_bytes: usize) {
+    COLLECT_ABOVE_BYTES.fetch_min(soft_bytes as u64 / 4, Relaxed);
+}
+
 /// Memory in use by all running queries.
 pub fn queries_bytes() -> usize {
     usize::try_from(OF_QUERIES.load(Relaxed)).unwrap_or(0)
@@ -119,7 +124,7 @@ static OTHER_MEMORY: OtherMemory = OtherMemory {
 
 /// If the process holds more than this beyond what it has allocated, freed memory is returned at once. The allocator returns
 /// it only while more is being freed, which does not happen while an edge rejects all requests.
-const COLLECT_ABOVE_BYTES: u64 = 256 << 20;
+static COLLECT_ABOVE_BYTES: AtomicU64 = AtomicU64::new(256 << 20);
 const COLLECTION_INTERVAL_MS: u64 = 1000;
 /// The same after a collection that returned little: the memory is RocksDB's, or in use.
 const LONG_COLLECTION_INTERVAL_MS: u64 = 60_000;
@@ -137,7 +142,9 @@ impl OtherMemory {
         {
             let other = self.resident_bytes().saturating_sub(allocated_bytes() as u64);
             self.bytes.store(other, Relaxed);
-            if other > COLLECT_ABOVE_BYTES && now_ms >= self.next_collection_ms.load(Relaxed) {
+            if other > COLLECT_ABOVE_BYTES.load(Relaxed)
+                && now_ms >= self.next_collection_ms.load(Relaxed)
+            {
                 return_freed_memory();
                 let left = self.resident_bytes().saturating_sub(allocated_bytes() as u64);
                 let has_helped = left < other / 10 * 9;

@@ -64,6 +64,7 @@ impl Process {
     ) -> Result<Self> {
         crate::forwarding::check(&options.config)?;
         crate::kafka::check_sources(&options.config)?;
+        memory::respect_limit(options.config.edge.memory.soft.in_memory());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let listen = &options.config.listen;
         remind_of_open_ports(listen);
