@@ -121,6 +121,8 @@ struct TenantUsage {
     overflow_groups: usize,
     /// Those of `groups` that belong to each volatile family.
     volatile_groups: [usize; Family::VOLATILE.len()],
+    /// The part of `encoded_bytes` that each of these families has.
+    volatile_bytes: [usize; Family::VOLATILE.len()],
     encoded_bytes: usize,
 }
 
@@ -238,8 +240,8 @@ impl GroupTable {
         }
     }
 
-    /// Looks up groups that belong together, such as the buckets of a histogram. If there is room for one more, all that are missing
-    /// are added. Otherwise it returns `None`, and uses no overflow group.
+    /// Looks up groups of a volatile family that belong together, such as the buckets of a histogram. If there is room for one more, and for
+    /// the labels of all, those that are missing are added. Otherwise it returns `None`, and uses no overflow group.
     pub fn intern_together(
         &self,
         tenant: &Tenant,
@@ -247,10 +249,14 @@ impl GroupTable {
     ) -> Option<Vec<Interned>> {
         let mut table = self.writing();
         let tenant_at = table.tenant(tenant);
-        let missing = wanted.iter().find(|(id, _)| table.find(*id).is_none());
-        if missing.is_some_and(|(_, encoded)| {
-            !table.has_room(tenant_at, volatile_family(encoded), self.capacity())
-        }) {
+        let (missing, capacity) =
+            (wanted.iter().filter(|(id, _)| table.find(*id).is_none()), self.capacity());
+        let bytes = missing.map(|(_, encoded)| encoded.len()).sum();
+        let family = volatile_family(&wanted.first()?.1)?;
+        if bytes > 0
+            && !(table.has_room(tenant_at, Some(family), capacity)
+                && table.has_bytes(tenant_at, family, bytes, capacity))
+        {
             return None;
         }
         Some(
@@ -418,6 +424,14 @@ impl Table {
             && room.saturating_sub(used) > if *is_shared { own } else { 0 }
     }
 
+    /// Whether the labels of a volatile family may take so many more bytes.
+    fn has_bytes(&self, tenant: u32, family: usize, more: usize, capacity: Capacity) -> bool {
+        let used: usize = self.usage.iter().map(|usage| usage.volatile_bytes[family]).sum();
+        let own = self.usage[tenant as usize].volatile_bytes[family] + more;
+        used + more + if self.tenant_limits.is_shared { own } else { 0 }
+            <= capacity.bytes / VOLATILE_FRACTION
+    }
+
     /// Finds or adds the overflow group that stands for an encoded group.
     fn overflow_slot(&mut self, tenant: u32, encoded: &[u8]) -> u32 {
         let group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
@@ -478,6 +492,7 @@ impl Table {
         *usage.count(is_overflow) += 1;
         if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
             usage.volatile_groups[family] += 1;
+            usage.volatile_bytes[family] += encoded.len();
         }
         usage.encoded_bytes += encoded.len();
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
@@ -511,6 +526,7 @@ impl Table {
                 *usage.count(is_overflow) -= 1;
                 if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
                     usage.volatile_groups[family] -= 1;
+                    usage.volatile_bytes[family] -= encoded.len();
                 }
                 usage.encoded_bytes -= encoded.len();
                 if let Ok(found) =

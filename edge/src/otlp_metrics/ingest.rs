@@ -14,6 +14,9 @@ use crate::input::ingest::{EdgeHandle, IngestStage, PendingRequest, SampleDelive
 use crate::input::tenants::EdgeTenant;
 use crate::remote_write::SeriesChecks;
 
+/// A request that fails has cost work too. It counts against the tenant's rate as if it had consisted of buckets.
+const BUCKET_BYTES: u64 = 16;
+
 impl EdgeHandle {
     /// The samples are written first, since writing them again does no harm. Once the deltas are durable, a retry is recognised.
     pub(crate) fn consume_metrics(&self, request: ExportRequest) -> Consumed<'_> {
@@ -66,6 +69,9 @@ impl EdgeHandle {
             &config.layout,
             now_ms,
         );
+        if series.is_err() {
+            sender.account.add(Volume::Samples, body.len() as u64 / BUCKET_BYTES);
+        }
         series.map_err(|error| match error {
             InvalidMetrics::TooLarge(_) => IngestError::TooLarge(error.to_string()),
             _ => IngestError::BadData(error.to_string()),

@@ -104,13 +104,13 @@ impl SeriesSink for Collector<'_> {
     }
 
     fn describe(&mut self, mut metadata: Metadata) {
+        if !self.tenant.is_due(&metadata.metric, self.now_ms) {
+            return;
+        }
         for text in [&mut metadata.metric, &mut metadata.help, &mut metadata.unit] {
             text.truncate(text.floor_char_boundary(Limit::LABEL_VALUE_LENGTH.allowed));
         }
-        let (labels, points) = (metadata.labels(), [(self.now_ms, 1.0.into())]);
-        let _ = self.samples.add_if(&mut labels.iter().collect(), &points, |id, _, _| {
-            self.tenant.is_due(id, self.now_ms).then_some(()).ok_or(())
-        });
+        self.samples.add(&mut metadata.labels().iter().collect(), &[(self.now_ms, 1.0.into())]);
     }
 
     fn reject(&mut self, reason: &'static str, problem: &str, metric: &str) {

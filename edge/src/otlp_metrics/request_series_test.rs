@@ -105,7 +105,7 @@ fn deltas_are_exact_from_millionths_to_the_largest_integer_and_never_negative() 
 
 fn histogram(name: &str, buckets: u32) -> Value {
     let numbers = Vec::from_iter(0..buckets);
-    json!({"name": name, "histogram": {"aggregationTemporality": 1, "dataPoints": [{"timeUnixNano": NOW_NS, "explicitBounds": numbers, "bucketCounts": numbers}]}})
+    json!({"name": name, "histogram": {"aggregationTemporality": 1, "dataPoints": [{"timeUnixNano": NOW_NS, "count": u64::from(buckets).pow(2), "explicitBounds": numbers, "bucketCounts": numbers}]}})
 }
 
 #[test]
@@ -120,5 +120,16 @@ fn at_the_limit_a_histogram_is_stored_or_rejected_as_a_whole() {
 fn a_small_request_cannot_grow_into_gigabytes_of_labels() {
     for metric in [histogram(&"a".repeat(100_000), 5000), histogram("a", 50_000)] {
         assert!(matches!(read(json!({}), json!([metric])), Err(InvalidMetrics::TooLarge(_))));
+    }
+}
+
+#[test]
+fn a_histogram_that_would_spoil_the_shared_buckets_is_rejected() {
+    for (field, value) in
+        [("explicitBounds", json!([1, 2, 1])), ("bucketCounts", json!([1])), ("count", json!(0))]
+    {
+        let mut metric = histogram("a", 3);
+        metric["histogram"]["dataPoints"][0][field] = value;
+        assert!(read(json!({}), json!([metric])).unwrap().deltas.is_empty(), "{field}");
     }
 }

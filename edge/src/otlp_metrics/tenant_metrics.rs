@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use tributary_model::{Labels, OtlpMetrics, SeriesId};
+use tributary_model::{Labels, OtlpMetrics};
 use tributary_otlp::metrics::Translator;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The metadata of a metric is stored once in this time, although each request repeats it.
 const DESCRIBE_EVERY_MS: i64 = 600_000;
@@ -13,8 +14,8 @@ const MAX_DESCRIBED: usize = 10_000;
 
 pub(crate) struct TenantMetrics {
     pub(crate) translator: Translator,
-    /// The number of the current period, and the metadata series that have a sample in it.
-    described: Mutex<(i64, BTreeSet<SeriesId>)>,
+    /// The number of the current period, and the hashes of the names that were described in it.
+    described: Mutex<(i64, BTreeSet<u64>)>,
 }
 
 impl TenantMetrics {
@@ -22,13 +23,13 @@ impl TenantMetrics {
         TenantMetrics { translator: Translator::new(rules, external), described: Mutex::default() }
     }
 
-    /// Whether a metadata series needs a sample now. It then counts as having one.
-    pub(super) fn is_due(&self, series: SeriesId, now_ms: i64) -> bool {
+    /// Whether a metric's metadata needs a sample now. It then counts as having one.
+    pub(super) fn is_due(&self, metric: &str, now_ms: i64) -> bool {
         let (period, described) =
             &mut *self.described.lock().expect("nothing panics while it is held");
         if std::mem::replace(period, now_ms / DESCRIBE_EVERY_MS) != *period {
             described.clear();
         }
-        described.len() < MAX_DESCRIBED && described.insert(series)
+        described.len() < MAX_DESCRIBED && described.insert(xxh3_64(metric.as_bytes()))
     }
 }

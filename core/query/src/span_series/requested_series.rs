@@ -86,6 +86,10 @@ impl<'a> RequestedSeries<'a> {
             || Family::BUILT_IN.iter().any(|family| self.metrics(family).next().is_some())
     }
 
+    pub(super) fn names_built_in_metric(&self) -> bool {
+        self.selector.named().is_some_and(|(family, _)| Family::BUILT_IN.contains(&family))
+    }
+
     /// The requested metric, if there is only one. Stored series may match nevertheless.
     pub(super) fn only_metric(&self) -> Option<(Family, Metric)> {
         let named = self.selector.named().map(|(family, _)| family);

@@ -40,6 +40,8 @@ pub(super) struct DataPoint {
     pub(super) start_ns: u64,
     pub(super) time_ns: u64,
     pub(super) has_ended: bool,
+    /// Whether the bounds, the buckets and the count of a histogram fit together.
+    pub(super) is_consistent: bool,
     pub(super) values: Vec<PointValue>,
 }
 
@@ -59,6 +61,7 @@ macro_rules! data_point {
             start_ns: $point.start_time_unix_nano,
             time_ns: $point.time_unix_nano,
             has_ended: $point.flags & NO_RECORDED_VALUE != 0,
+            is_consistent: true,
         }
     };
 }
@@ -88,7 +91,12 @@ impl DataPoint {
                     .into_iter()
                     .map(|(bound, below)| labelled("_bucket", "le", bound, below));
                 let sum = point.sum.map(|sum| plain("_sum", Number::Float(sum)));
-                data_point!(point, buckets.chain(sum).chain([plain("_count", count)]))
+                let bounds = point.explicit_bounds.iter().chain([&f64::INFINITY]);
+                let is_consistent = bounds.is_sorted()
+                    && point.bucket_counts.len() >= point.explicit_bounds.len()
+                    && below <= point.count.into();
+                let values = buckets.chain(sum).chain([plain("_count", count)]);
+                DataPoint { is_consistent, ..data_point!(point, values) }
             }
             Kind::Summary => {
                 let point = decode::<SummaryDataPoint>(encoded)?;

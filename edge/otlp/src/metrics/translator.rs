@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use prost::Message;
 use regex::Regex;
 use tributary_model::{
     Labels, Limit, LimitExceeded, METRIC_NAME, Metadata, OtlpMetrics, SpanProcessing,
@@ -23,8 +24,10 @@ const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.in
 const TARGET_INFO_EVERY_NS: u64 = 150_000_000_000;
 /// The memory of a series without its labels.
 const SERIES_BYTES: usize = 80;
+/// What an attribute counts besides its size. Those that give no label take time too.
+const ATTRIBUTE_BYTES: usize = 32;
 /// The series of a request may take this many times its size. A bucket of 16 bytes becomes a series with all labels.
-const MAX_GROWTH: usize = 256;
+const MAX_GROWTH: usize = 64;
 
 const DELTA: u64 = 1;
 const CUMULATIVE: u64 = 2;
@@ -154,7 +157,11 @@ impl<S: SeriesSink> Translation<'_, S> {
             } else {
                 Temporality::Cumulative { start_ns: point.start_ns }
             };
-            if self.add_point(&name, kind == "counter", temporality, &point)? {
+            if is_delta && !point.is_consistent {
+                let problem = "bounds have to ascend, and buckets must not exceed the count";
+                self.sink.reject("invalid_delta", problem, &metric.name);
+                self.rejected_points += 1;
+            } else if self.add_point(&name, kind == "counter", temporality, &point)? {
                 self.times_ns.insert(point.time_ns);
                 has_points = true;
             } else {
@@ -181,6 +188,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         temporality: Temporality,
         point: &DataPoint,
     ) -> Result<bool, LimitExceeded> {
+        self.charge(point.attributes.iter().map(|one| ATTRIBUTE_BYTES + one.encoded_len()).sum())?;
         let mut labels = self.promoted.clone();
         labels.extend(labels_of(&point.attributes).into_iter().chain(self.identity.clone()));
         let Translator { rules, external, .. } = self.translator;
@@ -241,7 +249,14 @@ impl<S: SeriesSink> Translation<'_, S> {
         }
         self.promoted.clear();
         let values = vec![PointValue { suffix: "", label: None, number: Number::Integer(1) }];
-        let mut point = DataPoint { attributes, start_ns: 0, time_ns: 0, has_ended: false, values };
+        let mut point = DataPoint {
+            attributes,
+            start_ns: 0,
+            time_ns: 0,
+            has_ended: false,
+            is_consistent: true,
+            values,
+        };
         for time_ns in &times_ns {
             if time_ns - point.time_ns >= TARGET_INFO_EVERY_NS || times_ns.last() == Some(time_ns) {
                 point.time_ns = *time_ns;

@@ -4,7 +4,7 @@ import json
 import time
 
 from testing.harness import otlp, ports
-from testing.harness.client import by_label
+from testing.harness.client import CALLS, by_label
 
 
 def request(temporality, name, age_s=0):
@@ -39,6 +39,7 @@ def test_deltas_count_once_through_a_crash_repair_history_and_can_be_deleted(ser
     server.await_total("sum(job_wait_seconds_sum)", 0.3)
     assert by_label(server.await_total("job_wait_seconds_bucket", 12), "le") == {"0.5": 3, "+Inf": 9}
     server.await_total('{__name__=~"job_wait.*", le="+Inf"}', 3, time.time() - 300)
+    server.await_total(f'sum({{__name__=~"{CALLS}|job_wait_seconds_count"}})', 9)
     assert "job_wait_seconds_count" in server.api("label/__name__/values")["data"]
 
     path = "/api/v1/admin/tsdb/delete_series?match[]=job_wait_seconds_bucket"

@@ -194,5 +194,11 @@ async fn has_stored_series(
     let Selection { tenant, start, end, .. } = selection;
     let found = views.iter().map(|view| view.find_series(tenant, &matchers, *start, *end));
     let found = try_join_all(found).await.map_err(store_error)?;
-    Ok(found.iter().any(|series| !series.is_empty()))
+    // A counter without a delta since the day before may still have samples.
+    let range = (start.saturating_sub(DAY_MS), *end);
+    // The usual query is spared this search: it names a built-in metric, which OTLP metrics must leave to the spans.
+    let searched = if requested.names_built_in_metric() { &[] } else { views };
+    let counters = searched.iter().map(|view| view.find_otlp_counters(tenant, &matchers, range));
+    let counters = try_join_all(counters).await.map_err(store_error)?;
+    Ok(found.iter().any(|series| !series.is_empty()) || counters.iter().any(|all| !all.is_empty()))
 }
