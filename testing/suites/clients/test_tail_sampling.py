@@ -1,4 +1,4 @@
-"""Three edges and three Collectors sample the same traces with the same policies. Each trace is spread over all three."""
+"""Three edges and three Collectors sample the same traces with the same policies. Each trace reaches all three."""
 
 import collections
 import concurrent.futures
