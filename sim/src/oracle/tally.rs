@@ -53,6 +53,7 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
                 of_call(&group.span_name, group.dimensions.get("peer").unwrap_or_default())
             }
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
+            Family::Otlp => unreachable!("the clients send no metrics"),
         },
         kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),
         status: if group.family.has_histogram() { group.status.name() } else { "" }.into(),
