@@ -1,0 +1,121 @@
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::*;
+
+use super::*;
+use crate::codec::Writer;
+
+fn histogram(text: &str) -> NativeHistogram {
+    text.parse().unwrap()
+}
+
+fn any_histogram() -> impl Strategy<Value = NativeHistogram> {
+    let side =
+        || btree_map(-40..40i32, (1..1000u32).prop_map(f64::from), 0..12).prop_map(Vec::from_iter);
+    (-4..=8, 0.0..3.0, 0..9u32, side(), side()).prop_map(
+        |(schema, zero_threshold, zeros, positive, negative)| {
+            let mut histogram = NativeHistogram {
+                schema,
+                zero_threshold,
+                zero_count: zeros.into(),
+                positive,
+                negative,
+                ..Default::default()
+            };
+            histogram.count = histogram.buckets().map(|bucket| bucket.count).sum();
+            histogram
+        },
+    )
+}
+
+#[test]
+fn a_sum_has_the_buckets_into_which_all_terms_fit() {
+    let fine = histogram("{{schema:1 count:10 offset:-1 buckets:[1 2 3 4]}}");
+    let wide_zero =
+        histogram("{{schema:0 count:6 z_bucket:1 z_bucket_w:0.6 offset:1 buckets:[5]}}");
+    let sum = NativeHistogram::weighted_sum(&[(&fine, 1.0), (&wide_zero, 1.0)]).unwrap();
+    // The zero bucket grows to the end of the bucket (0.5, 0.707], which it would cover in part.
+    assert_eq!(
+        (sum.schema, sum.zero_count, &sum.positive[..]),
+        (0, 2.0, &[(0, 2.0), (1, 12.0)][..])
+    );
+    assert!((sum.zero_threshold - 0.5f64.sqrt()).abs() < 1e-15);
+    let custom = histogram("{{schema:-53 custom_values:[1]}}");
+    assert_eq!(NativeHistogram::weighted_sum(&[(&fine, 1.0), (&custom, 1.0)]), Err(MixedSchemas));
+}
+
+#[test]
+fn too_many_buckets_lower_the_resolution_and_keep_all_observations() {
+    let positive = Vec::from_iter((1..=100_000).map(|index| (index, 1.0)));
+    let stored =
+        NativeHistogram { schema: 20, positive, ..Default::default() }.normalized().unwrap();
+    assert_eq!((stored.schema, stored.positive.len()), (8, 25));
+    let positive = Vec::from_iter((1..=100_000).map(|index| (index, 1.0)));
+    let stored =
+        NativeHistogram { schema: 8, positive, ..Default::default() }.normalized().unwrap();
+    assert_eq!(
+        (stored.schema, stored.buckets().map(|bucket| bucket.count).sum::<f64>()),
+        (1, 100_000.0)
+    );
+}
+
+#[test]
+fn parts_give_the_histogram_again_in_at_most_schema_3() {
+    let parts = histogram(
+        "{{schema:4 count:10 sum:2.5 z_bucket:1 offset:1 buckets:[1 2 3] n_buckets:[3]}}",
+    )
+    .parts();
+    let again = NativeHistogram::from_parts(
+        parts.iter().rev().map(|(name, value)| (name.as_str(), *value)),
+    );
+    assert_eq!(
+        again,
+        histogram(
+            "{{schema:3 count:10 sum:2.5 z_bucket:1 z_bucket_w:1e-128 offset:1 buckets:[3 3] n_buckets:[3]}}"
+        )
+    );
+}
+
+#[test]
+fn invalid_histograms_are_refused() {
+    let valid = NativeHistogram::default;
+    let custom = |custom_bounds| NativeHistogram {
+        schema: NativeHistogram::CUSTOM_SCHEMA,
+        custom_bounds,
+        ..valid()
+    };
+    for invalid in [
+        NativeHistogram { schema: -5, ..valid() },
+        NativeHistogram { zero_threshold: f64::NAN, ..valid() },
+        NativeHistogram { positive: vec![(1, -1.0)], ..valid() },
+        NativeHistogram { negative: vec![(i32::MIN, 1.0)], ..valid() },
+        NativeHistogram { positive: vec![(2, 1.0)], ..custom(vec![1.0]) },
+        custom(vec![2.0, 1.0]),
+        custom((0..2000).map(f64::from).collect()),
+    ] {
+        assert!(invalid.clone().normalized().is_err(), "{invalid:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn histograms_survive_their_encoding(histogram in any_histogram(), sum in any::<f64>()) {
+        let (histogram, mut w) = (NativeHistogram { sum, ..histogram }, Writer::new());
+        histogram.encode(&mut w);
+        prop_assert_eq!(NativeHistogram::decode(&w.into_bytes()), Ok(histogram));
+    }
+
+    #[test]
+    fn any_bytes_that_decode_can_be_computed_with(bytes in vec(any::<u8>(), 0..24), other in any_histogram()) {
+        if let Ok(histogram) = NativeHistogram::decode(&bytes) {
+            let _ = (histogram.to_string(), histogram.is_reset_after(&other), other.is_reset_after(&histogram));
+        }
+    }
+
+    #[test]
+    fn a_sum_keeps_all_observations_and_is_no_reset(a in any_histogram(), b in any_histogram()) {
+        let sum = NativeHistogram::weighted_sum(&[(&a, 1.0), (&b, 1.0)]).unwrap();
+        prop_assert_eq!(sum.buckets().map(|bucket| bucket.count).sum::<f64>(), a.count + b.count);
+        prop_assert!(!sum.is_reset_after(&a) && !sum.is_reset_after(&b));
+        prop_assert!(b.count == 0.0 || a.is_reset_after(&sum));
+    }
+}
