@@ -6,17 +6,22 @@
 //!   order. [`sections`] reads an encoded set without copying it.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
 //! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is stored.
+//! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a [`SampleExemplar`].
 //! - [`Limit`] is the table of limits on what clients send.
 
 mod batches;
 pub mod codec;
+mod compensated_sum;
 mod encoding;
+mod ha_labels;
+mod histogram;
 mod id_hasher;
 mod labels;
 mod limits;
 mod metadata;
 mod otlp_metrics;
 mod sample;
+mod sample_value;
 mod spans;
 mod tenant;
 mod text;
@@ -25,12 +30,16 @@ pub use batches::batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
 pub use batches::delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
 pub use batches::request_samples::{RequestSamples, RequestSamplesBuilder, SampleRow};
 pub use batches::section::{Deltas, Section, sections};
+pub use compensated_sum::compensated_add;
 pub use encoding::Encoding;
+pub use ha_labels::HaLabels;
+pub use histogram::{HistogramBucket, InvalidHistogram, MixedSchemas, NativeHistogram};
 pub use labels::{Labels, METRIC_NAME};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;
 pub use otlp_metrics::OtlpMetrics;
-pub use sample::{Point, SampleValue, SeriesId, keep_first_values};
+pub use sample::{Point, SeriesId, keep_first_values, points_bytes};
+pub use sample_value::{SampleExemplar, SampleValue};
 pub use spans::attribute_sum::AttributeSum;
 pub use spans::delta::{Delta, SPAN_WEIGHT, TOTAL_UNITS};
 pub use spans::exemplar::{

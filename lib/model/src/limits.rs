@@ -51,6 +51,9 @@ limits! {
     WRITE_DECODED_BYTES "write_decoded_bytes" = 64 << 20, "bytes of decoded samples and labels";
     WRITE_SERIES_BYTES "write_series_bytes" = 2 << 20, "bytes in one series of a request";
     WRITE_SYMBOLS "write_symbols" = 1 << 20, "symbols in a remote write request";
+    HA_CLUSTERS "ha_clusters" = 1000, "HA pairs of a tenant";
+    HISTOGRAM_BUCKETS "histogram_buckets" = 1024, "buckets in a native histogram";
+    EXEMPLAR_BYTES "exemplar_bytes" = 512, "bytes in the labels of an exemplar";
 
     OTLP_POINT_BYTES "otlp_point_bytes" = 128 << 10, "bytes in a data point, a resource or the texts of a metric";
     OTLP_DECODED_BYTES "otlp_decoded_bytes" = 48 << 20, "bytes of series from an OTLP request";
@@ -80,6 +83,7 @@ limits! {
     RULE_TEMPLATE_WORK "rule_template_work" = 256 << 20, "units of work in the templates of a rule";
 
     SERIES_BYTES "series_bytes" = 128 << 10, "bytes in all labels of a series";
+    SAMPLE_BYTES "sample_bytes" = 64 << 10, "bytes in one sample";
     BATCH_BYTES "batch_bytes" = 64 << 20, "bytes in a batch";
     INDEXED_BYTES "indexed_bytes" = 64 << 20, "bytes of samples and daily index entries in a batch";
 }

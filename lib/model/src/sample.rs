@@ -5,17 +5,13 @@ use std::fmt;
 use crate::codec::Writer;
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
+use crate::sample_value::SampleValue;
 use crate::spans::group::shard_of;
 use crate::tenant::Tenant;
 
 /// A sample series' id: a 128-bit hash over tenant and labels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeriesId(pub u128);
-
-/// A sample's value: the bits of a float, so that every NaN compares equal to itself and
-/// round-trips.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SampleValue(pub u64);
 
 /// The version of the series encoding: the first byte that is hashed. No group encoding begins with
 /// it.
@@ -53,21 +49,9 @@ pub fn keep_first_values(points: &mut Vec<Point>) -> u64 {
     conflicts
 }
 
-impl SampleValue {
-    /// Prometheus's stale marker: a NaN that marks the end of a series.
-    pub const STALE: SampleValue = SampleValue(0x7ff0_0000_0000_0002);
-}
-
-impl From<f64> for SampleValue {
-    fn from(value: f64) -> Self {
-        SampleValue(value.to_bits())
-    }
-}
-
-impl From<SampleValue> for f64 {
-    fn from(value: SampleValue) -> Self {
-        f64::from_bits(value.0)
-    }
+/// The size of points in bytes, as limits count it: 16 for each, and the buckets and labels of histograms and exemplars.
+pub fn points_bytes(points: &[Point]) -> usize {
+    points.iter().map(|(_, value)| size_of::<(i64, f64)>() + value.heap_bytes()).sum()
 }
 
 impl fmt::Debug for SeriesId {

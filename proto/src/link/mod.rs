@@ -21,7 +21,7 @@ pub use request::{Request, Welcome};
 
 /// The version of these messages. A core refuses edges of another version. A change that cores can make one after
 /// the other gets a new format level instead: see [`Levels`].
-pub const LINK_VERSION: u32 = 12;
+pub const LINK_VERSION: u32 = 13;
 
 /// The size of the largest answer, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;

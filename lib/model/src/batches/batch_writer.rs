@@ -88,14 +88,14 @@ impl<'a> BatchWriter<'a> {
         let mut points = Vec::new();
         for rows in samples.chunk_by(|a, b| a.id == b.id) {
             self.begin_definition(rows[0].labels);
-            points.extend(rows.iter().flat_map(|row| row.points));
+            points.extend(rows.iter().flat_map(|row| row.points).cloned());
             keep_first_values(&mut points);
             points.drain(..).for_each(|point| self.add_sample(point));
         }
     }
 
     fn add_sample(&mut self, (time_ms, value): Point) {
-        self.add_item(time_ms, |w| w.fixed(value.0.to_le_bytes()));
+        self.add_item(time_ms, |w| value.encode(w));
     }
 
     pub fn finish(mut self) -> Vec<Vec<u8>> {

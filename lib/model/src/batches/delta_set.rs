@@ -14,7 +14,8 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::batches::section::{DELTA_SET_V3, Section, sections};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::Labels;
-use crate::sample::{SampleValue, SeriesId};
+use crate::sample::SeriesId;
+use crate::sample_value::SampleValue;
 use crate::spans::delta::Delta;
 use crate::spans::group::{Group, GroupId};
 use crate::spans::layout::{Layout, LayoutId};
@@ -142,7 +143,7 @@ impl DeltaSet {
                 Section::Series { id, labels, points } => {
                     let (labels, points) = (
                         Labels::decode(&mut Reader::new(labels))?,
-                        points.iter().copied().collect(),
+                        points.iter().cloned().collect(),
                     );
                     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
                 }
@@ -171,7 +172,7 @@ impl TenantContent {
             .entry(SeriesId::of(tenant, &labels))
             .or_insert_with(|| SeriesContent { labels, points: BTreeMap::new() });
         let value = SampleValue::from(value);
-        *series.points.entry(time_ms).or_insert(value) == value
+        *series.points.entry(time_ms).or_insert(value.clone()) == value
     }
 
     fn merge(&mut self, other: TenantContent) {
@@ -220,7 +221,7 @@ impl TenantContent {
             w.varint(series.points.len() as u64);
             for (time_ms, value) in &series.points {
                 w.signed(*time_ms);
-                w.fixed(value.0.to_le_bytes());
+                value.encode(w);
             }
         }
     }

@@ -8,7 +8,8 @@ use std::ops::Range;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
-use crate::sample::{Point, SampleValue, SeriesId};
+use crate::sample::{Point, SeriesId, points_bytes};
+use crate::sample_value::SampleValue;
 use crate::tenant::Tenant;
 
 /// Series in the order of the request. One may occur several times.
@@ -123,7 +124,7 @@ impl RequestSamples {
     }
 
     pub fn bytes(&self) -> usize {
-        self.labels.len() + size_of_val(&self.points[..]) + size_of_val(&self.series[..])
+        self.labels.len() + points_bytes(&self.points) + size_of_val(&self.series[..])
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -158,7 +159,7 @@ fn write_series(labels: &[u8], points: &[Point], w: &mut Writer) {
     w.varint_u64(points.len() as u64);
     for (time_ms, value) in points {
         w.signed(*time_ms);
-        w.fixed(value.0.to_le_bytes());
+        value.encode(w);
     }
 }
 
@@ -172,7 +173,7 @@ pub(crate) fn read_series<'a>(
     let labels = r.raw(r.left() - ahead.left())?;
     points.clear();
     for _ in 0..r.varint()? {
-        points.push((r.signed()?, SampleValue(u64::from_le_bytes(r.fixed()?))));
+        points.push((r.signed()?, SampleValue::decode(r)?));
     }
     Ok(labels)
 }

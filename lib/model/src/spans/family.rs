@@ -34,6 +34,8 @@ pub enum Metric {
     Count,
     Sum,
     Buckets,
+    /// The latency as one native histogram, in seconds. Only a query that has its exact name gets it.
+    Native,
     /// The number of spans that were seen, without their weights. Only a query that has its exact name gets it.
     Seen,
     /// The sum of an attribute.
@@ -121,6 +123,11 @@ impl Family {
             Family::Sum(_) => &[Metric::Total],
             Family::Otlp => &[],
         }
+    }
+
+    /// The metrics that only a query with their exact name gets.
+    pub fn unlisted_metrics(&self) -> &'static [Metric] {
+        if self.has_histogram() { &[Metric::Seen, Metric::Native] } else { &[Metric::Seen] }
     }
 
     pub fn has_histogram(&self) -> bool {

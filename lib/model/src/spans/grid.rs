@@ -3,6 +3,8 @@
 //! It is that of Prometheus's native histograms of schema 3, in seconds: the upper bound of bucket `i` is 2^(i/8) s, so each bound is 9 %
 //! above the one before. The grid reaches from 2^-20 s (0.95 µs) to 2^17 s (36 hours).
 
+use crate::histogram::NativeHistogram;
+
 /// The number of buckets until the bound has doubled.
 const BUCKETS_PER_DOUBLING: usize = 8;
 /// The first and the last bound, as powers of two in seconds.
@@ -24,6 +26,26 @@ pub const GRID_NS: [u64; LEN] = {
     }
     bounds
 };
+
+impl NativeHistogram {
+    /// The histogram of durations in seconds that has these counts, each with the number of the grid's bounds below its bucket. The
+    /// numbers have to ascend. The first bucket of the grid is the zero bucket.
+    pub fn of_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
+        let (schema, zero_threshold) =
+            (BUCKETS_PER_DOUBLING.ilog2() as i32, 2f64.powi(FIRST_POWER));
+        let mut histogram = NativeHistogram { schema, zero_threshold, sum, ..Self::default() };
+        for (below, count) in counts.filter(|(_, count)| *count != 0.0) {
+            let index = below as i32 + FIRST_POWER * BUCKETS_PER_DOUBLING as i32;
+            histogram.count += count;
+            match histogram.positive.last_mut() {
+                _ if below == 0 => histogram.zero_count += count,
+                Some((last, sum)) if *last == index => *sum += count,
+                _ => histogram.positive.push((index, count)),
+            }
+        }
+        histogram
+    }
+}
 
 /// The number of a duration's bits, after its highest one, that select an entry of [`BOUNDS_BELOW`]. The durations of an entry differ
 /// by at most 6.25 %, so at most one bound lies among them.

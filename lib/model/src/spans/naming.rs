@@ -185,6 +185,10 @@ impl Naming {
             (_, Metric::Count) => format!("{}_count", self.latency),
             (_, Metric::Sum) => format!("{}_sum", self.latency),
             (_, Metric::Buckets) => format!("{}_bucket", self.latency),
+            (_, Metric::Native) if self.unit_ns == 1_000_000_000 => self.latency.clone(),
+            (_, Metric::Native) => {
+                format!("{}_seconds", self.latency.trim_end_matches("_milliseconds"))
+            }
             (_, Metric::Seen) => format!("{prefix}seen_spans_total"),
         };
         if *family == Family::Spans {
@@ -204,7 +208,7 @@ impl Naming {
             let metric = family
                 .metrics()
                 .iter()
-                .chain([&Metric::Seen])
+                .chain(family.unlisted_metrics())
                 .find(|metric| self.metric(&family, **metric) == name)?;
             Some((family, *metric))
         });
@@ -227,7 +231,7 @@ impl Naming {
     /// How many units of a delta make one unit of the metric.
     pub fn units(&self, metric: Metric) -> f64 {
         match metric {
-            Metric::Calls | Metric::Count | Metric::Buckets => SPAN_WEIGHT as f64,
+            Metric::Calls | Metric::Count | Metric::Buckets | Metric::Native => SPAN_WEIGHT as f64,
             Metric::Sum => SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0,
             Metric::Seen => 1.0,
             Metric::Total => TOTAL_UNITS as f64,
