@@ -92,15 +92,13 @@ impl View {
     ) -> disk::Result<Vec<(GroupId, Labels)>> {
         // No other group has this label.
         let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
-        let name = matchers.iter().find(|one| {
-            one.name() == METRIC_NAME && one.op() == MatchOp::Equal && !one.value().is_empty()
-        });
+        let name = metric_name(matchers);
         let matchers =
             Vec::from_iter(matchers.iter().copied().chain(name.is_none().then_some(&has_name)));
         let carries = |matcher: &Matcher, field: &str| {
             Field::of_name(field) == Some(Field::Label(matcher.name()))
         };
-        let text = name.map_or(METRIC_NAME, |name| name.value());
+        let text = name.unwrap_or(METRIC_NAME);
         let found = self.find(tenant, SeriesKind::Groups, &matchers, text, carries, range).await?;
         let counters = found.into_iter().filter_map(|definition| match definition {
             Definition::Group(id, Group { family: Family::Otlp, dimensions, .. }) => {
@@ -224,10 +222,11 @@ impl View {
         let mut found = Vec::new();
         let (mut in_head, mut labels) = (Vec::new(), Labels::default());
         let (mut previous, mut head_bytes) = (None, 0);
-        for entry in
-            self.head.of_tenant(tenant).flat_map(|head_batch| head_batch.pending_index.iter())
+        let metric = metric_name(matchers);
+        let batches = self.head.of_tenant(tenant);
+        for entry in batches.flat_map(|head_batch| head_batch.pending_index.candidates(of, metric))
         {
-            if !days.contains(&entry.day) || !of.includes(entry.series_ref) {
+            if !days.contains(&entry.day) {
                 continue;
             }
             // The entries for several days of a series follow each other.
@@ -349,6 +348,14 @@ impl View {
     }
 }
 
+/// The one metric that the matchers select by its name.
+fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
+    let named = matchers.iter().find(|one| {
+        one.name() == METRIC_NAME && one.op() == MatchOp::Equal && !one.value().is_empty()
+    });
+    named.map(|matcher| matcher.value())
+}
+
 /// Adds `others` to `found`. The result is sorted and has no duplicates.
 fn merge_ids<T: Ord>(found: &mut Vec<T>, others: Vec<T>) {
     found.extend(others);
@@ -366,13 +373,6 @@ fn values(rows: &[Vec<KeyValue>]) -> Vec<&[u8]> {
 }
 
 impl SeriesKind {
-    fn includes(self, series_ref: SeriesRef) -> bool {
-        matches!(
-            (self, series_ref),
-            (SeriesKind::Groups, SeriesRef::Group(_)) | (SeriesKind::Series, SeriesRef::Series(_))
-        )
-    }
-
     pub(crate) fn series_ref(self, id: u128) -> SeriesRef {
         match self {
             SeriesKind::Groups => SeriesRef::Group(GroupId(id)),

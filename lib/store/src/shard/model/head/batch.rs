@@ -263,6 +263,7 @@ impl TenantBatch {
 
     fn shrink(&mut self) {
         self.samples.shrink();
+        self.pending_index.sort();
         for of_layout in &mut self.layouts {
             of_layout.groups.shrink_to_fit();
             of_layout.ends.shrink_to_fit();

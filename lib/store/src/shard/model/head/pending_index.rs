@@ -1,15 +1,17 @@
 //! Index entries that no checkpoint has written yet: groups and series with the days on which they had data.
 
-use tributary_model::Labels;
 use tributary_model::codec::Reader;
+use tributary_model::{Labels, METRIC_NAME};
 
 use crate::family::Day;
 use crate::family::dictionary::{Definition, SeriesRef};
-use crate::matcher::{MatchOp, Matcher};
+use crate::family::index::SeriesKind;
+use crate::matcher::Matcher;
 use crate::shard::model::active_series::ActiveSeriesCache;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
+    /// In the order of their keys, once the batch is complete.
     entries: Vec<PackedEntry>,
     /// The entries for several days of a series share one definition.
     definitions: Vec<u8>,
@@ -19,6 +21,8 @@ pub(crate) struct PendingIndex {
 
 #[derive(Clone, Copy, Debug)]
 struct PackedEntry {
+    /// Zero for a group, and the [`key_of`] its metric name for a series. So a query looks only at a few of the entries.
+    key: u16,
     series_ref: SeriesRef,
     day: Day,
     /// Whether the series was not in the cache, so that its definition has to be written as well.
@@ -50,25 +54,28 @@ impl IndexEntry<'_> {
 
     /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
     pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
-        // Most series fail at their metric name, which comes first. Comparing its bytes is much faster than decoding.
-        let mut r = Reader::new(self.definition);
-        if r.varint().expect(CHECKED) > 0 {
-            let (name, value) = (r.bytes().expect(CHECKED), r.bytes().expect(CHECKED));
-            let differs = |matcher: &&Matcher| {
-                matcher.op() == MatchOp::Equal
-                    && matcher.name().as_bytes() == name
-                    && matcher.value().as_bytes() != value
-            };
-            if matchers.iter().any(differs) {
-                return false;
-            }
-        }
         labels.decode_over(&mut Reader::new(self.definition)).expect(CHECKED);
         Matcher::all_match(matchers.iter().copied(), labels)
     }
 }
 
 const CHECKED: &str = "the definition was checked when the batch was read";
+
+/// The name in the encoded labels of a series. It is empty if there is none.
+fn metric_name(labels: &[u8]) -> &[u8] {
+    let mut r = Reader::new(labels);
+    let pairs = (0..r.varint().expect(CHECKED))
+        .map(|_| (r.bytes().expect(CHECKED), r.bytes().expect(CHECKED)));
+    pairs
+        .into_iter()
+        .find(|(name, _)| *name == METRIC_NAME.as_bytes())
+        .map_or(&[], |(_, value)| value)
+}
+
+/// A hash of a metric's name that is not zero.
+fn key_of(metric: &[u8]) -> u16 {
+    metric.iter().fold(0u16, |hash, byte| hash.wrapping_mul(31).wrapping_add((*byte).into())).max(1)
+}
 
 impl PendingIndex {
     /// Adds an entry for each of `days` under which the series is not known to be indexed.
@@ -86,7 +93,12 @@ impl PendingIndex {
         let Some(first) = days.first().copied() else { return };
         let (begin, end) = self.push_definitions(definition);
         self.indexed_bytes += days.len() * definition.len();
+        let key = match series_ref {
+            SeriesRef::Group(_) => 0,
+            SeriesRef::Series(_) => key_of(metric_name(definition)),
+        };
         self.entries.extend(days.into_iter().map(|day| PackedEntry {
+            key,
             series_ref,
             day,
             is_new: known.is_none() && day == first,
@@ -103,13 +115,38 @@ impl PendingIndex {
             end: offset + entry.end,
             ..*entry
         }));
+        self.sort();
+    }
+
+    /// Has to follow the last [`insert`](Self::insert). The entries of a series stay together.
+    pub(crate) fn sort(&mut self) {
+        self.entries.sort_by_key(|entry| entry.key);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = IndexEntry<'_>> {
-        self.entries.iter().map(|&PackedEntry { series_ref, day, is_new, begin, end }| {
-            let definition = &self.definitions[begin as usize..end as usize];
-            IndexEntry { series_ref, day, is_new, definition }
-        })
+        self.entries.iter().map(|entry| self.unpack(entry))
+    }
+
+    /// The entries of one kind. With the name of a metric, most series of other metrics are left out.
+    pub(crate) fn candidates(
+        &self,
+        kind: SeriesKind,
+        metric: Option<&str>,
+    ) -> impl Iterator<Item = IndexEntry<'_>> {
+        let (first, last) = match (kind, metric.map(|name| key_of(name.as_bytes()))) {
+            (SeriesKind::Groups, _) => (0, 0),
+            (SeriesKind::Series, Some(key)) => (key, key),
+            (SeriesKind::Series, None) => (1, u16::MAX),
+        };
+        let from = self.entries.partition_point(|entry| entry.key < first);
+        let wanted = self.entries[from..].iter().take_while(move |entry| entry.key <= last);
+        wanted.map(|entry| self.unpack(entry))
+    }
+
+    fn unpack(&self, entry: &PackedEntry) -> IndexEntry<'_> {
+        let PackedEntry { series_ref, day, is_new, begin, end, .. } = *entry;
+        let definition = &self.definitions[begin as usize..end as usize];
+        IndexEntry { series_ref, day, is_new, definition }
     }
 
     /// The memory that the entries take when a checkpoint writes them.
