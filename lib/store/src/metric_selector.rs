@@ -73,7 +73,8 @@ impl<'a> MetricSelector<'a> {
 
     fn search(&self, family: &Family) -> Vec<Metric> {
         let is_named = self.names.iter().any(|matcher| matcher.op() == MatchOp::Equal);
-        let all = family.metrics().iter().copied().chain(is_named.then_some(Metric::Seen));
+        let unlisted = if is_named { family.unlisted_metrics() } else { &[] };
+        let all = family.metrics().iter().chain(unlisted).copied();
         all.filter(|metric| self.matches(family, *metric)).collect()
     }
 

@@ -88,7 +88,7 @@ fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
         let id: GroupId = group(*number).id(&tenant);
         of_layout.groups.insert(id, GroupContent { group: group(*number), windows });
         let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
-        let points = BTreeMap::from([(noon, SampleValue(0))]);
+        let points = BTreeMap::from([(noon, SampleValue::Float(0))]);
         let id = SeriesId::of(&tenant, &labels);
         content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
     }

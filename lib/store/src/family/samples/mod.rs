@@ -7,7 +7,15 @@
 //! [`times`] are stored as their deviation from a regular interval. [`special`] has values like NaN. The other
 //! [`values`] are stored as whole numbers where possible (decision 0013). Times and values are encoded by
 //! [`integers`].
+//!
+//! A row that has histograms or exemplars has another version, and this form:
+//!
+//! ```text
+//! decoded size │ rows │ times │ composite values │ special values │ form · other values
+//! ```
 
+mod composite;
+mod floats;
 mod integers;
 mod rows;
 mod special;
@@ -15,9 +23,10 @@ mod times;
 mod values;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
-use tributary_model::codec::DecodeError;
-use tributary_model::{SampleValue, SeriesId, Tenant};
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_model::{Point, SampleValue, SeriesId, Tenant};
 
 use super::{Damaged, KeyReader, KeyWriter, OF_SAMPLES, TimePartition};
 
@@ -58,23 +67,48 @@ impl SampleKey {
 /// Versions 1 and 2 are retired.
 const SAMPLES_V3: u8 = 3;
 
+const WITH_COMPOSITES_V1: u8 = 4;
+
 pub(crate) fn encode(points: &Points) -> Vec<u8> {
     let times: Vec<i64> = points.keys().copied().collect();
-    super::seal(SAMPLES_V3, |w| {
-        w.varint_u64(points.len() as u64);
-        if !points.is_empty() {
-            times::write(&times, w);
-            let others = special::write(points.values().map(|value| value.0), w);
-            values::write(&others, w);
+    let composite_bytes: usize = points.values().map(SampleValue::heap_bytes).sum();
+    super::seal(if composite_bytes > 0 { WITH_COMPOSITES_V1 } else { SAMPLES_V3 }, |w| {
+        if composite_bytes > 0 {
+            w.varint_u64(composite_bytes as u64);
         }
+        w.varint_u64(points.len() as u64);
+        if points.is_empty() {
+            return;
+        }
+        times::write(&times, w);
+        if composite_bytes > 0 {
+            composite::write(points.values(), w);
+        }
+        let floats = points.values().filter(|value| matches!(value, SampleValue::Float(_)));
+        floats::write(floats.map(SampleValue::float), w);
     })
 }
 
 pub(crate) fn decode(value: &[u8]) -> Result<Points, Damaged> {
-    super::open(SAMPLES_V3, value, |r| {
+    let mut points = Vec::new();
+    decode_into(value, &(i64::MIN..=i64::MAX), &mut points)?;
+    Ok(points.into_iter().collect())
+}
+
+/// Appends the points of a row that have a `wanted` time, in the order of their times.
+pub(crate) fn decode_into(
+    value: &[u8],
+    wanted: &RangeInclusive<i64>,
+    points: &mut Vec<Point>,
+) -> Result<(), Damaged> {
+    let has_composites = value.first() == Some(&WITH_COMPOSITES_V1);
+    super::open(if has_composites { WITH_COMPOSITES_V1 } else { SAMPLES_V3 }, value, |r| {
+        if has_composites {
+            r.varint()?;
+        }
         let rows = r.varint()?;
         if rows == 0 {
-            return Ok(Points::new());
+            return Ok(());
         }
         // A partition has at most one sample for each millisecond.
         if rows > OF_SAMPLES.end(0) as u64 {
@@ -82,16 +116,38 @@ pub(crate) fn decode(value: &[u8]) -> Result<Points, Damaged> {
         }
         let rows = rows as usize;
         let times = times::read(r, rows)?;
-        let special = special::read(r, rows)?;
-        let others = values::read(r, rows - special.len())?;
-        Ok(times.into_iter().zip(special.merge(others).map(SampleValue)).collect())
+        let is_wanted = |(time_ms, _): &Point| wanted.contains(time_ms);
+        if !has_composites {
+            let values = floats::read(r, rows)?.into_iter().map(SampleValue::from);
+            points.extend(times.into_iter().zip(values).filter(is_wanted));
+            return Ok(());
+        }
+        let composites = composite::read(r, rows, |row| wanted.contains(&times[row]))?;
+        let floats = composites.iter().filter(|value| value.is_none()).count();
+        let mut floats = floats::read(r, floats)?.into_iter().map(SampleValue::from);
+        let values = composites.into_iter().filter_map(|value| value.or_else(|| floats.next()));
+        points.extend(times.into_iter().zip(values).filter(is_wanted));
+        Ok(())
     })
+}
+
+/// The memory that the histograms and exemplars of a row take when it is decoded, in bytes.
+pub(crate) fn composite_bytes(value: &[u8]) -> u64 {
+    value
+        .strip_prefix(&[WITH_COMPOSITES_V1])
+        .and_then(|rest| Reader::new(rest).varint().ok())
+        .unwrap_or(0)
+}
+
+/// Whether a row has so many histograms that other tasks should run after it was decoded.
+pub(crate) fn is_slow_to_decode(value: &[u8]) -> bool {
+    composite_bytes(value) > 64 << 10
 }
 
 /// Adds the points of a later checkpoint. Returns how many were dropped because their timestamp had another value.
 pub(crate) fn add_later(into: &mut Points, later: Points) -> u64 {
     let mut differs =
-        |(time_ms, value): (i64, SampleValue)| *into.entry(time_ms).or_insert(value) != value;
+        |(time_ms, value): Point| *into.entry(time_ms).or_insert_with(|| value.clone()) != value;
     later.into_iter().map(|point| u64::from(differs(point))).sum()
 }
 

@@ -4,7 +4,7 @@ use tributary_model::codec::hex;
 
 use super::*;
 
-const STALE: f64 = f64::from_bits(SampleValue::STALE.0);
+const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
 
 fn every(interval_ms: i64, values: impl IntoIterator<Item = f64>) -> Points {
     let times = (1..).map(|at| 1_765_000_000_000 + at * interval_ms);
@@ -165,3 +165,34 @@ const PINNED: [&str; 6] = [
     "0303a0e496a3de66904e0000000102020202000224020001020001028015c244",
     "0303a0e496a3de66904e0000000a03aad5aad5aad5aad57fcfe7f3f9bc9ecf97ff01a592c9a492c9a4c27f020001019615524f",
 ];
+
+#[test]
+fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
+    let mut counts = [0.0; 40];
+    let mut draws = draws(8);
+    let mut points = every(15_000, [0.5; 1920]);
+    for value in points.values_mut().skip(3) {
+        counts.iter_mut().zip(&mut draws).for_each(|(count, draw)| *count += draw as f64 + 1.0);
+        let (positive, count) = ((-20..).zip(counts).collect(), counts.iter().sum());
+        *value = (&tributary_model::NativeHistogram {
+            schema: 3,
+            count,
+            positive,
+            ..Default::default()
+        })
+            .into();
+    }
+    let labels = tributary_model::Labels::from_pairs([("trace_id", "ab")]);
+    points.insert(
+        1_765_000_100_001,
+        (&tributary_model::SampleExemplar { value: 1.5, labels }).into(),
+    );
+    points.insert(1_765_000_200_001, SampleValue::STALE);
+    let value = encode(&points);
+    assert!(value.len() * 8 < 1920 * 40 * 4, "{} bytes", value.len());
+    assert_eq!(
+        composite_bytes(&value),
+        points.values().map(|value| value.heap_bytes() as u64).sum::<u64>()
+    );
+    assert_eq!(decode(&value), Ok(points));
+}

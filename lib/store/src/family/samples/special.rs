@@ -13,7 +13,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use super::rows;
 use crate::family::column;
 
-const STALE: u64 = SampleValue::STALE.0;
+const STALE: u64 = SampleValue::STALE_BITS;
 
 #[derive(Debug)]
 pub(super) struct SpecialValues {
@@ -27,9 +27,9 @@ fn is_special(bits: u64) -> bool {
 }
 
 /// Writes the special values and returns the others.
-pub(super) fn write(values: impl ExactSizeIterator<Item = u64>, w: &mut Writer) -> Vec<f64> {
+pub(super) fn write(values: impl Iterator<Item = u64>, w: &mut Writer) -> Vec<f64> {
     let (mut rows, mut special) = (Vec::new(), Vec::new());
-    let mut others = Vec::with_capacity(values.len());
+    let mut others = Vec::with_capacity(values.size_hint().1.unwrap_or(0));
     for (row, bits) in values.enumerate() {
         if is_special(bits) {
             rows.push(row);

@@ -452,7 +452,7 @@ mod tests {
         for number in 0..series {
             let labels =
                 Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);
-            let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue(0))).collect();
+            let points = (0..days).map(|day| (day * DAY_MS + 1, SampleValue::Float(0))).collect();
             let id = SeriesId::of(&tenant, &labels);
             deltas.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
         }

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use tokio::task::yield_now;
 use tributary_journal::disk::{self, FamilyId, KeyRange};
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
 
@@ -77,14 +78,22 @@ impl View {
         histories: &mut [Vec<Point>],
     ) -> disk::Result<()> {
         let scanned = self.snapshot.scan(family, ranges).await?;
+        let mut later = Vec::new();
         for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
             for (key, value) in rows {
-                let mut later =
-                    samples::decode(value).map_err(|damage| self.damaged(family, key, damage))?;
-                tombstones.hide_points(WriteVersion::in_row(key), &mut later);
+                samples::decode_into(value, times, &mut later)
+                    .map_err(|damage| self.damaged(family, key, damage))?;
                 let before = history.len();
-                history.extend(later.into_iter().filter(|(time_ms, _)| times.contains(time_ms)));
-                self.charge(size_of_val(&history[before..]))?;
+                history
+                    .extend(tombstones.visible_points(WriteVersion::in_row(key), later.drain(..)));
+                // A float counts with the size that it has in a query.
+                let sizes = history[before..]
+                    .iter()
+                    .map(|(_, value)| size_of::<(i64, f64)>() + value.heap_bytes());
+                self.charge(sizes.sum())?;
+                if samples::is_slow_to_decode(value) {
+                    yield_now().await;
+                }
             }
         }
         Ok(())

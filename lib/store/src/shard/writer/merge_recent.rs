@@ -25,6 +25,8 @@ use crate::shard::writer::job::{CompactionEffort, Job, MergeRecentRows};
 
 /// Number of recent rows at which a series' samples are merged.
 const SAMPLE_ROWS_TO_MERGE: usize = 8;
+/// Rows of one series are not merged if their histograms take more memory than this, in bytes. That takes several large ones a second.
+const MAX_MERGED_BYTES: u64 = 16 << 20;
 
 impl Writer {
     /// Merges or moves the rows of some groups or series. Returns whether anything was written.
@@ -63,7 +65,7 @@ impl Writer {
             (Kind::Samples, true) => {
                 self.move_samples(&*snapshot, &job.recent, series, &mut batch).await?;
             }
-            (Kind::Samples, false) => self.merge_samples(&job.recent, series, &mut batch)?,
+            (Kind::Samples, false) => self.merge_samples(&job.recent, series, &mut batch).await?,
         }
         let has_written = !batch.is_empty();
         if has_written {
@@ -190,13 +192,23 @@ impl Writer {
         for ((key, (_, rows)), existing) in keys.iter().zip(&series).zip(existing) {
             // If a timestamp has several values, the first one stays.
             let tombstones = self.deletes.of(tenant, SeriesRef::Series(key.series));
-            let (mut points, conflicts) = merge_points(existing.iter().chain(rows), &tombstones)?;
-            self.conflicts += conflicts;
-            points = points.split_off(&cutoffs.raw_ms.saturating_add(1));
-            existing.iter().for_each(|(key, _)| batch.delete(family::SAMPLES, key.to_vec()));
+            let new_rows = if fit_in_one_row(existing.iter().chain(rows)) {
+                existing.iter().for_each(|(key, _)| batch.delete(family::SAMPLES, key.to_vec()));
+                vec![(key.row(self.row_version()), Vec::from_iter(existing.iter().chain(rows)))]
+            } else {
+                let version = |row: &KeyValue| row.0[row.0.len() - size_of::<u64>()..].to_vec();
+                rows.iter()
+                    .map(|row| ([key.prefix().done(), version(row)].concat(), vec![row]))
+                    .collect()
+            };
             rows.iter().for_each(|(key, _)| batch.delete(family::RECENT, key.to_vec()));
-            if !points.is_empty() {
-                let row = key.row(self.row_version());
+            for (row, parts) in new_rows {
+                let (mut points, conflicts) = merge_points(parts, &tombstones)?;
+                self.conflicts += conflicts;
+                points = points.split_off(&cutoffs.raw_ms.saturating_add(1));
+                if points.is_empty() {
+                    continue;
+                }
                 batch.put(family::SAMPLES, row, samples::encode(&points));
                 let month_ms = TimePartition::Month.start(partition_ms.saturating_add(1));
                 let month = (tenant.clone(), month_ms);
@@ -204,6 +216,7 @@ impl Writer {
                     Arc::make_mut(&mut self.catalogue).months_of_samples.insert(month);
                 }
             }
+            yield_after_histograms(rows).await;
         }
         Ok(())
     }
@@ -238,7 +251,7 @@ impl Writer {
     }
 
     /// Merges the recent rows of each series that has at least [`SAMPLE_ROWS_TO_MERGE`].
-    fn merge_samples(
+    async fn merge_samples(
         &mut self,
         recent: &RecentRows,
         series: Vec<SeriesRows>,
@@ -247,11 +260,12 @@ impl Writer {
         for (prefix, rows) in series {
             let tombstones =
                 self.deletes.of(&recent.tenant, SeriesRef::Series(SeriesId(id_of(&prefix))));
-            if rows.len() >= SAMPLE_ROWS_TO_MERGE {
+            if rows.len() >= SAMPLE_ROWS_TO_MERGE && fit_in_one_row(&rows) {
                 let (points, conflicts) = merge_points(&rows, &tombstones)?;
                 self.conflicts += conflicts;
                 let row = (!points.is_empty()).then(|| samples::encode(&points));
                 self.replace(batch, &prefix, &rows, row);
+                yield_after_histograms(&rows).await;
             }
         }
         Ok(())
@@ -265,6 +279,17 @@ impl Writer {
             batch.put(family::RECENT, key, value);
         }
     }
+}
+
+async fn yield_after_histograms(rows: &[KeyValue]) {
+    if rows.iter().any(|(_, value)| samples::composite_bytes(value) > 0) {
+        yield_now().await;
+    }
+}
+
+fn fit_in_one_row<'a>(rows: impl IntoIterator<Item = &'a KeyValue>) -> bool {
+    let sizes = rows.into_iter().map(|(_, value)| samples::composite_bytes(value));
+    sizes.fold(0, u64::saturating_add) <= MAX_MERGED_BYTES
 }
 
 /// Merges rows of samples, the oldest first, without deleted ones. Also returns how many samples were dropped because

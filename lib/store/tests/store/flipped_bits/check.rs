@@ -33,7 +33,7 @@ pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Resul
     for (number, (points, expected)) in
         series.into_iter().zip(told.expected_points(from_ms)).enumerate()
     {
-        if std::collections::BTreeMap::from_iter(points.iter().copied()) != expected {
+        if std::collections::BTreeMap::from_iter(points.iter().cloned()) != expected {
             return Err(format!("series {number} has {} points", points.len()));
         }
     }

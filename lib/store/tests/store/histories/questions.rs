@@ -120,7 +120,10 @@ impl Question {
                     return Ok(Answer::Wrong("a series with samples is not found".into()));
                 }
                 let bits = asked.into_iter().map(|points| {
-                    points.into_iter().map(|(time, value)| (time, value.0)).collect()
+                    points
+                        .into_iter()
+                        .map(|(time, value)| (time, super::wire::bits_of(&value)))
+                        .collect()
                 });
                 Answer::Series(bits.collect())
             }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{
-    Delta, DeltaSet, Exemplar, Exemplars, ExemplarsByGroup, GroupContent, SampleValue,
-    SeriesContent, SpanIds, TenantContent, WindowEnd, encode_exemplars,
+    Delta, DeltaSet, Exemplar, Exemplars, ExemplarsByGroup, GroupContent, NativeHistogram,
+    SampleValue, SeriesContent, SpanIds, TenantContent, WindowEnd, encode_exemplars,
 };
 
 use crate::histories::names::Names;
@@ -25,8 +25,33 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
         let empty = || SeriesContent { labels: labels.clone(), points: BTreeMap::new() };
         let samples = &mut content.tenant(&names.tenants[*tenant]).samples;
         let points = &mut samples.entry(*id).or_insert_with(empty).points;
-        points.insert(*time_ms, SampleValue(*bits));
+        points.insert(*time_ms, value_of(*bits));
     }
+}
+
+/// Some bits stand for a histogram, whose sum they are, and whose buckets follow from them.
+fn value_of(bits: u64) -> SampleValue {
+    if bits >> 40 & 0xfff != 0xfff {
+        return SampleValue::Float(bits);
+    }
+    let positive = Vec::from_iter(
+        (0..12)
+            .filter(|index| bits >> index & 1 == 1)
+            .map(|index| (index - 4, (1 + (bits >> index & 0xff)) as f64)),
+    );
+    (&NativeHistogram {
+        schema: (bits >> 12 & 3) as i32,
+        sum: f64::from_bits(bits),
+        positive,
+        ..Default::default()
+    })
+        .into()
+}
+
+pub(crate) fn bits_of(value: &SampleValue) -> u64 {
+    let bits = value.histogram().map_or(value.float(), |histogram| histogram.sum).to_bits();
+    assert_eq!(*value, value_of(bits), "the value is not the one that was written");
+    bits
 }
 
 pub(crate) fn exemplars(names: &Names, shard: usize, plain: &Plain) -> Vec<u8> {
@@ -84,7 +109,7 @@ fn read_tenant(
         let number = known.iter().position(|known| *known == (*id, of_series.labels.clone()));
         let series = number.ok_or_else(|| format!("series {id:?} is unheard of"))?;
         for (time_ms, value) in &of_series.points {
-            plain.points.insert((tenant, series, *time_ms), value.0);
+            plain.points.insert((tenant, series, *time_ms), bits_of(value));
         }
     }
     Ok(())

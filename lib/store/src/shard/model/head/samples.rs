@@ -21,24 +21,33 @@ pub(crate) struct SampleBatch {
 #[derive(Clone, Debug)]
 pub(crate) struct HeadPoints<'a> {
     rest: Reader<'a>,
-    previous: Point,
+    previous: (i64, u64),
 }
 
 /// What the first sample of a series is compared with.
-const ORIGIN: Point = (0, SampleValue(0));
+const ORIGIN: (i64, u64) = (0, 0);
+/// Stands in the place of the shift if the bytes of a histogram or an exemplar follow.
+const COMPOSITE: u8 = u8::MAX;
 
 impl SampleBatch {
     /// Adds a series with a greater id than all others.
     pub(super) fn push(&mut self, id: SeriesId, points: &[Point]) {
         let (mut w, mut previous) = (Writer::onto(std::mem::take(&mut self.points)), ORIGIN);
-        for point in points {
-            w.varint_u64(point.0.wrapping_sub(previous.0) as u64);
-            let changed = point.1.0 ^ previous.1.0;
-            w.u8(changed.trailing_zeros() as u8);
-            if changed != 0 {
-                w.varint_u64(changed >> changed.trailing_zeros());
+        for (time_ms, value) in points {
+            w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, *time_ms)) as u64);
+            match value {
+                SampleValue::Float(bits) => {
+                    let changed = bits ^ std::mem::replace(&mut previous.1, *bits);
+                    w.u8(changed.trailing_zeros() as u8);
+                    if changed != 0 {
+                        w.varint_u64(changed >> changed.trailing_zeros());
+                    }
+                }
+                SampleValue::Composite(bytes) => {
+                    w.u8(COMPOSITE);
+                    w.bytes(bytes);
+                }
             }
-            previous = *point;
         }
         self.points = w.into_bytes();
         self.push_encoded(id, &[]);
@@ -120,12 +129,19 @@ impl Iterator for HeadPoints<'_> {
         if self.rest.is_empty() {
             return None;
         }
-        let (time_ms, SampleValue(bits)) = &mut self.previous;
+        let (time_ms, bits) = &mut self.previous;
         *time_ms = time_ms.wrapping_add(self.rest.varint().expect(OWN) as i64);
-        if let shift @ 0..64 = self.rest.u8().expect(OWN) {
-            *bits ^= self.rest.varint().expect(OWN) << shift;
+        match self.rest.u8().expect(OWN) {
+            COMPOSITE => {
+                return Some((
+                    *time_ms,
+                    SampleValue::Composite(self.rest.bytes().expect(OWN).into()),
+                ));
+            }
+            shift @ 0..64 => *bits ^= self.rest.varint().expect(OWN) << shift,
+            _ => {}
         }
-        Some(self.previous)
+        Some((*time_ms, SampleValue::Float(*bits)))
     }
 }
 
@@ -149,7 +165,7 @@ mod tests {
     fn batch(samples: &Samples) -> SampleBatch {
         let mut batch = SampleBatch::default();
         for (id, points) in samples {
-            let points = points.iter().map(|(time_ms, bits)| (*time_ms, SampleValue(*bits)));
+            let points = points.iter().map(|(time_ms, bits)| (*time_ms, SampleValue::Float(*bits)));
             batch.push(SeriesId(*id), &Vec::from_iter(points));
         }
         batch
@@ -166,7 +182,7 @@ mod tests {
                     expected_conflicts += u64::from(kept != bits);
                 }
             }
-            let found = merged.iter().map(|(id, points)| (id.0, points.map(|(time_ms, value)| (time_ms, value.0)).collect()));
+            let found = merged.iter().map(|(id, points)| (id.0, points.map(|(time_ms, value)| (time_ms, value.float().to_bits())).collect()));
             prop_assert_eq!((Samples::from_iter(found), conflicts), (first, expected_conflicts));
         }
     }

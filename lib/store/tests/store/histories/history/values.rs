@@ -262,7 +262,7 @@ fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
 }
 
 fn bits(rng: &mut StdRng) -> u64 {
-    const STALE: u64 = SampleValue::STALE.0;
+    const STALE: u64 = SampleValue::STALE_BITS;
     match rng.gen_range(0..9) {
         // A histogram, as `wire` has it.
         8 => rng.r#gen::<u64>() | 0xfff << 40,
