@@ -1,0 +1,71 @@
+//! Remote read with the response type `SAMPLES`, which has stale markers and native histograms as they are stored.
+
+use prost::Message;
+
+use crate::messages::{SeriesList, TimeSeries};
+use crate::write_request::SeriesPoints;
+
+pub const HEADERS: [(&str, &str); 3] = [
+    ("content-type", "application/x-protobuf"),
+    ("content-encoding", "snappy"),
+    ("x-prometheus-remote-read-version", "0.1.0"),
+];
+
+#[derive(Message)]
+struct Request {
+    #[prost(message, repeated, tag = "1")]
+    queries: Vec<Query>,
+}
+
+/// Both times are included.
+#[derive(Message)]
+struct Query {
+    #[prost(int64, tag = "1")]
+    start_ms: i64,
+    #[prost(int64, tag = "2")]
+    end_ms: i64,
+    #[prost(message, repeated, tag = "3")]
+    matchers: Vec<Matcher>,
+}
+
+#[derive(Clone, Message)]
+pub struct Matcher {
+    /// The index of the operator among `=`, `!=`, `=~` and `!~`.
+    #[prost(int32, tag = "1")]
+    pub operator: i32,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(string, tag = "3")]
+    pub value: String,
+}
+
+#[derive(Message)]
+struct Response {
+    #[prost(message, repeated, tag = "1")]
+    results: Vec<SeriesList>,
+}
+
+/// The compressed body of a request for the samples with `after_ms < time <= until_ms`.
+pub fn encode_request(matchers: Vec<Matcher>, after_ms: i64, until_ms: i64) -> Vec<u8> {
+    let request =
+        Request { queries: vec![Query { start_ms: after_ms + 1, end_ms: until_ms, matchers }] };
+    snap::raw::Encoder::new().compress_vec(&request.encode_to_vec()).expect("it is short")
+}
+
+/// Fails if the body is larger than `max_bytes` when it is decompressed.
+pub fn decode_response(body: &[u8], max_bytes: usize) -> Result<Vec<SeriesPoints>, String> {
+    let invalid =
+        |error: &dyn std::error::Error| format!("the answer is not one of remote read: {error}");
+    if snap::raw::decompress_len(body).map_err(|error| invalid(&error))? > max_bytes {
+        return Err(format!("the answer has more than {max_bytes} bytes"));
+    }
+    let message =
+        snap::raw::Decoder::new().decompress_vec(body).map_err(|error| invalid(&error))?;
+    let response = Response::decode(&*message).map_err(|error| invalid(&error))?;
+    response
+        .results
+        .into_iter()
+        .flat_map(|result| result.series)
+        .map(TimeSeries::into_points)
+        .collect()
+}

@@ -1,0 +1,115 @@
+//! Encodes the body of a remote write request.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use tributary_model::{Labels, Point, points_bytes};
+
+use crate::histogram::Histogram;
+use crate::messages::{Sample, SeriesList, TimeSeries, by_kind};
+
+/// A series with its samples, whose times ascend.
+pub type SeriesPoints = (Labels, Vec<Point>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Version {
+    #[default]
+    #[serde(rename = "1.0")]
+    One,
+    #[serde(rename = "2.0")]
+    Two,
+}
+
+impl Version {
+    /// The headers that a request needs.
+    pub fn headers(self) -> [(&'static str, &'static str); 3] {
+        let (content_type, version) = match self {
+            Version::One => ("application/x-protobuf", "0.1.0"),
+            Version::Two => {
+                ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0")
+            }
+        };
+        [
+            ("content-type", content_type),
+            ("content-encoding", "snappy"),
+            ("x-prometheus-remote-write-version", version),
+        ]
+    }
+}
+
+/// Version 2.0, whose labels are indexes of symbols.
+#[derive(Message)]
+struct SymbolRequest {
+    #[prost(string, repeated, tag = "4")]
+    symbols: Vec<String>,
+    #[prost(message, repeated, tag = "5")]
+    series: Vec<SymbolSeries>,
+}
+
+#[derive(Message)]
+struct SymbolSeries {
+    #[prost(uint32, repeated, tag = "1")]
+    labels: Vec<u32>,
+    #[prost(message, repeated, tag = "2")]
+    samples: Vec<Sample>,
+    #[prost(message, repeated, tag = "3")]
+    histograms: Vec<Histogram>,
+}
+
+/// A request ends once its labels and samples take this much memory.
+const REQUEST_BYTES: usize = 1 << 20;
+
+/// Divides series into requests of about `samples` samples. No series is divided.
+pub fn divide_into_requests(
+    mut series: &[SeriesPoints],
+    samples: usize,
+) -> impl Iterator<Item = &[SeriesPoints]> {
+    std::iter::from_fn(move || {
+        let (mut count, mut bytes) = (0, 0);
+        let fills = |(labels, points): &SeriesPoints| {
+            (count, bytes) = (count + points.len(), bytes + labels.bytes() + points_bytes(points));
+            count >= samples || bytes >= REQUEST_BYTES
+        };
+        let request;
+        (request, series) =
+            series.split_at(series.iter().position(fills).map_or(series.len(), |last| last + 1));
+        (!request.is_empty()).then_some(request)
+    })
+}
+
+/// Returns the compressed body.
+pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8> {
+    // Receivers append the floats of a message before its histograms, so each run of one kind gets a message of its own.
+    let runs = series.iter().flat_map(|(labels, points)| {
+        points
+            .chunk_by(|a, b| a.1.is_histogram() == b.1.is_histogram())
+            .map(move |run| (labels, run))
+    });
+    let message = match version {
+        Version::One => {
+            SeriesList { series: runs.map(|(labels, run)| TimeSeries::new(labels, run)).collect() }
+                .encode_to_vec()
+        }
+        Version::Two => {
+            let (mut request, mut known) = (
+                SymbolRequest { symbols: vec![String::new()], series: Vec::new() },
+                BTreeMap::new(),
+            );
+            for (labels, run) in runs {
+                let index = |text| {
+                    *known.entry(text).or_insert_with(|| {
+                        request.symbols.push(String::from(text));
+                        request.symbols.len() as u32 - 1
+                    })
+                };
+                let labels =
+                    labels.iter().flat_map(|(name, value)| [name, value]).map(index).collect();
+                let (samples, histograms) = by_kind(run);
+                request.series.push(SymbolSeries { labels, samples, histograms });
+            }
+            request.encode_to_vec()
+        }
+    };
+    snap::raw::Encoder::new().compress_vec(&message).expect("a request is far smaller than 4 GiB")
+}
