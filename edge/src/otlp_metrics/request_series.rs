@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use tributary_model::codec::Writer;
 use tributary_model::{
-    Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, RequestSamples,
+    Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, NativeHistogram, RequestSamples,
     RequestSamplesBuilder, SampleValue, TOTAL_UNITS, Weight, WindowEnd,
 };
-use tributary_otlp::metrics::{InvalidMetrics, Number, PointSeries, SeriesSink, Temporality};
+use tributary_otlp::metrics::{InvalidMetrics, Measure, PointSeries, SeriesSink, Temporality};
 use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
 
 use super::tenant_metrics::TenantMetrics;
@@ -66,7 +66,7 @@ impl RequestSeries {
         Ok(RequestSeries {
             samples: samples.finish(),
             deltas,
-            rejected: checks.finish(0),
+            rejected: checks.finish(),
             rejected_points,
         })
     }
@@ -84,21 +84,37 @@ impl SeriesSink for Collector<'_> {
             return false;
         }
         let Temporality::Cumulative { start_ns } = temporality else {
-            return self.add_deltas(self.layout.window(time_ns), &series);
+            let window = self.layout.window(time_ns);
+            let is_added = match &series[..] {
+                [PointSeries { labels, value: Some(Measure::Histogram(histogram)), .. }] => {
+                    self.add_parts(window, labels, histogram)
+                }
+                series => self.add_deltas(window, series),
+            };
+            for PointSeries { labels, exemplars, .. } in series.iter().filter(|_| is_added) {
+                self.checks.add_exemplars(&mut self.samples, labels, exemplars);
+            }
+            return is_added;
         };
         let (start_ms, mut has_all) = ((start_ns / 1_000_000) as i64, true);
-        for PointSeries { mut labels, value, is_counter } in series {
-            let points = [
-                (start_ms, 0.0.into()),
-                (time_ms, value.map_or(SampleValue::STALE, |value| f64::from(value).into())),
-            ];
+        for PointSeries { mut labels, value, is_counter, exemplars } in series {
+            let zero = match value {
+                // It must be the same for all points, and no later one may have a finer schema.
+                Some(Measure::Histogram(histogram)) => {
+                    (&NativeHistogram { schema: 8, ..histogram.emptied() }).into()
+                }
+                _ => 0.0.into(),
+            };
+            let points =
+                [(start_ms, zero), (time_ms, value.map_or(SampleValue::STALE, SampleValue::from))];
             let has_begun_lately =
                 is_counter && value.is_some() && (1..=YOUNG_MS).contains(&(time_ms - start_ms));
-            has_all &= self.checks.add(
-                &mut self.samples,
-                &mut labels,
-                &points[usize::from(!has_begun_lately)..],
-            );
+            let points = &points[usize::from(!has_begun_lately)..];
+            if self.checks.add(&mut self.samples, &mut labels, points) {
+                self.checks.add_exemplars(&mut self.samples, &labels, exemplars);
+            } else {
+                has_all = false;
+            }
         }
         has_all
     }
@@ -124,6 +140,24 @@ impl SeriesSink for Collector<'_> {
 }
 
 impl Collector<'_> {
+    /// Adds the delta of an exponential histogram, as a counter for each of its parts.
+    fn add_parts(
+        &mut self,
+        window: WindowEnd,
+        labels: &[(&str, &str)],
+        histogram: &NativeHistogram,
+    ) -> bool {
+        let parts = Vec::from_iter(
+            histogram.parts().into_iter().map(|(name, value)| (name, Measure::Float(value))),
+        );
+        let series = parts.iter().map(|(name, value)| {
+            let mut labels = [labels, &[(NativeHistogram::PART_LABEL, name)]].concat();
+            labels.sort_by_key(|(name, _)| *name);
+            PointSeries { labels, value: Some(value), exemplars: &[], is_counter: true }
+        });
+        self.add_deltas(window, &Vec::from_iter(series))
+    }
+
     /// Adds all series of a point or none, because the buckets of a histogram would otherwise disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
         let (mut wanted, mut increments, mut name) = (Vec::new(), Vec::new(), "");
@@ -132,7 +166,7 @@ impl Collector<'_> {
             let Some(value) = value else { return true };
             name =
                 labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
-            let Some(units) = units_of(*value) else {
+            let Some(units) = units_of(value) else {
                 self.reject(
                     "invalid_delta",
                     "a delta has to be between 0 and 2^64, so use cumulative temporality",
@@ -177,10 +211,11 @@ impl Collector<'_> {
 }
 
 /// An increment as an integer, so that sums do not depend on their order. Whole numbers stay exact.
-fn units_of(increment: Number) -> Option<u128> {
-    let (whole, fraction) = match increment {
-        Number::Integer(integer) => (u64::try_from(integer).ok()?, 0.0),
-        Number::Float(float) => {
+fn units_of(increment: &Measure) -> Option<u128> {
+    let (whole, fraction) = match *increment {
+        Measure::Histogram(_) => return None,
+        Measure::Integer(integer) => (u64::try_from(integer).ok()?, 0.0),
+        Measure::Float(float) => {
             (0.0..u64::MAX as f64).contains(&float).then(|| (float as u64, float.fract()))?
         }
     };

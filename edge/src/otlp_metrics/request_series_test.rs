@@ -74,7 +74,15 @@ fn a_young_counter_begins_at_zero_and_an_ended_one_gets_a_stale_marker() {
     .unwrap();
     let (zero, five) = ((NOW_MS - 60_000, 0.0.into()), (NOW_MS, 5.0.into()));
     let points = Vec::from_iter(series.samples.rows().take(4).map(|row| row.points));
-    assert_eq!(points, [&[zero, five][..], &[five], &[five], &[(NOW_MS, SampleValue::STALE)]]);
+    assert_eq!(
+        points,
+        [
+            &[zero, five.clone()][..],
+            std::slice::from_ref(&five),
+            std::slice::from_ref(&five),
+            &[(NOW_MS, SampleValue::STALE)]
+        ]
+    );
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tributary_access::{Account, Limits, SeriesLimits};
 use tributary_model::{
-    Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SeriesId, Tenant,
+    Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SampleExemplar,
+    SeriesId, Tenant,
 };
 
 /// The number of characters of a metric's name that an error quotes.
@@ -93,11 +94,27 @@ impl<'a> SeriesChecks<'a> {
             .is_ok()
     }
 
-    pub(crate) fn finish(mut self, native_histograms: usize) -> Rejected {
-        if native_histograms > 0 {
-            let problem = || "native histograms are not supported".to_owned();
-            self.rejected.add("native_histogram", native_histograms as u64, problem);
+    /// Adds the exemplars of a series, which count as a second active series.
+    pub(crate) fn add_exemplars(
+        &mut self,
+        samples: &mut RequestSamplesBuilder,
+        labels: &[(&str, &str)],
+        exemplars: &[(i64, SampleExemplar)],
+    ) {
+        let mut points = Vec::new();
+        for (time_ms, exemplar) in exemplars {
+            match Limit::EXEMPLAR_BYTES.check(exemplar.labels.bytes()) {
+                Ok(()) => points.push((*time_ms, exemplar.into())),
+                Err(over) => self.rejected.add(over.limit.name, 1, || describe(over, labels)),
+            }
         }
+        self.keep_storable(&mut points);
+        if !points.is_empty() {
+            self.add(samples, &mut [labels, &[SampleExemplar::LABEL]].concat(), &points);
+        }
+    }
+
+    pub(crate) fn finish(mut self) -> Rejected {
         self.new_series.clear();
         std::mem::take(&mut self.rejected)
     }

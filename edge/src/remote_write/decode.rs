@@ -1,11 +1,16 @@
 //! Reads the body of a request in place: labels go from its bytes straight into the journal's encoding.
 
+use std::collections::BTreeMap;
+
 use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use prost::Message;
 use tributary_model::{
-    Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder, SampleValue, day_of,
+    HaLabels, Labels, Limit, LimitExceeded, Point, RequestSamples, RequestSamplesBuilder,
+    SampleExemplar, SampleValue, day_of, points_bytes,
 };
 use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
+use tributary_prometheus::Histogram;
 use tributary_proto::off_runtime_if_large;
 
 use super::checks::{Rejected, SeriesChecks};
@@ -18,6 +23,8 @@ const SERIES_OVERHEAD_BYTES: usize = 48;
 enum BadMessage {
     #[error("the body is no valid protobuf message of remote write: {0}")]
     Wire(#[from] BrokenWire),
+    #[error("the body has an invalid native histogram: {0}")]
+    Histogram(#[from] prost::DecodeError),
     #[error("{0}: lower max_samples_per_send")]
     TooMuch(#[from] LimitExceeded),
     #[error("{0}")]
@@ -82,49 +89,84 @@ impl Format {
     }
 }
 
-/// Returns the samples that pass the checks, and what does not. Exemplars and metadata are left out.
+/// What is stored of a request.
+pub struct Decoded {
+    pub samples: RequestSamples,
+    pub rejected: Rejected,
+    /// The sender, if the first series has both labels of an HA pair. The label of the replica was then removed from all series.
+    pub sender: Option<HaReplica>,
+}
+
+/// One of several Prometheus servers that write the same series.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HaReplica {
+    pub cluster: String,
+    pub replica: String,
+}
+
+/// Returns the samples and exemplars that pass the checks, and what does not. Metadata is left out.
 pub fn decode(
     checks: SeriesChecks<'_>,
     format: Format,
+    ha_labels: &HaLabels,
     body: &[u8],
-) -> Result<(RequestSamples, Rejected), String> {
+) -> Result<Decoded, String> {
     // References to symbols make the labels of version 2.0 many times as large as the message.
     let work = format.stated_bytes(body).saturating_mul(if format.is_version_2 { 16 } else { 1 });
     off_runtime_if_large(work, || {
         let message = format.decompress(body)?;
-        read_message(checks, format, &message).map_err(|error| error.to_string())
+        read_message(checks, format, ha_labels, &message).map_err(|error| error.to_string())
     })
 }
 
 fn read_message(
     mut checks: SeriesChecks<'_>,
     format: Format,
+    ha_labels: &HaLabels,
     message: &[u8],
-) -> Result<(RequestSamples, Rejected), BadMessage> {
+) -> Result<Decoded, BadMessage> {
     let mut reader = SeriesReader {
         symbols: format.is_version_2.then(|| symbols(message)).transpose()?,
         ..SeriesReader::default()
     };
     let (mut samples, mut decoded_bytes) = (RequestSamplesBuilder::new(checks.tenant()), 0);
+    let mut sender = None;
     each_message(message, if format.is_version_2 { 5 } else { 1 }, |series| {
-        reader.read(series)?;
-        let SeriesReader { labels, points, .. } = &mut reader;
+        reader.read(series, &mut checks.rejected)?;
+        let SeriesReader { labels, points, exemplars, .. } = &mut reader;
         // Labels that are dropped count too, since they take time.
         let label_bytes =
             labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum::<usize>();
-        let point_bytes = size_of_val(&points[..]);
+        let point_bytes = points_bytes(points)
+            + exemplars
+                .iter()
+                .map(|(_, exemplar)| size_of::<Point>() + exemplar.labels.bytes())
+                .sum::<usize>();
         Limit::WRITE_SERIES_BYTES.check(label_bytes + point_bytes)?;
         checks.keep_storable(points);
         // The index has the labels once for each day.
-        decoded_bytes += (SERIES_OVERHEAD_BYTES + label_bytes) * days(points) + point_bytes;
+        decoded_bytes +=
+            (SERIES_OVERHEAD_BYTES + label_bytes) * (days(points) + exemplars.len()) + point_bytes;
         Limit::WRITE_DECODED_BYTES.check(decoded_bytes)?;
-        checks.add(&mut samples, labels, points);
-        if labels.is_empty() && !points.is_empty() {
+        if sender.get_or_insert_with(|| replica_of(labels, ha_labels)).is_some() {
+            labels.retain(|(name, _)| *name != ha_labels.replica_label);
+        }
+        if checks.add(&mut samples, labels, points) {
+            checks.add_exemplars(&mut samples, labels, exemplars);
+        }
+        if labels.is_empty() && !(points.is_empty() && exemplars.is_empty()) {
             return Err(BadMessage::Labels("a series has no labels"));
         }
         Ok(())
     })?;
-    Ok((samples.finish(), checks.finish(reader.histograms)))
+    Ok(Decoded { samples: samples.finish(), rejected: checks.finish(), sender: sender.flatten() })
+}
+
+fn replica_of(labels: &[(&str, &str)], names: &HaLabels) -> Option<HaReplica> {
+    let value = |wanted: &str| {
+        Some(labels.iter().find(|(name, value)| *name == wanted && !value.is_empty())?.1.to_owned())
+    };
+    Some(HaReplica { replica: value(&names.replica_label)?, cluster: value(&names.cluster_label)? })
 }
 
 /// The number of days that have points, if they are in order. Otherwise it is higher.
@@ -150,49 +192,95 @@ struct SeriesReader<'a> {
     symbols: Option<Vec<&'a str>>,
     labels: Vec<(&'a str, &'a str)>,
     points: Vec<Point>,
-    /// The native histograms of all series so far.
-    histograms: usize,
+    exemplars: Vec<(i64, SampleExemplar)>,
 }
 
 impl<'a> SeriesReader<'a> {
-    fn read(&mut self, series: &'a [u8]) -> Result<(), BadMessage> {
-        const LABELS: Key = Key::of(1, LENGTH);
-        const REFERENCE: Key = Key::of(1, VARINT);
+    fn read(&mut self, series: &'a [u8], rejected: &mut Rejected) -> Result<(), BadMessage> {
         const SAMPLE: Key = Key::of(2, LENGTH);
         Limit::WRITE_SERIES_BYTES.check(series.len())?;
-        let SeriesReader { symbols, labels, points, histograms } = self;
-        labels.clear();
+        let SeriesReader { symbols, labels, points, exemplars } = self;
+        let symbols = symbols.as_deref();
         points.clear();
-        // In version 2.0, references to names and values alternate.
-        let mut name = None;
-        let mut refer = |symbols: &[&'a str], reference: u64| {
-            let missing = "a label refers to a symbol that the request does not have";
-            let symbol = *symbols.get(reference as usize).ok_or(BadMessage::Labels(missing))?;
-            let pair = name.map(|name| (name, symbol));
-            name = pair.is_none().then_some(symbol);
-            Ok::<_, BadMessage>(pair)
-        };
-        let histogram = Key::of(if symbols.is_some() { 3 } else { 4 }, LENGTH);
-        let mut fields = Cursor::new(series);
-        while !fields.is_empty() {
-            match (fields.key()?, symbols.as_deref()) {
-                (LABELS, None) => labels.push(label(fields.bytes()?)?),
-                (REFERENCE, Some(symbols)) => labels.extend(refer(symbols, fields.varint()?)?),
-                (LABELS, Some(symbols)) => {
-                    let mut packed = Cursor::new(fields.bytes()?);
-                    while !packed.is_empty() {
-                        labels.extend(refer(symbols, packed.varint()?)?);
-                    }
+        exemplars.clear();
+        let [histogram, exemplar] =
+            if symbols.is_some() { [3, 4] } else { [4, 3] }.map(|field| Key::of(field, LENGTH));
+        let mut exemplar_bytes = 0;
+        read_labelled(series, symbols, labels, |key, fields| {
+            match key {
+                SAMPLE => points.push(point(fields.bytes()?)?),
+                _ if key == histogram => match Histogram::decode(fields.bytes()?)?.into_point() {
+                    Ok(point) => points.push(point),
+                    Err(error) => rejected.add("invalid_histogram", 1, || error.to_string()),
+                },
+                _ if key == exemplar => {
+                    exemplars.push(read_exemplar(fields.bytes()?, symbols, &mut exemplar_bytes)?)
                 }
-                (SAMPLE, _) => points.push(point(fields.bytes()?)?),
-                (other, _) => {
-                    *histograms += usize::from(other == histogram);
-                    fields.skip(other)?;
+                other => fields.skip(other)?,
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Reads a series or an exemplar, whose first field has its labels. `other` reads or skips each other field.
+#[inline]
+fn read_labelled<'a>(
+    message: &'a [u8],
+    symbols: Option<&[&'a str]>,
+    labels: &mut Vec<(&'a str, &'a str)>,
+    mut other: impl FnMut(Key, &mut Cursor<'a>) -> Result<(), BadMessage>,
+) -> Result<(), BadMessage> {
+    const LABELS: Key = Key::of(1, LENGTH);
+    const REFERENCE: Key = Key::of(1, VARINT);
+    labels.clear();
+    // In version 2.0, references to names and values alternate.
+    let mut name = None;
+    let mut refer = |symbols: &[&'a str], reference: u64| {
+        let missing = "a label refers to a symbol that the request does not have";
+        let symbol = *symbols.get(reference as usize).ok_or(BadMessage::Labels(missing))?;
+        let pair = name.map(|name| (name, symbol));
+        name = pair.is_none().then_some(symbol);
+        Ok::<_, BadMessage>(pair)
+    };
+    let mut fields = Cursor::new(message);
+    while !fields.is_empty() {
+        match (fields.key()?, symbols) {
+            (LABELS, None) => labels.push(label(fields.bytes()?)?),
+            (REFERENCE, Some(symbols)) => labels.extend(refer(symbols, fields.varint()?)?),
+            (LABELS, Some(symbols)) => {
+                let mut packed = Cursor::new(fields.bytes()?);
+                while !packed.is_empty() {
+                    labels.extend(refer(symbols, packed.varint()?)?);
                 }
             }
+            (key, _) => other(key, &mut fields)?,
         }
-        name.map_or(Ok(()), |_| Err(BadMessage::Labels("a label has a name and no value")))
     }
+    name.map_or(Ok(()), |_| Err(BadMessage::Labels("a label has a name and no value")))
+}
+
+/// `series_bytes` is the size of the series' exemplars so far, which references to symbols can make far larger than the message.
+fn read_exemplar<'a>(
+    message: &'a [u8],
+    symbols: Option<&[&'a str]>,
+    series_bytes: &mut usize,
+) -> Result<(i64, SampleExemplar), BadMessage> {
+    const VALUE: Key = Key::of(2, FIXED64);
+    const TIME: Key = Key::of(3, VARINT);
+    let (mut labels, mut value, mut time_ms) = (Vec::new(), 0.0, 0);
+    read_labelled(message, symbols, &mut labels, |key, fields| {
+        match key {
+            VALUE => value = f64::from_bits(fields.fixed64()?),
+            TIME => time_ms = fields.varint()? as i64,
+            other => fields.skip(other)?,
+        }
+        Ok(())
+    })?;
+    *series_bytes += size_of::<(i64, SampleExemplar)>()
+        + labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum::<usize>();
+    Limit::WRITE_SERIES_BYTES.check(*series_bytes)?;
+    Ok((time_ms, SampleExemplar { value, labels: Labels::from_pairs(BTreeMap::from_iter(labels)) }))
 }
 
 fn label(message: &[u8]) -> Result<(&str, &str), BadMessage> {
@@ -212,10 +300,10 @@ fn label(message: &[u8]) -> Result<(&str, &str), BadMessage> {
 fn point(message: &[u8]) -> Result<Point, BrokenWire> {
     const VALUE: Key = Key::of(1, FIXED64);
     const TIME: Key = Key::of(2, VARINT);
-    let (mut point, mut fields) = ((0, SampleValue(0)), Cursor::new(message));
+    let (mut point, mut fields) = ((0, SampleValue::Float(0)), Cursor::new(message));
     while !fields.is_empty() {
         match fields.key()? {
-            VALUE => point.1 = SampleValue(fields.fixed64()?),
+            VALUE => point.1 = SampleValue::Float(fields.fixed64()?),
             TIME => point.0 = fields.varint()? as i64,
             other => fields.skip(other)?,
         }
@@ -234,7 +322,7 @@ mod tests {
     use http::HeaderValue;
     use prost::encoding::{bytes, double, int64, uint32};
     use tributary_access::{Access, Limits};
-    use tributary_model::Tenant;
+    use tributary_model::{NativeHistogram, Tenant};
     use tributary_proto::DAY_MS;
 
     use super::*;
@@ -267,7 +355,7 @@ mod tests {
         let limits = Limits { active_series: Some(2), ..Limits::default() };
         let checks =
             SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(400 * 86_400));
-        let (samples, rejected) = decode(checks, format, body)?;
+        let Decoded { samples, rejected, .. } = decode(checks, format, &HaLabels::default(), body)?;
         Ok((
             samples,
             rejected.iter().map(|(reason, count, _)| format!("{count} {reason}")).collect(),
@@ -296,18 +384,34 @@ mod tests {
     }
 
     #[test]
-    fn all_formats_give_the_same_samples_and_count_histograms() {
+    fn all_formats_give_the_same_floats_histograms_and_exemplars() {
+        let (mut histogram, mut observed) = (Vec::new(), Vec::new());
+        int64::encode(15, &(NOW_MS + 1), &mut histogram);
+        double::encode(2, &0.5, &mut observed);
+        int64::encode(3, &NOW_MS, &mut observed);
+        let exemplar = SampleExemplar { value: 0.5, labels: Labels::from_pairs([("id", "up")]) };
         let mut expected = RequestSamplesBuilder::new(&Tenant::default());
-        expected.add(&mut vec![("__name__", "up")], &[(NOW_MS, 1.5.into())]);
-        let expected = Ok((expected.finish(), vec!["1 native_histogram".into()]));
-        let first = version_1(&[("__name__", "up")], &[sample(), field(4, "")].concat());
+        expected.add(
+            &mut vec![("__name__", "up")],
+            &[(NOW_MS, 1.5.into()), (NOW_MS + 1, (&NativeHistogram::default()).into())],
+        );
+        expected.add(
+            &mut vec![("__name__", "up"), SampleExemplar::LABEL],
+            &[(NOW_MS, (&exemplar).into())],
+        );
+        let expected = Ok((expected.finish(), Vec::new()));
+        let exemplar =
+            [field(1, [field(1, "id"), field(2, "up")].concat()), observed.clone()].concat();
+        let first = version_1(
+            &[("__name__", "up")],
+            &[sample(), field(4, &histogram), field(3, exemplar)].concat(),
+        );
         assert_eq!(read(VERSION_1, &first), expected);
         assert_eq!(read(Format { is_zstd: true, ..VERSION_1 }, &first), expected);
+        let rest = [sample(), field(3, histogram), field(4, [field(1, [3, 1]), observed].concat())]
+            .concat();
         assert_eq!(
-            read(
-                VERSION_2,
-                &version_2(&["", "up", "__name__"], &[2, 1], &[sample(), field(3, "")].concat())
-            ),
+            read(VERSION_2, &version_2(&["", "up", "__name__", "id"], &[2, 1], &rest)),
             expected
         );
         assert!((1..first.len()).all(|length| read(VERSION_1, &first[..length]).is_err()));
@@ -319,6 +423,12 @@ mod tests {
             read(VERSION_2, &version_2(symbols, references, &sample())).unwrap_err()
         };
         assert!(refusal(&["", "a"], &[1, 2]).contains("refers to"));
+        let exemplars = version_2(
+            &["", &"x".repeat(100_000)],
+            &[1, 1],
+            &field(4, field(1, [1, 1])).repeat(100_000),
+        );
+        assert!(read(VERSION_2, &exemplars).unwrap_err().contains("write_series_bytes"));
         assert!(refusal(&["", "a"], &[1]).contains("no value"));
         assert!(refusal(&["", "a"], &[1, 0]).contains("no labels"));
         assert!(refusal(&["", &"x".repeat(1 << 20)], &[1; 4]).contains("write_series_bytes"));
@@ -385,7 +495,7 @@ mod tests {
         let account = Access::default().account(&Tenant::new("shop").unwrap());
         let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::MAX);
         let message = [version_1(&[("a", "b")], &sample()), version_1(&[], &sample())].concat();
-        assert!(read_message(checks, VERSION_1, &message).is_err());
+        assert!(read_message(checks, VERSION_1, &HaLabels::default(), &message).is_err());
         assert_eq!(account.count_active_series(), 0);
     }
 }

@@ -5,4 +5,4 @@ mod decode;
 
 pub(crate) use checks::MAX_NAME_CHARS;
 pub use checks::{Rejected, SeriesChecks};
-pub use decode::{Format, decode};
+pub use decode::{Decoded, Format, HaReplica, decode};

@@ -11,6 +11,6 @@ mod points;
 mod reader;
 mod translator;
 
-pub use points::{Number, PointSeries, Temporality};
+pub use points::{Measure, PointSeries, Temporality};
 pub use reader::InvalidMetrics;
 pub use translator::{SeriesSink, Translator};

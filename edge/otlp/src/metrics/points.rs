@@ -1,30 +1,40 @@
-//! The series of one data point: one for a gauge or a sum, and several for a histogram or a summary.
+//! The series of one data point: one for a gauge, a sum or an exponential histogram, and several for a histogram or a summary.
 
 use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::metrics::v1::exponential_histogram_data_point::Buckets;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
 use opentelemetry_proto::tonic::metrics::v1::{
-    HistogramDataPoint, NumberDataPoint, SummaryDataPoint,
+    Exemplar, ExponentialHistogramDataPoint, HistogramDataPoint, NumberDataPoint, SummaryDataPoint,
+    exemplar,
 };
+use tributary_model::codec::hex;
+use tributary_model::{InvalidHistogram, Labels, NativeHistogram, SampleExemplar, SampleValue};
 
 use super::reader::{InvalidMetrics, Kind, decode};
+use crate::text::text;
 
 /// The flag of a data point whose series has ended.
 const NO_RECORDED_VALUE: u32 = 1;
+/// An exemplar keeps its attributes if all its labels then have at most this many bytes, as in Prometheus.
+const EXEMPLAR_BYTES: usize = 128;
 
 /// A series of a data point, as a sink gets it.
 pub struct PointSeries<'a> {
     /// They are sorted, and include the name.
     pub labels: Vec<(&'a str, &'a str)>,
     /// `None` marks the end of the series.
-    pub value: Option<Number>,
+    pub value: Option<&'a Measure>,
+    /// Each with its time in milliseconds.
+    pub exemplars: &'a [(i64, SampleExemplar)],
     /// Whether it was zero at the start time of a cumulative point, and only rises.
     pub is_counter: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Number {
+#[derive(Clone, Debug, PartialEq)]
+pub enum Measure {
     Integer(i128),
     Float(f64),
+    Histogram(NativeHistogram),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +52,8 @@ pub(super) struct DataPoint {
     pub(super) has_ended: bool,
     /// Whether the bounds, the buckets and the count of a histogram fit together.
     pub(super) is_consistent: bool,
+    /// Why an exponential histogram cannot be stored.
+    pub(super) invalid: Option<InvalidHistogram>,
     pub(super) values: Vec<PointValue>,
 }
 
@@ -49,7 +61,18 @@ pub(super) struct PointValue {
     pub(super) suffix: &'static str,
     /// The label `le` or `quantile`.
     pub(super) label: Option<(&'static str, String)>,
-    pub(super) number: Number,
+    pub(super) number: Measure,
+    pub(super) exemplars: Vec<(i64, SampleExemplar)>,
+}
+
+impl PointValue {
+    pub(super) fn plain(suffix: &'static str, number: Measure) -> Self {
+        PointValue { suffix, label: None, number, exemplars: Vec::new() }
+    }
+
+    fn with_exemplars(self, exemplars: &[Exemplar]) -> Self {
+        PointValue { exemplars: exemplars.iter().map(exemplar_of).collect(), ..self }
+    }
 }
 
 /// The messages of all kinds have these fields.
@@ -62,35 +85,45 @@ macro_rules! data_point {
             time_ns: $point.time_unix_nano,
             has_ended: $point.flags & NO_RECORDED_VALUE != 0,
             is_consistent: true,
+            invalid: None,
         }
     };
 }
 
 impl DataPoint {
     pub(super) fn read(kind: Kind, encoded: &[u8]) -> Result<Self, InvalidMetrics> {
-        let plain = |suffix, number| PointValue { suffix, label: None, number };
+        let plain = PointValue::plain;
         let labelled = |suffix, name, at: f64, number| PointValue {
-            suffix,
             label: Some((name, text_of(at))),
-            number,
+            ..plain(suffix, number)
         };
         Ok(match kind {
             Kind::Histogram => {
                 let (point, mut below) = (decode::<HistogramDataPoint>(encoded)?, 0);
-                let count = Number::Integer(point.count.into());
+                let count = Measure::Integer(point.count.into());
                 let buckets =
                     point.explicit_bounds.iter().zip(&point.bucket_counts).map(|(bound, count)| {
                         below += i128::from(*count);
-                        (*bound, Number::Integer(below))
+                        (*bound, Measure::Integer(below))
                     });
                 // If a bound is repeated, its series gets one value, which is the higher.
-                let mut buckets = Vec::from_iter(buckets.chain([(f64::INFINITY, count)]));
+                let mut buckets = Vec::from_iter(buckets.chain([(f64::INFINITY, count.clone())]));
                 buckets.reverse();
                 buckets.dedup_by_key(|(bound, _)| *bound);
-                let buckets = buckets
-                    .into_iter()
-                    .map(|(bound, below)| labelled("_bucket", "le", bound, below));
-                let sum = point.sum.map(|sum| plain("_sum", Number::Float(sum)));
+                // Each exemplar belongs to the lowest bucket that contains it, and the buckets descend.
+                let mut exemplars = vec![Vec::new(); buckets.len()];
+                for exemplar in point.exemplars.iter().map(exemplar_of) {
+                    exemplars[buckets
+                        .partition_point(|(bound, _)| *bound >= exemplar.1.value)
+                        .max(1)
+                        - 1]
+                    .push(exemplar);
+                }
+                let buckets =
+                    buckets.into_iter().zip(exemplars).map(|((bound, below), exemplars)| {
+                        PointValue { exemplars, ..labelled("_bucket", "le", bound, below) }
+                    });
+                let sum = point.sum.map(|sum| plain("_sum", Measure::Float(sum)));
                 let bounds = point.explicit_bounds.iter().chain([&f64::INFINITY]);
                 let is_consistent = bounds.is_sorted()
                     && point.bucket_counts.len() >= point.explicit_bounds.len()
@@ -98,38 +131,98 @@ impl DataPoint {
                 let values = buckets.chain(sum).chain([plain("_count", count)]);
                 DataPoint { is_consistent, ..data_point!(point, values) }
             }
+            Kind::ExponentialHistogram => {
+                let point = decode::<ExponentialHistogramDataPoint>(encoded)?;
+                let histogram = native_of(&point);
+                let invalid = histogram.as_ref().err().copied();
+                let values = histogram.into_iter().map(|histogram| {
+                    plain("", Measure::Histogram(histogram)).with_exemplars(&point.exemplars)
+                });
+                DataPoint { invalid, ..data_point!(point, values) }
+            }
             Kind::Summary => {
                 let point = decode::<SummaryDataPoint>(encoded)?;
                 let quantiles = point
                     .quantile_values
                     .iter()
-                    .map(|at| labelled("", "quantile", at.quantile, Number::Float(at.value)));
+                    .map(|at| labelled("", "quantile", at.quantile, Measure::Float(at.value)));
                 let totals = [
-                    plain("_sum", Number::Float(point.sum)),
-                    plain("_count", Number::Integer(point.count.into())),
+                    plain("_sum", Measure::Float(point.sum)),
+                    plain("_count", Measure::Integer(point.count.into())),
                 ];
                 data_point!(point, quantiles.chain(totals))
             }
             _ => {
                 let point = decode::<NumberDataPoint>(encoded)?;
                 let number = match point.value {
-                    Some(Value::AsDouble(float)) => Number::Float(float),
-                    Some(Value::AsInt(integer)) => Number::Integer(integer.into()),
-                    None => Number::Integer(0),
+                    Some(Value::AsDouble(float)) => Measure::Float(float),
+                    Some(Value::AsInt(integer)) => Measure::Integer(integer.into()),
+                    None => Measure::Integer(0),
                 };
-                data_point!(point, std::iter::once(plain("", number)))
+                data_point!(
+                    point,
+                    std::iter::once(plain("", number).with_exemplars(&point.exemplars))
+                )
             }
         })
     }
 }
 
-impl From<Number> for f64 {
-    fn from(number: Number) -> f64 {
-        match number {
-            Number::Integer(integer) => integer as f64,
-            Number::Float(float) => float,
+impl From<&Measure> for SampleValue {
+    fn from(measure: &Measure) -> Self {
+        match measure {
+            Measure::Integer(integer) => (*integer as f64).into(),
+            Measure::Float(float) => (*float).into(),
+            Measure::Histogram(histogram) => histogram.into(),
         }
     }
+}
+
+/// In OTLP, bucket 0 begins at 1. In Prometheus, it ends there.
+fn native_of(point: &ExponentialHistogramDataPoint) -> Result<NativeHistogram, InvalidHistogram> {
+    let side = |buckets: &Option<Buckets>| {
+        let Some(Buckets { offset, bucket_counts }) = buckets else { return Vec::new() };
+        let index = |at: usize| offset.saturating_add(1).saturating_add(at as i32);
+        bucket_counts.iter().enumerate().map(|(at, count)| (index(at), *count as f64)).collect()
+    };
+    let histogram = NativeHistogram {
+        // A lower scale would be taken for the schema of custom bounds.
+        schema: point.scale.max(NativeHistogram::CUSTOM_SCHEMA + 1),
+        count: point.count as f64,
+        sum: point.sum.unwrap_or(0.0),
+        zero_threshold: NativeHistogram::OTLP_ZERO_THRESHOLD,
+        zero_count: point.zero_count as f64,
+        positive: side(&point.positive),
+        negative: side(&point.negative),
+        ..NativeHistogram::default()
+    };
+    histogram.normalized()
+}
+
+fn exemplar_of(exemplar: &Exemplar) -> (i64, SampleExemplar) {
+    let value = match exemplar.value {
+        Some(exemplar::Value::AsDouble(float)) => float,
+        Some(exemplar::Value::AsInt(integer)) => integer as f64,
+        None => 0.0,
+    };
+    let attributes = exemplar
+        .filtered_attributes
+        .iter()
+        .map(|one| (one.key.as_str(), one.value.as_ref().map(text).unwrap_or_default()));
+    let mut labels = Vec::from_iter(
+        [("span_id", hex(&exemplar.span_id)), ("trace_id", hex(&exemplar.trace_id))]
+            .into_iter()
+            .chain(attributes),
+    );
+    if labels.iter().map(|(name, value)| name.len().max(1) + value.len()).sum::<usize>()
+        > EXEMPLAR_BYTES
+    {
+        labels.truncate(2);
+    }
+    (
+        (exemplar.time_unix_nano / 1_000_000) as i64,
+        SampleExemplar { value, labels: Labels::from_pairs(labels) },
+    )
 }
 
 fn text_of(bound: f64) -> String {

@@ -11,7 +11,7 @@ use tributary_model::{
 };
 
 use super::names::{label_name, metric_name, unit_name};
-use super::points::{DataPoint, Number, PointSeries, PointValue, Temporality};
+use super::points::{DataPoint, Measure, PointSeries, PointValue, Temporality};
 use super::reader::{InvalidMetrics, Kind, Metric, decode};
 use crate::text::text;
 use crate::wire::each_message;
@@ -157,11 +157,19 @@ impl<S: SeriesSink> Translation<'_, S> {
             } else {
                 Temporality::Cumulative { start_ns: point.start_ns }
             };
-            if is_delta && !point.is_consistent {
+            if let Some(invalid) = point.invalid {
+                self.sink.reject("invalid_histogram", &invalid.to_string(), &metric.name);
+                self.rejected_points += 1;
+            } else if is_delta && !point.is_consistent {
                 let problem = "bounds have to ascend, and buckets must not exceed the count";
                 self.sink.reject("invalid_delta", problem, &metric.name);
                 self.rejected_points += 1;
-            } else if self.add_point(&name, kind == "counter", temporality, &point)? {
+            } else if self.add_point(
+                &name,
+                matches!(kind, "counter" | "histogram"),
+                temporality,
+                &point,
+            )? {
                 self.times_ns.insert(point.time_ns);
                 has_points = true;
             } else {
@@ -199,7 +207,17 @@ impl<S: SeriesSink> Translation<'_, S> {
                 .values
                 .iter()
                 .map(|value| {
-                    SERIES_BYTES + name.len() + bytes + external.bytes() + own_bytes(value)
+                    let series_bytes =
+                        SERIES_BYTES + name.len() + bytes + external.bytes() + own_bytes(value);
+                    // Each bucket of a delta becomes a series, and the index has the labels for the day of each exemplar.
+                    let (series, histogram_bytes) = match (&value.number, temporality) {
+                        (Measure::Histogram(histogram), Temporality::Delta) => {
+                            (histogram.parts().len(), 0)
+                        }
+                        (Measure::Histogram(histogram), _) => (1, histogram.bytes()),
+                        _ => (1, 0),
+                    };
+                    (series + value.exemplars.len()) * series_bytes + histogram_bytes
                 })
                 .sum(),
         )?;
@@ -230,7 +248,8 @@ impl<S: SeriesSink> Translation<'_, S> {
             }
             PointSeries {
                 labels,
-                value: (!point.has_ended).then_some(value.number),
+                value: (!point.has_ended).then_some(&value.number),
+                exemplars: &value.exemplars,
                 is_counter: is_counter || !value.suffix.is_empty(),
             }
         });
@@ -248,13 +267,14 @@ impl<S: SeriesSink> Translation<'_, S> {
             return Ok(());
         }
         self.promoted.clear();
-        let values = vec![PointValue { suffix: "", label: None, number: Number::Integer(1) }];
+        let values = vec![PointValue::plain("", Measure::Integer(1))];
         let mut point = DataPoint {
             attributes,
             start_ns: 0,
             time_ns: 0,
             has_ended: false,
             is_consistent: true,
+            invalid: None,
             values,
         };
         for time_ns in &times_ns {
@@ -287,10 +307,6 @@ impl<S: SeriesSink> Translation<'_, S> {
 fn refusal(metric: &Metric<'_>, name: &str) -> Option<(&'static str, &'static str)> {
     match (metric.kind, metric.temporality) {
         _ if name.is_empty() => Some(("invalid_metric", "a name needs a letter or a digit")),
-        (Kind::ExponentialHistogram, _) => Some((
-            "native_histogram",
-            "exponential histograms are not supported, so use explicit buckets",
-        )),
         (Kind::Sum, DELTA) if !metric.is_monotonic => {
             Some(("invalid_delta", "a sum that can fall needs cumulative temporality"))
         }

@@ -68,7 +68,10 @@ impl Sums {
             for series in content.samples.values() {
                 let job = series.labels.get("job").unwrap_or_default();
                 for (time_ms, value) in &series.points {
-                    sums.samples.insert((tenant.to_string(), job.into(), *time_ms), value.0);
+                    sums.samples.insert(
+                        (tenant.to_string(), job.into(), *time_ms),
+                        value.float().to_bits(),
+                    );
                 }
             }
         }
