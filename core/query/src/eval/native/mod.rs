@@ -1,0 +1,8 @@
+//! What the operators and functions do with native histograms. Vectors that have only floats do not get here.
+
+pub(super) mod binary;
+pub(super) mod estimates;
+pub(super) mod of_histograms;
+pub(super) mod ranges;
+pub(super) mod sum;
+mod trim;

@@ -1,0 +1,273 @@
+//! The functions of range vectors, for selections in which some series have native histograms.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tributary_model::{METRIC_NAME, NativeHistogram};
+
+use super::sum::add_cells;
+use crate::annotations::Annotations;
+use crate::error::Error;
+use crate::eval::frame::{Cell, Columns, Frame};
+use crate::eval::meter::Meter;
+use crate::eval::operator::{Operand, Operator};
+use crate::eval::ranges::extrapolation::{Coverage, Extrapolation, RangeCoverage};
+use crate::eval::ranges::over_time::compute;
+use crate::eval::ranges::samples::Samples;
+use crate::eval::ranges::windows::{SampleRange, SelectorRanges};
+use crate::plan::RangeFunction;
+use crate::source::TimeMs;
+
+pub(crate) struct NativeRanges {
+    series: Arc<[Samples]>,
+    ranges: SelectorRanges,
+    function: RangeFunction,
+    /// The number that the function takes, for each evaluation time.
+    scalars: Option<Vec<f64>>,
+    current: CellSeries,
+    out: Columns,
+    meter: Meter,
+    notes: Annotations,
+}
+
+/// The samples of one series without its stale markers.
+#[derive(Default)]
+struct CellSeries {
+    metric: String,
+    times: Arc<[TimeMs]>,
+    cells: Vec<Cell>,
+    /// For each sample, whether the counter was reset since the one before. A change between float and histogram is a reset.
+    is_reset: Vec<bool>,
+}
+
+impl NativeRanges {
+    pub(crate) fn new(
+        series: Arc<[Samples]>,
+        ranges: SelectorRanges,
+        function: RangeFunction,
+        scalars: Option<Vec<f64>>,
+        meter: &Meter,
+    ) -> Result<Self, Error> {
+        let (out, (current, notes)) =
+            (Columns::absent(series.len(), ranges.steps.count(), meter)?, Default::default());
+        Ok(NativeRanges {
+            series,
+            ranges,
+            function,
+            scalars,
+            current,
+            out,
+            meter: meter.clone(),
+            notes,
+        })
+    }
+
+    /// Computes the function of a range that has at least one sample.
+    fn of_range(&mut self, window: SampleRange, step: usize) -> Result<Option<Cell>, Error> {
+        use RangeFunction::{
+            Average, Changes, Count, First, InstantDelta, InstantRate, Last, Present, Resets, Sum,
+        };
+        let (CellSeries { metric, cells, is_reset, .. }, function) = (&self.current, self.function);
+        let cells = &cells[window.from..window.until];
+        let number = |count: usize| Ok(Some(Cell::Float(count as f64)));
+        match function {
+            Count => number(cells.len()),
+            Present => number(1),
+            First => Ok(cells.first().cloned()),
+            Last => Ok(cells.last().cloned()),
+            Resets => number(
+                is_reset[window.from + 1..window.until]
+                    .iter()
+                    .filter(|is_reset| **is_reset)
+                    .count(),
+            ),
+            Changes => {
+                number(cells.windows(2).filter(|pair| !are_equal(&pair[0], &pair[1])).count())
+            }
+            Sum | Average => {
+                add_cells(cells, function == Average, Some(metric), &self.meter, &mut self.notes)
+            }
+            InstantRate | InstantDelta => self.change(
+                SampleRange { from: window.from.max(window.until.saturating_sub(2)), ..window },
+                step,
+            ),
+            _ if function.is_extrapolated() => self.change(window, step),
+            _ => Ok(self.of_floats(window, step).map(Cell::Float)),
+        }
+    }
+
+    /// Computes the function of the floats in a range.
+    fn of_floats(&mut self, window: SampleRange, step: usize) -> Option<f64> {
+        let CellSeries { metric, times, cells, .. } = &self.current;
+        let float = |at: usize| {
+            if let Cell::Float(value) = cells[at] { Some((times[at], value)) } else { None }
+        };
+        let (times, values): (Vec<_>, Vec<_>) =
+            (window.from..window.until).filter_map(float).unzip();
+        values.first()?;
+        if values.len() < window.until - window.from {
+            self.notes.ignored_histograms_in_range(metric);
+        }
+        if self.function.is_extrapolated() {
+            let coverage =
+                RangeCoverage::of(SampleRange { from: 0, until: values.len(), ..window }, &times);
+            let (mut value, mut is_present) = ([0.0], [false]);
+            Extrapolation::new(self.function, self.ranges.length).fill(
+                &values,
+                &[coverage],
+                &mut value,
+                &mut is_present,
+            );
+            return is_present[0].then_some(value[0]);
+        }
+        let scalar = self.scalars.as_ref().map(|scalars| scalars[step]);
+        compute(self.function, &values, &times, self.ranges.steps.at(step), scalar, &mut Vec::new())
+    }
+
+    /// Computes `rate`, `increase`, `delta`, `irate` or `idelta`.
+    fn change(&mut self, window: SampleRange, step: usize) -> Result<Option<Cell>, Error> {
+        let (series, function, samples) = (&self.current, self.function, window.from..window.until);
+        let histograms =
+            Vec::from_iter(series.cells[samples.clone()].iter().filter_map(|cell| match cell {
+                Cell::Histogram(histogram) => Some(&**histogram),
+                Cell::Float(_) => None,
+            }));
+        if histograms.is_empty() {
+            return Ok(self.of_floats(window, step).map(Cell::Float));
+        }
+        if histograms.len() < samples.len() {
+            self.notes.mixed_floats_and_histograms(Some(&series.metric));
+            return Ok(None);
+        }
+        let sampled = (series.times[window.from], series.times[window.until - 1]);
+        let Some(coverage) = Coverage::of(sampled, samples.len(), (window.start, window.end))
+        else {
+            return Ok(None);
+        };
+        let is_counter = function.of_counter() || function == RangeFunction::InstantRate;
+        let Some(change) = series.difference(&histograms, samples, is_counter, &mut self.notes)
+        else {
+            return Ok(None);
+        };
+        let factor = match function {
+            RangeFunction::InstantRate => 1000.0 / (sampled.1 - sampled.0) as f64,
+            RangeFunction::InstantDelta => 1.0,
+            RangeFunction::Delta => coverage.gauge_factor(),
+            RangeFunction::Rate => {
+                coverage.counter_factor(change.count, histograms[0].count)
+                    / (self.ranges.length as f64 / 1000.0)
+            }
+            _ => coverage.counter_factor(change.count, histograms[0].count),
+        };
+        Cell::computed(
+            NativeHistogram { is_gauge: true, ..change.map(|number| number * factor) },
+            &self.meter,
+        )
+        .map(Some)
+    }
+}
+
+impl CellSeries {
+    fn of(series: &Samples) -> Self {
+        let Samples { labels, times, values, natives, .. } = series.without_stale_markers();
+        let cells = Vec::from_iter(
+            values.iter().enumerate().map(|(at, value)| Cell::of(*value, natives.get(at))),
+        );
+        let resets = cells.windows(2).map(|pair| match pair {
+            [Cell::Float(before), Cell::Float(value)] => value < before,
+            [Cell::Histogram(before), Cell::Histogram(histogram)] => {
+                histogram.is_reset_after(before)
+            }
+            _ => true,
+        });
+        let is_reset = std::iter::once(false).chain(resets).collect();
+        CellSeries {
+            metric: labels.get(METRIC_NAME).unwrap_or_default().into(),
+            times,
+            cells,
+            is_reset,
+        }
+    }
+
+    /// The last of at least two histograms minus the first. For a counter, what its resets have lost is added.
+    fn difference(
+        &self,
+        histograms: &[&NativeHistogram],
+        samples: Range<usize>,
+        is_counter: bool,
+        notes: &mut Annotations,
+    ) -> Option<NativeHistogram> {
+        let (first, last) = (histograms[0], histograms[histograms.len() - 1]);
+        if is_counter && histograms.iter().any(|histogram| histogram.is_gauge) {
+            notes.wrong_histogram_kind("counter", &self.metric);
+        } else if !is_counter && !(first.is_gauge && last.is_gauge) {
+            notes.wrong_histogram_kind("gauge", &self.metric);
+        }
+        let is_lost = |at: &usize| is_counter && self.is_reset[samples.start + at + 1];
+        // The first sample cancels out if a reset follows it, so its buckets need not fit the others.
+        let mut terms = Vec::from_iter(
+            [(last, 1.0)].into_iter().chain((!is_lost(&0)).then_some((first, -1.0))),
+        );
+        terms.extend((1..histograms.len() - 1).filter(is_lost).map(|at| (histograms[at], 1.0)));
+        let difference = NativeHistogram::weighted_sum(&terms)
+            .inspect_err(|_| notes.mixed_schemas(Some(&self.metric)))
+            .ok()?;
+        if terms.iter().any(|(term, _)| term.custom_bounds != last.custom_bounds) {
+            notes.reconciled_bounds("subtraction");
+        }
+        Some(difference)
+    }
+}
+
+fn are_equal(a: &Cell, b: &Cell) -> bool {
+    match (a, b) {
+        (Cell::Float(a), Cell::Float(b)) => a == b || (a.is_nan() && b.is_nan()),
+        (Cell::Histogram(a), Cell::Histogram(b)) => a.has_same_values(b),
+        _ => false,
+    }
+}
+
+impl Operator for NativeRanges {
+    fn units(&self) -> usize {
+        self.out.cells()
+    }
+
+    fn run(&mut self, unit: usize) -> Result<usize, Error> {
+        let (row, step, mut work) = (unit / self.out.width(), unit % self.out.width(), 1);
+        if step == 0 {
+            self.current = CellSeries::of(&self.series[row]);
+            work += self.current.cells.iter().map(Cell::size).sum::<usize>();
+        }
+        let window = self
+            .ranges
+            .over_steps(step..step + 1, &self.current.times, self.series[row].complete_to)
+            .next();
+        if let Some(window) = window.filter(|window| window.from < window.until) {
+            work +=
+                self.current.cells[window.from..window.until].iter().map(Cell::size).sum::<usize>();
+            let result = self.of_range(window, step)?;
+            self.out.set(row, step, result);
+        }
+        Ok(work)
+    }
+
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
+        notes.merge(self.notes);
+        if self.function == RangeFunction::Quantile {
+            self.scalars
+                .iter()
+                .flatten()
+                .filter(|q| !(0.0..=1.0).contains(*q))
+                .for_each(|q| notes.invalid_quantile(*q));
+        }
+        let frame = Frame {
+            labels: self.series.iter().map(|series| series.labels.clone()).collect(),
+            columns: self.out,
+        };
+        Ok(Operand::Vector(if self.function.keeps_name() {
+            frame
+        } else {
+            frame.without_names_strict()?
+        }))
+    }
+}

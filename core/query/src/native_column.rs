@@ -1,0 +1,86 @@
+//! The native histograms among the values of a series or of a result.
+
+use std::sync::Arc;
+
+use tributary_model::NativeHistogram;
+
+use crate::memory::POINT_BYTES;
+
+/// For each value, the histogram that takes its place. The float there is NaN. Without histograms, it takes no memory.
+#[derive(Clone, Debug, Default)]
+pub struct NativeColumn(Vec<Option<Arc<NativeHistogram>>>);
+
+impl NativeColumn {
+    /// Whether it is known to have no histogram.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[inline]
+    pub fn get(&self, index: usize) -> Option<&Arc<NativeHistogram>> {
+        self.0.get(index)?.as_ref()
+    }
+
+    #[inline]
+    pub fn set(&mut self, index: usize, histogram: Option<Arc<NativeHistogram>>) {
+        if index >= self.0.len() && histogram.is_some() {
+            self.0.resize(index + 1, None);
+        }
+        if let Some(place) = self.0.get_mut(index) {
+            *place = histogram;
+        }
+    }
+
+    /// The histograms, each with its index.
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &Arc<NativeHistogram>)> {
+        self.0
+            .iter()
+            .enumerate()
+            .filter_map(|(index, histogram)| Some((index, histogram.as_ref()?)))
+    }
+
+    /// The histograms at these indexes, in their order.
+    pub(crate) fn select(&self, indexes: impl Iterator<Item = usize>) -> Self {
+        if self.is_empty() {
+            Self::default()
+        } else {
+            indexes.map(|index| self.get(index).cloned()).collect()
+        }
+    }
+
+    /// The number of floats that would take as much memory. A histogram that is repeated counts once.
+    pub(crate) fn points(&self) -> usize {
+        let is_same = |a: &Option<Arc<_>>, b: &Option<Arc<_>>| {
+            a.as_ref().map(Arc::as_ptr) == b.as_ref().map(Arc::as_ptr)
+        };
+        self.0.chunk_by(is_same).filter_map(|same| same[0].as_deref()).map(points_of).sum()
+    }
+
+    /// What the repetitions add to [`points`](Self::points), where each of them is written out or computed with.
+    pub(crate) fn repeated_points(&self) -> usize {
+        self.iter().map(|(_, histogram)| points_of(histogram)).sum::<usize>() - self.points()
+    }
+}
+
+/// The number of floats that would take as much memory as a histogram.
+pub(crate) fn points_of(histogram: &NativeHistogram) -> usize {
+    histogram.bytes() / POINT_BYTES
+}
+
+impl FromIterator<Option<Arc<NativeHistogram>>> for NativeColumn {
+    fn from_iter<I: IntoIterator<Item = Option<Arc<NativeHistogram>>>>(histograms: I) -> Self {
+        let mut column = NativeColumn::default();
+        histograms
+            .into_iter()
+            .enumerate()
+            .for_each(|(index, histogram)| column.set(index, histogram));
+        column
+    }
+}
+
+impl PartialEq for NativeColumn {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
