@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use tributary_model::{Labels, Metric, Naming};
+use tributary_model::{Labels, Metric, Naming, NativeHistogram, SPAN_WEIGHT};
 use tributary_store::{CounterSum, GroupHistory};
 
 use super::requested_series::GroupSeries;
+use crate::native_column::NativeColumn;
 use crate::source::{Series, TimeMs};
 
 pub(super) struct CounterColumns<'a> {
@@ -26,46 +27,64 @@ impl CounterColumns<'_> {
         complete_to: Option<TimeMs>,
         labels_only: bool,
     ) -> Vec<Series> {
-        let columns =
-            if labels_only { vec![Vec::new(); self.metrics.len()] } else { self.values(times) };
+        let columns = if labels_only {
+            vec![Default::default(); self.metrics.len()]
+        } else {
+            self.values(times)
+        };
         let times = if labels_only { Arc::from([]) } else { times.clone() };
         // Without a watermark no data is known to be complete; the engine then steps back as far as
         // it can.
         let complete_to = Some(complete_to.unwrap_or(TimeMs::MIN));
-        let series = |(of, values): (&GroupSeries, _)| Series {
+        let series = |(of, (values, natives)): (&GroupSeries, _)| Series {
             labels: of.labels(self.base),
             times: times.clone(),
             values,
+            natives,
             complete_to,
         };
         self.metrics.iter().zip(columns).map(series).collect()
     }
 
-    fn values(&self, times: &[TimeMs]) -> Vec<Vec<f64>> {
+    fn values(&self, times: &[TimeMs]) -> Vec<(Vec<f64>, NativeColumn)> {
         let layouts: Vec<_> = self.history.layouts.values().collect();
         let mut running: Vec<CounterSum> = layouts.iter().map(|l| l.opening.clone()).collect();
         let mut added = vec![[0; 2]; layouts.len()];
-        let mut columns = vec![Vec::with_capacity(times.len()); self.metrics.len()];
-        for &time in times {
+        let mut columns = Vec::from_iter(
+            self.metrics.iter().map(|_| (Vec::with_capacity(times.len()), NativeColumn::default())),
+        );
+        for (index, &time) in times.iter().enumerate() {
+            let mut has_changed = index == 0;
             for ((of_layout, running), added) in layouts.iter().zip(&mut running).zip(&mut added) {
                 for (windows, added) in
                     [&of_layout.windows, &of_layout.hidden].into_iter().zip(added)
                 {
                     let until = windows.until(time);
                     windows.add_to(*added..until, running);
-                    *added = until;
+                    has_changed |= std::mem::replace(added, until) != until;
                 }
             }
-            for (metric, column) in self.metrics.iter().zip(&mut columns) {
-                column.push(self.value(metric, &running));
+            for (series, (values, natives)) in self.metrics.iter().zip(&mut columns) {
+                values.push(self.value(series, &running));
+                if series.metric == Metric::Native {
+                    let histogram = if has_changed {
+                        Some(Arc::new(histogram(&running)))
+                    } else {
+                        natives.get(index - 1).cloned()
+                    };
+                    natives.set(index, histogram);
+                }
             }
         }
         columns
     }
 
     fn value(&self, series: &GroupSeries, running: &[CounterSum]) -> f64 {
+        if series.metric == Metric::Native {
+            return f64::NAN;
+        }
         let units = |totals: &CounterSum| match series.metric {
-            Metric::Calls | Metric::Count => totals.count,
+            Metric::Calls | Metric::Count | Metric::Native => totals.count,
             Metric::Seen => totals.spans,
             Metric::Sum | Metric::Total => totals.sum,
             Metric::Buckets => totals.buckets.iter().take(series.bucket + 1).sum(),
@@ -73,4 +92,14 @@ impl CounterColumns<'_> {
         running.iter().map(units).fold(0, u128::wrapping_add) as f64
             / self.naming.units(series.metric)
     }
+}
+
+/// The buckets of the sums have to be those of the grid.
+fn histogram(running: &[CounterSum]) -> NativeHistogram {
+    let calls = |units: u128| units as f64 / SPAN_WEIGHT as f64;
+    let buckets = running.iter().map(|totals| totals.buckets.len()).max().unwrap_or(0);
+    let count =
+        |bucket| calls(running.iter().filter_map(|totals| totals.buckets.get(bucket)).sum());
+    let microseconds = calls(running.iter().map(|totals| totals.sum).fold(0, u128::wrapping_add));
+    NativeHistogram::of_grid((0..buckets).map(|bucket| (bucket, count(bucket))), microseconds / 1e6)
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
-use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric};
-use tributary_store::View;
+use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric, SampleExemplar};
+use tributary_store::{MatchOp, Matcher, View};
 
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::{GroupSeries, RequestedSeries};
@@ -57,6 +57,7 @@ pub(super) async fn exemplars_in(
     let cutoff_ms = views.iter().map(|view| view.cutoffs(&selection.tenant).exemplars_ms).max();
     let start = selection.start.max(cutoff_ms.unwrap_or_default());
     let selection = &Selection { start, ..selection.clone() };
+    add_stored(views, selection, &mut answer).await?;
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
     // The exemplars of calls have no durations, so they belong only to a metric that is not listed.
     let family = match requested.only_metric() {
@@ -94,6 +95,48 @@ pub(super) async fn exemplars_in(
     Ok(answer)
 }
 
+/// Adds the exemplars that came with samples. If they are too many, each series gets its share, spread over the time range.
+async fn add_stored(
+    views: &[View],
+    Selection { tenant, matchers, start, end }: &Selection,
+    answer: &mut ExemplarSet,
+) -> Result<(), SourceError> {
+    let (label, value) = SampleExemplar::LABEL;
+    let marked = Matcher::new(label, MatchOp::Equal, value).expect("it is no pattern");
+    let matchers = Vec::from_iter(matchers.iter().chain([&marked]));
+    let found = views.iter().map(|view| view.find_series(tenant, &matchers, *start, *end));
+    let found = try_join_all(found).await.map_err(store_error)?;
+    let share = MAX_EXEMPLARS / found.iter().map(|series| series.len()).sum::<usize>().max(1);
+    if share == 0 {
+        return Err(SourceError::TooMuch(format!("exemplars of more than {MAX_EXEMPLARS} series")));
+    }
+    let mut is_thinned = false;
+    for (view, found) in views.iter().zip(found) {
+        let (ids, labels): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        for (mut labels, points) in labels
+            .into_iter()
+            .zip(view.samples(tenant, &ids, *start, *end).await.map_err(store_error)?)
+        {
+            is_thinned |= points.len() > share;
+            let chosen = points.iter().step_by(points.len().div_ceil(share).max(1));
+            let of_samples = Vec::from_iter(
+                chosen.filter_map(|(time_ms, value)| Some((*time_ms, value.exemplar()?))),
+            );
+            if !of_samples.is_empty() {
+                labels.remove(label);
+                answer.series.push(SeriesExemplars {
+                    labels,
+                    exemplars: Vec::new(),
+                    unit_ns: 1,
+                    of_samples,
+                });
+            }
+        }
+    }
+    answer.infos.extend(is_thinned.then(|| "only some exemplars are returned: select a shorter time range or fewer series to see more".into()));
+    Ok(())
+}
+
 async fn find_groups<'v>(
     view: &'v View,
     Selection { tenant, start, end, .. }: &Selection,
@@ -127,7 +170,12 @@ fn add_series(
             series.push(SeriesExemplars {
                 labels: of.labels(base),
                 exemplars,
-                unit_ns: reading.naming.unit_ns,
+                unit_ns: if of.metric == Metric::Native {
+                    1_000_000_000
+                } else {
+                    reading.naming.unit_ns
+                },
+                of_samples: Vec::new(),
             });
         }
     }

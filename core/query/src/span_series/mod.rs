@@ -21,6 +21,7 @@
 
 mod aggregate;
 mod columns;
+mod delta_histograms;
 mod exemplars;
 mod freshness;
 mod grid;
@@ -214,7 +215,7 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        with_retries(|| Box::pin(self.read_with_service_graph(selection, None))).await
+        with_retries(|| Box::pin(self.read_with_delta_histograms(selection, None))).await
     }
 
     async fn aggregate(
@@ -236,7 +237,8 @@ impl SeriesSource for SpanSeries {
         selection: &Selection,
         visit: LabelVisitor<'_>,
     ) -> Result<Vec<String>, SourceError> {
-        let read = with_retries(|| Box::pin(self.read_with_service_graph(selection, Some(visit))));
+        let read =
+            with_retries(|| Box::pin(self.read_with_delta_histograms(selection, Some(visit))));
         Ok(read.await?.warnings)
     }
 

@@ -1,7 +1,7 @@
 //! The series that a selection requests of each group. Groups have no labels `__name__` and `le`; these are
 //! derived.
 
-use tributary_model::{Family, Labels, METRIC_NAME, Metadata, Metric, Naming};
+use tributary_model::{Family, GRID_NS, Labels, METRIC_NAME, Metadata, Metric, Naming};
 use tributary_store::{MatchOp, Matcher, MetricSelector, Projection};
 
 use super::reading::Reading;
@@ -105,17 +105,32 @@ impl<'a> RequestedSeries<'a> {
 
     /// The columns that are needed to compute the requested series.
     pub(super) fn projection(&self, reading: &Reading) -> Projection {
-        let has = |metric| {
-            Family::BUILT_IN
-                .iter()
-                .any(|family| self.metrics(family).any(|requested| requested == metric))
-        };
+        let has = |metric| self.has(metric);
+        if has(Metric::Native) {
+            return Projection {
+                sums: true,
+                bounds_ns: Some(GRID_NS.into()),
+                ..Projection::default()
+            };
+        }
         let bounds_ns = has(Metric::Buckets).then(|| reading.bounds_ns.clone());
         Projection {
             sums: has(Metric::Sum) || self.may_have_sums(),
             bounds_ns,
             ..Projection::default()
         }
+    }
+
+    /// Whether this metric of some family is requested.
+    pub(super) fn has(&self, metric: Metric) -> bool {
+        Family::BUILT_IN
+            .iter()
+            .any(|family| self.metrics(family).any(|requested| requested == metric))
+    }
+
+    /// Whether a matcher has this label.
+    pub(super) fn names_label(&self, label: &str) -> bool {
+        self.rest.iter().any(|matcher| matcher.name() == label)
     }
 
     /// Whether all buckets of one histogram are requested, and nothing else.

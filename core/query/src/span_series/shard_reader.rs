@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use tributary_model::{Family, GroupId, Labels, METRIC_NAME, Metadata, SeriesId};
+use tributary_model::{
+    Family, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram, SampleExemplar,
+    SeriesId,
+};
 use tributary_proto::DAY_MS;
 use tributary_store::{GroupHistory, Projection, RetentionCutoffs, Tier, View};
 
@@ -20,6 +23,8 @@ use crate::source::{LabelVisitor, Selection, Series, SourceError, TimeMs};
 const MAX_GROUPS_AT_ONCE: usize = 256;
 /// The maximum number of windows that are read together. Each takes up to 200 bytes.
 const MAX_WINDOWS_AT_ONCE: usize = 1 << 19;
+/// A window with all buckets of the grid takes up to this many times as much.
+const NATIVE_WINDOW_FACTOR: usize = 12;
 /// The longest time range, in milliseconds, for which label requests check every window. For longer ranges
 /// whole days are searched, without reading windows.
 const MAX_EXACT_LABELS_MS: TimeMs = 6 * 3600 * 1000;
@@ -56,20 +61,33 @@ impl ShardReader<'_> {
         }
         let Selection { tenant, start, end, .. } = self.selection;
         let matchers = self.requested.series_matchers();
+        // A bucket keeps its count however long ago its last observation was.
+        let days =
+            if self.reads_histogram_parts() { (self.cutoffs.hours_ms, range.1) } else { range };
         let counters =
-            self.view.find_otlp_counters(tenant, &matchers, range).await.map_err(store_error)?;
+            self.view.find_otlp_counters(tenant, &matchers, days).await.map_err(store_error)?;
         if !counters.is_empty() {
             self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, &mut answer).await?;
         }
         let series = self.view.find_series(tenant, &matchers, *start, *end).await;
         let mut series: Vec<_> = series.map_err(store_error)?.into_iter().collect();
-        if !self.requested.is_metadata() {
-            series.retain(|(_, labels)| labels.get(METRIC_NAME) != Some(Metadata::SERIES));
-        }
+        let shows_metadata = self.requested.is_metadata();
+        let is_hidden = |label: (&str, &str)| {
+            label == SampleExemplar::LABEL
+                || (label == (METRIC_NAME, Metadata::SERIES) && !shows_metadata)
+        };
+        // Both names sort before all that begin with a lowercase letter.
+        series.retain(|(_, labels)| {
+            !labels.iter().take_while(|(name, _)| *name < "a").any(is_hidden)
+        });
         for series in series.chunks(MAX_GROUPS_AT_ONCE) {
             self.read_samples(series, &mut answer).await?;
         }
         Ok(answer)
+    }
+
+    fn reads_histogram_parts(&self) -> bool {
+        self.requested.names_label(NativeHistogram::PART_LABEL)
     }
 
     /// Adds these series of each group.
@@ -89,8 +107,9 @@ impl ShardReader<'_> {
             self.add_groups_without_history(metrics, groups, answer);
             tokio::task::yield_now().await;
         }
-        for groups in
-            by_history.chunks(self.groups_at_once(range, MAX_GROUPS_AT_ONCE, MAX_WINDOWS_AT_ONCE))
+        let is_native = metrics.iter().any(|series| series.metric == Metric::Native);
+        let max_windows = MAX_WINDOWS_AT_ONCE / if is_native { NATIVE_WINDOW_FACTOR } else { 1 };
+        for groups in by_history.chunks(self.groups_at_once(range, MAX_GROUPS_AT_ONCE, max_windows))
         {
             self.read_groups(metrics, groups, range, answer).await?;
         }
@@ -208,15 +227,20 @@ impl ShardReader<'_> {
                 complete_to: self.reading.complete_to,
                 cutoffs: self.cutoffs,
             };
-            let times: Arc<[TimeMs]> = grid.times(&history).into();
+            let mut times = grid.times(&history);
+            if self.reads_histogram_parts() {
+                times.insert(0, start);
+            }
             if times.is_empty() {
                 continue;
             }
+            let times: Arc<[TimeMs]> = times.into();
             let columns =
                 CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
             let points = if self.visit.is_some() { 1 } else { times.len() };
             self.count(metrics.len() * (points + base.bytes() / POINT_BYTES))?;
             let series = columns.series(&times, self.reading.complete_to, self.visit.is_some());
+            self.count(series.iter().map(|series| series.natives.points()).sum())?;
             self.add_series(series, answer);
         }
         // The loop above never waits, so let other tasks run here.
@@ -236,11 +260,9 @@ impl ShardReader<'_> {
             if points.is_empty() {
                 continue;
             }
-            self.count(points.len() + labels.bytes() / POINT_BYTES)?;
-            let (times, values): (Vec<_>, _) =
-                points.into_iter().map(|(time, value)| (time, f64::from(value))).unzip();
-            let (labels, times) = (labels.clone(), times.into());
-            self.add_series([Series { labels, times, values, complete_to: None }], answer);
+            let series = Series::of_points(labels.clone(), &points);
+            self.count(series.size() + labels.bytes() / POINT_BYTES)?;
+            self.add_series([series], answer);
         }
         Ok(())
     }

@@ -190,7 +190,9 @@ impl DeltaAdder {
                 }
             };
             match self.metric {
-                Metric::Calls | Metric::Count => add(0, opening.count, windows.counts()),
+                Metric::Calls | Metric::Count | Metric::Native => {
+                    add(0, opening.count, windows.counts())
+                }
                 Metric::Seen => add(0, opening.spans, windows.spans()),
                 Metric::Sum | Metric::Total => {
                     // Durations of broken clocks may add up to more than 64 bits.

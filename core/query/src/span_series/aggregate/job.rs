@@ -31,7 +31,8 @@ impl Job {
         Job {
             options: options.clone(),
             selection: request.aggregate.selection(),
-            metric,
+            // The buckets and the sum of a native histogram have requests of their own.
+            metric: if metric == Metric::Native { Metric::Count } else { metric },
             points,
             request,
         }

@@ -17,6 +17,7 @@ mod delta_adder;
 mod fine_adder;
 mod finish;
 mod job;
+mod native;
 mod output_index;
 mod outputs;
 mod rows;
@@ -27,7 +28,7 @@ mod step_ranges;
 use std::sync::Arc;
 
 use futures::future::{try_join, try_join_all};
-use tributary_model::Metric;
+use tributary_model::{Family, Metric};
 use tributary_proto::DAY_MS;
 use tributary_store::View;
 
@@ -58,19 +59,35 @@ impl SpanSeries {
         request: &AggregateRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         let requested = RequestedSeries::of(&request.matchers, &self.options.naming);
-        let Some((family, metric)) = requested.only_metric() else { return Ok(None) };
+        match requested.only_metric() {
+            None => Ok(None),
+            Some((family, Metric::Native)) => {
+                Box::pin(self.read_native_aggregate(request, &family)).await
+            }
+            Some((family, metric)) => self.read_floats(request, &family, metric).await,
+        }
+    }
+
+    /// Of a native histogram, this reads the count.
+    async fn read_floats(
+        &self,
+        request: &AggregateRequest,
+        family: &Family,
+        metric: Metric,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let requested = RequestedSeries::of(&request.matchers, &self.options.naming);
         let Some(Aggregated { outputs, reading, warnings, infos }) =
             self.add_up(request, &requested, metric, false).await?
         else {
             return Ok(None);
         };
         let mut answer = AggregatedSeries {
-            metric: reading.naming.metric(&family, metric),
+            metric: reading.naming.metric(family, metric),
             warnings,
             infos,
             ..AggregatedSeries::default()
         };
-        Finish { request, metric, wanted: &requested.series(&family, &reading), reading: &reading }
+        Finish { request, metric, wanted: &requested.series(family, &reading), reading: &reading }
             .series(outputs, &mut answer);
         Ok(Some(answer))
     }

@@ -91,6 +91,8 @@ impl ShardReader<'_> {
         };
         let mut projection = if node_request.is_fine {
             Projection { fine_after_ms: Some(*start), skips_opening: true, ..Projection::default() }
+        } else if self.requested.has(Metric::Native) {
+            Projection::default()
         } else {
             self.requested.projection(self.reading)
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{Exemplar, Labels, SpanIds};
+use tributary_model::{Exemplar, Labels, NativeHistogram, SampleValue, SpanIds};
 use tributary_proto::query::answer::Kind;
 use tributary_proto::query::width_sums::Content;
 use tributary_proto::{ProducerId, query as proto};
@@ -14,6 +14,7 @@ use tributary_store::{Completeness, RetentionCutoffs};
 
 use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
 use crate::fine::StepSums;
+use crate::native_column::NativeColumn;
 use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
 use crate::span_series::PartOfSeries;
 use crate::span_series::aggregate::{OfWidth, Outputs, Rows};
@@ -75,15 +76,21 @@ pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> 
 pub(super) fn write_series(part: &PartOfSeries) -> Kind {
     let mut rows = Writer::new();
     let mut last_times = None;
-    let series = part.series.iter().map(|Series { times, values, complete_to, .. }| {
-        let has_own_times = last_times.replace(times).is_none_or(|last| !Arc::ptr_eq(last, times));
-        if has_own_times {
-            write_differences(times.iter().copied(), &mut rows);
-        }
-        write_row(values, &mut rows);
-        let own_timestamps = has_own_times.then_some(times.len() as u32);
-        proto::Series { own_timestamps, complete_to_ms: *complete_to }
-    });
+    let series =
+        part.series.iter().map(|Series { times, values, natives, complete_to, .. }| {
+            let has_own_times =
+                last_times.replace(times).is_none_or(|last| !Arc::ptr_eq(last, times));
+            if has_own_times {
+                write_differences(times.iter().copied(), &mut rows);
+            }
+            write_row(values, &mut rows);
+            let own_timestamps = has_own_times.then_some(times.len() as u32);
+            proto::Series {
+                own_timestamps,
+                complete_to_ms: *complete_to,
+                histograms: write_natives(natives).into(),
+            }
+        });
     Kind::Series(proto::SeriesAnswer {
         series: series.collect(),
         labels: Some(write_label_sets(part.series.iter().map(|series| &series.labels))),
@@ -105,11 +112,45 @@ pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
             times = own.into();
         }
         let values = read_rows(&mut rows, 1, times.len())?;
-        Ok(Series { labels, times: times.clone(), values, complete_to: series.complete_to_ms })
+        let natives = read_natives(&series.histograms, times.len())?;
+        Ok(Series {
+            labels,
+            times: times.clone(),
+            values,
+            natives,
+            complete_to: series.complete_to_ms,
+        })
     });
     let series = series.collect::<Result<_>>()?;
     rows.finish()?;
     Ok(PartOfSeries { series, labels: Vec::new(), has_span_metrics: answer.has_span_metrics })
+}
+
+fn write_natives(natives: &NativeColumn) -> Vec<u8> {
+    let (mut w, mut last) = (Writer::new(), None);
+    for (index, histogram) in natives.iter() {
+        let is_repeated = last.replace(histogram).is_some_and(|last| Arc::ptr_eq(last, histogram));
+        w.varint_u64(index as u64 * 2 + u64::from(is_repeated));
+        if !is_repeated {
+            let mut encoded = Writer::new();
+            histogram.encode(&mut encoded);
+            w.bytes(&encoded.into_bytes());
+        }
+    }
+    w.into_bytes()
+}
+
+fn read_natives(bytes: &[u8], samples: usize) -> Result<NativeColumn> {
+    let (mut r, mut natives, mut last) = (Reader::new(bytes), NativeColumn::default(), None);
+    while !r.is_empty() {
+        let head = r.varint()? as usize;
+        check(head / 2 < samples, "index of a histogram")?;
+        if head.is_multiple_of(2) {
+            last = Some(Arc::new(NativeHistogram::decode(r.bytes()?)?));
+        }
+        natives.set(head / 2, last.clone());
+    }
+    Ok(natives)
 }
 
 pub(super) fn write_labels(part: &PartOfSeries) -> Kind {
@@ -130,9 +171,18 @@ pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
         trace_id: ids.trace.to_vec().into(),
         span_id: ids.span.to_vec().into(),
     };
-    let series = set.series.iter().map(|series| proto::SeriesExemplars {
-        exemplars: series.exemplars.iter().map(exemplar).collect(),
-        unit_ns: series.unit_ns,
+    let series = set.series.iter().map(|series| {
+        let mut w = Writer::new();
+        for (time_ms, exemplar) in &series.of_samples {
+            w.signed(*time_ms);
+            SampleValue::from(exemplar).encode(&mut w);
+        }
+        let exemplars = series.exemplars.iter().map(exemplar).collect();
+        proto::SeriesExemplars {
+            exemplars,
+            unit_ns: series.unit_ns,
+            of_samples: w.into_bytes().into(),
+        }
     });
     Kind::Exemplars(proto::ExemplarsAnswer {
         series: series.collect(),
@@ -152,7 +202,14 @@ pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
     };
     let series = answer.series.into_iter().zip(labels).map(|(series, labels)| {
         let exemplars = series.exemplars.into_iter().map(exemplar).collect::<Result<_>>()?;
-        Ok(SeriesExemplars { labels, exemplars, unit_ns: series.unit_ns })
+        let (mut r, mut of_samples) = (Reader::new(&series.of_samples), Vec::new());
+        while !r.is_empty() {
+            of_samples.push((
+                r.signed()?,
+                SampleValue::decode(&mut r)?.exemplar().ok_or(Bad("exemplar"))?,
+            ));
+        }
+        Ok(SeriesExemplars { labels, exemplars, unit_ns: series.unit_ns, of_samples })
     });
     let series = series.collect::<Result<_>>()?;
     Ok(ExemplarSet { series, warnings: Vec::new(), infos: answer.infos })

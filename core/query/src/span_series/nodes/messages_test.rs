@@ -1,6 +1,8 @@
 //! Round trips of the messages that are converted. `span_series_test.rs` sends each kind of request to a real store.
 
-use tributary_model::{Exemplar, Labels, Naming, SpanIds};
+use tributary_model::{
+    Exemplar, Labels, Naming, NativeHistogram, SampleExemplar, SampleValue, SpanIds,
+};
 use tributary_proto::{BootId, EdgeId, ProducerId};
 use tributary_store::{MatchOp, Matcher};
 
@@ -90,12 +92,20 @@ fn answers_survive_a_round_trip() {
     assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
 
     let times: Arc<[TimeMs]> = Arc::from([-5, 10_000, 20_000]);
-    let of =
-        |values| Series { labels: labels("a"), times: times.clone(), values, complete_to: None };
+    let of = |values| Series {
+        labels: labels("a"),
+        times: times.clone(),
+        values,
+        natives: Default::default(),
+        complete_to: None,
+    };
+    let histogram =
+        SampleValue::from(&"{{count:1 buckets:[1]}}".parse::<NativeHistogram>().unwrap());
     let series = vec![
         Series { labels: labels("b"), complete_to: Some(7), ..of(vec![0.0, 1.0, 2.0]) },
         of(vec![0.5, f64::INFINITY, f64::NAN]),
         Series { times: Arc::from([3]), ..of(vec![-0.0]) },
+        Series::of_points(labels("h"), &[(1, 2.0.into()), (2, histogram.clone()), (3, histogram)]),
     ];
     let part = PartOfSeries { series, labels: Vec::new(), has_span_metrics: true };
     let received = read_series(answered(write_series(&part))).unwrap();
@@ -107,7 +117,9 @@ fn answers_survive_a_round_trip() {
 
     let ids = SpanIds { trace: [1; 16], span: [2; 8] };
     let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
-    let series = vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000 }];
+    let of_samples = vec![(9, SampleExemplar { value: 0.5, labels: labels("e") })];
+    let series =
+        vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000, of_samples }];
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
     assert_eq!(read_exemplars(answered(write_exemplars(&set))), Ok(set));
 
