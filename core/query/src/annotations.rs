@@ -55,6 +55,56 @@ impl Annotations {
         self.warn(text.into());
     }
 
+    /// `metric` is `None` in an aggregation.
+    pub(crate) fn mixed_floats_and_histograms(&mut self, metric: Option<&str>) {
+        self.warn(format!(
+            "encountered a mix of histograms and floats for {}",
+            metric_or_aggregation(metric)
+        ));
+    }
+
+    pub(crate) fn mixed_schemas(&mut self, metric: Option<&str>) {
+        let source = metric_or_aggregation(metric);
+        self.warn(format!("vector contains a mix of histograms with exponential and custom buckets schemas for {source}"));
+    }
+
+    pub(crate) fn mixed_classic_and_native(&mut self, metric: &str) {
+        self.warn(format!(
+            "vector contains a mix of classic and native histograms for metric name {metric:?}"
+        ));
+    }
+
+    /// `expected` is `counter` or `gauge`.
+    pub(crate) fn wrong_histogram_kind(&mut self, expected: &str, metric: &str) {
+        self.warn(format!("this native histogram metric is not a {expected}: {metric:?}"));
+    }
+
+    pub(crate) fn incompatible_buckets(&mut self, operator: &str) {
+        self.warn(format!("incompatible bucket layout encountered for binary operator {operator}"));
+    }
+
+    pub(crate) fn incompatible_types(&mut self, left: &str, operator: &str, right: &str) {
+        self.inform(format!("incompatible sample types encountered for binary operator {operator:?}: {left} {operator} {right}"));
+    }
+
+    pub(crate) fn reconciled_bounds(&mut self, operation: &str) {
+        self.inform(format!("mismatched custom buckets were reconciled during {operation}"));
+    }
+
+    pub(crate) fn ignored_histograms_in_aggregation(&mut self, aggregation: &str) {
+        self.inform(format!("ignored histogram in {aggregation} aggregation"));
+    }
+
+    pub(crate) fn ignored_histograms_in_range(&mut self, metric: &str) {
+        self.inform(format!("ignored histograms in a range containing both floats and histograms for metric name {metric:?}"));
+    }
+
+    pub(crate) fn nan_observations(&mut self, function: &str, consequence: &str, metric: &str) {
+        self.inform(format!(
+            "input to {function} has NaN observations, {consequence} for metric name {metric:?}"
+        ));
+    }
+
     pub(crate) fn merge(&mut self, other: Annotations) {
         self.warnings.extend(other.warnings);
         self.infos.extend(other.infos);
@@ -72,4 +122,8 @@ impl Annotations {
     fn inform(&mut self, text: String) {
         self.infos.insert(format!("PromQL info: {text}"));
     }
+}
+
+fn metric_or_aggregation(metric: Option<&str>) -> String {
+    metric.map_or("aggregation".into(), |metric| format!("metric name {metric:?}"))
 }

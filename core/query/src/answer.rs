@@ -1,6 +1,8 @@
 //! The result of a query.
 
-use tributary_model::Labels;
+use std::sync::Arc;
+
+use tributary_model::{Labels, NativeHistogram, Point, SampleValue};
 
 use crate::source::TimeMs;
 
@@ -39,11 +41,55 @@ pub struct Sample {
     pub labels: Labels,
     /// In the result of a query, the evaluation time, even if the value is that of an earlier sample.
     pub time: TimeMs,
+    /// It is NaN if there is a histogram.
     pub value: f64,
+    pub histogram: Option<Arc<NativeHistogram>>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RangeSeries {
     pub labels: Labels,
     pub points: Vec<(TimeMs, f64)>,
+    /// The samples that are native histograms.
+    pub histograms: Vec<(TimeMs, Arc<NativeHistogram>)>,
+}
+
+impl Sample {
+    pub fn float(labels: Labels, time: TimeMs, value: f64) -> Self {
+        Sample { labels, time, value, histogram: None }
+    }
+
+    /// The float or the histogram, as it would be stored.
+    pub fn stored_value(&self) -> SampleValue {
+        self.histogram.as_deref().map_or(self.value.into(), SampleValue::from)
+    }
+}
+
+impl RangeSeries {
+    /// The floats and the histograms as they would be stored, in the order of their times.
+    pub fn stored_points(&self) -> Vec<Point> {
+        let floats = self.points.iter().map(|(time, value)| (*time, (*value).into()));
+        let mut all: Vec<Point> = floats
+            .chain(self.histograms.iter().map(|(time, histogram)| (*time, (&**histogram).into())))
+            .collect();
+        all.sort_by_key(|(time, _)| *time);
+        all
+    }
+
+    #[inline]
+    pub(crate) fn push(
+        &mut self,
+        time: TimeMs,
+        value: f64,
+        histogram: Option<&Arc<NativeHistogram>>,
+    ) {
+        match histogram {
+            Some(histogram) => self.histograms.push((time, histogram.clone())),
+            None => self.points.push((time, value)),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.points.is_empty() && self.histograms.is_empty()
+    }
 }

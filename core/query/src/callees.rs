@@ -127,7 +127,12 @@ mod tests {
     fn series(service: &str, peer: &str, ids: &[u8]) -> SeriesExemplars {
         let call = |id: &u8| Exemplar::of_call(SpanIds { trace: [1; 16], span: [*id; 8] }, 0);
         let labels = Labels::from_pairs([("service_name", service), (PEER, peer)]);
-        SeriesExemplars { labels, exemplars: ids.iter().map(call).collect(), unit_ns: 1 }
+        SeriesExemplars {
+            labels,
+            exemplars: ids.iter().map(call).collect(),
+            unit_ns: 1,
+            of_samples: Vec::new(),
+        }
     }
 
     #[test]

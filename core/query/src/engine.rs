@@ -104,9 +104,12 @@ impl Engine {
         let matrix = match outcome {
             Outcome::Scalar(values) => {
                 let points = steps.iter().zip(values).collect();
-                vec![RangeSeries { labels: Default::default(), points }]
+                vec![RangeSeries { points, ..RangeSeries::default() }]
             }
-            Outcome::Vector(frame) => matrix(&frame, steps),
+            Outcome::Vector(frame) => {
+                work.meter.take(frame.columns.natives().repeated_points())?;
+                matrix(&frame, steps)
+            }
             Outcome::Matrix(_) | Outcome::Text(_) => {
                 return Err(Error::Internal(
                     "a range query returned neither a scalar nor an instant vector".into(),
@@ -129,13 +132,14 @@ impl Engine {
         let selection = Selection { tenant: tenant.clone(), matchers, start, end: time };
         let found = source.select(&selection).await?.series;
         let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
-        meter.take_read(found.iter().map(|series| series.times.len()).sum())?;
+        meter.take_read(found.iter().map(Series::size).sum())?;
         let latest = |series: Samples| {
             let end = Samples::as_of(series.complete_to, time);
             let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
             let (time, value) = (series.times[index], series.values[index]);
             let is_current = time > end - lookback && !is_stale(value);
-            is_current.then_some(Sample { labels: series.labels, time, value })
+            let histogram = series.natives.get(index).cloned();
+            is_current.then_some(Sample { labels: series.labels, time, value, histogram })
         };
         let series = prepare(found, false, &mut Annotations::default())?;
         Ok(series.into_iter().filter_map(latest).collect())
@@ -195,7 +199,7 @@ impl<'a> Work<'a> {
             let subqueries = self.subqueries(&mut plan, steps).await?;
             let (mut data, mut notes) = self.fetch(&plan, steps).await?;
             for (index, series, found) in subqueries {
-                self.meter.take(series.iter().map(|series| series.times.len()).sum())?;
+                self.meter.take(series.iter().map(Series::size).sum())?;
                 data[index] = Selected::Samples(prepare(series, true, &mut notes)?.into());
                 notes.merge(found);
             }
@@ -241,10 +245,14 @@ impl<'a> Work<'a> {
             self.meter.take(substeps.count().saturating_mul(SAMPLES_OF_STEP))?;
             let (outcome, notes) = self.run(inner, substeps).await?;
             let series = match outcome {
-                Outcome::Vector(frame) => series(&frame, substeps),
+                Outcome::Vector(frame) => {
+                    self.meter.take(frame.columns.natives().repeated_points())?;
+                    series(&frame, substeps)
+                }
                 Outcome::Scalar(values) => {
                     let times = substeps.iter().collect();
-                    vec![Series { labels: Default::default(), times, values, complete_to: None }]
+                    let (labels, natives) = Default::default();
+                    vec![Series { labels, times, values, natives, complete_to: None }]
                 }
                 Outcome::Matrix(_) | Outcome::Text(_) => {
                     return Err(Error::Internal("a subquery has no values".into()));
@@ -295,7 +303,7 @@ impl<'a> Work<'a> {
             let series = selected.iter().map(|index| fetcher.series(&plan.selectors[*index]));
             for (index, mut set) in selected.iter().zip(try_join_all(series).await?) {
                 notes.add_source(&mut set.warnings, &mut set.infos);
-                self.meter.take_read(set.series.iter().map(|series| series.times.len()).sum())?;
+                self.meter.take_read(set.series.iter().map(Series::size).sum())?;
                 let samples: Arc<[_]> =
                     prepare(set.series, self.params.latency_offset_zero, &mut notes)?.into();
                 for other in waiting.iter().filter(|other| same(**other, *index)) {
@@ -352,7 +360,8 @@ fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>)
     let cells = labels.into_iter().enumerate();
     let mut samples: Vec<Sample> = cells
         .filter_map(|(row, labels)| {
-            columns.cell(row, 0).map(|value| Sample { labels, time, value })
+            let histogram = columns.histogram(row, 0).cloned();
+            columns.cell(row, 0).map(|value| Sample { labels, time, value, histogram })
         })
         .collect();
     samples.sort_by(|a, b| a.labels.cmp(&b.labels));
@@ -377,7 +386,9 @@ fn series(frame: &Frame, steps: Steps) -> Vec<Series> {
             values.retain(|_| *is_present.next().expect("as many as values"));
             times = times.iter().zip(present).filter(|(_, p)| **p).map(|(time, _)| *time).collect();
         }
-        Series { labels: labels.clone(), times, values, complete_to: None }
+        let steps = (0..present.len()).filter(|step| present[*step]);
+        let natives = frame.columns.natives().select(steps.map(|step| row * present.len() + step));
+        Series { labels: labels.clone(), times, values, natives, complete_to: None }
     };
     let all = frame.labels.iter().enumerate().map(row);
     all.filter(|series| !series.values.is_empty()).collect()
@@ -387,13 +398,12 @@ fn matrix(frame: &Frame, steps: Steps) -> Vec<RangeSeries> {
     let mut series = Vec::with_capacity(frame.rows());
     for (row, labels) in frame.labels.iter().enumerate() {
         let (values, present) = frame.columns.row(row);
-        let cells = steps.iter().zip(values).zip(present);
-        let points: Vec<_> = cells
-            .filter(|&(_, &present)| present)
-            .map(|((time, &value), _)| (time, value))
-            .collect();
-        if !points.is_empty() {
-            series.push(RangeSeries { labels: labels.clone(), points });
+        let mut of_row = RangeSeries::default();
+        for step in (0..values.len()).filter(|step| present[*step]) {
+            of_row.push(steps.at(step), values[step], frame.columns.histogram(row, step));
+        }
+        if !of_row.is_empty() {
+            series.push(RangeSeries { labels: labels.clone(), ..of_row });
         }
     }
     series.sort_by(|a, b| a.labels.cmp(&b.labels));

@@ -8,7 +8,7 @@ use std::fmt::{self, Write};
 use serde::ser::{SerializeMap, SerializeSeq, SerializeStruct};
 use serde::{Serialize, Serializer};
 use tributary_model::codec::hex;
-use tributary_model::{Exemplar, Labels};
+use tributary_model::{Exemplar, Labels, NativeHistogram};
 
 use crate::answer::{RangeSeries, Sample, Value};
 use crate::source::{SeriesExemplars, TimeMs};
@@ -36,6 +36,9 @@ pub struct Seconds(pub TimeMs);
 
 struct Point(TimeMs, f64);
 
+/// A native histogram, which is written as its count, its sum and a list of its buckets with their bounds.
+struct Histogram<'a>(&'a NativeHistogram);
+
 impl Serialize for Data<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut data = serializer.serialize_struct("Data", 2)?;
@@ -60,24 +63,27 @@ impl Serialize for ExemplarsOf<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct One {
-            labels: Ids,
-            value: String,
+            labels: Labels,
+            value: Float,
             timestamp: Seconds,
         }
-        #[derive(Serialize)]
-        struct Ids {
-            trace_id: String,
-            span_id: String,
-        }
-        let SeriesExemplars { labels, exemplars, unit_ns } = self.0;
-        let one = |exemplar: &Exemplar| One {
-            labels: Ids { trace_id: hex(&exemplar.ids.trace), span_id: hex(&exemplar.ids.span) },
-            value: Float(exemplar.duration_ns as f64 / *unit_ns as f64).to_string(),
-            timestamp: Seconds(exemplar.end_ms),
-        };
+        let SeriesExemplars { labels, exemplars, unit_ns, of_samples } = self.0;
+        let of_spans = exemplars.iter().map(|Exemplar { duration_ns, end_ms, ids }| One {
+            labels: Labels::from_pairs([
+                ("span_id", hex(&ids.span)),
+                ("trace_id", hex(&ids.trace)),
+            ]),
+            value: Float(*duration_ns as f64 / *unit_ns as f64),
+            timestamp: Seconds(*end_ms),
+        });
+        let of_samples = of_samples.iter().map(|(time_ms, exemplar)| One {
+            labels: exemplar.labels.clone(),
+            value: Float(exemplar.value),
+            timestamp: Seconds(*time_ms),
+        });
         let mut series = serializer.serialize_struct("ExemplarsOf", 2)?;
         series.serialize_field("seriesLabels", &Metric(labels))?;
-        series.serialize_field("exemplars", &exemplars.iter().map(one).collect::<Vec<_>>())?;
+        series.serialize_field("exemplars", &Vec::from_iter(of_spans.chain(of_samples)))?;
         series.end()
     }
 }
@@ -86,7 +92,12 @@ impl Serialize for Sample {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut sample = serializer.serialize_struct("Sample", 2)?;
         sample.serialize_field("metric", &Metric(&self.labels))?;
-        sample.serialize_field("value", &Point(self.time, self.value))?;
+        match &self.histogram {
+            Some(histogram) => {
+                sample.serialize_field("histogram", &(Seconds(self.time), Histogram(histogram)))?
+            }
+            None => sample.serialize_field("value", &Point(self.time, self.value))?,
+        }
         sample.end()
     }
 }
@@ -101,8 +112,38 @@ impl Serialize for RangeSeries {
         }
         let mut series = serializer.serialize_struct("RangeSeries", 2)?;
         series.serialize_field("metric", &Metric(&self.labels))?;
-        series.serialize_field("values", &Points(&self.points))?;
+        if !self.points.is_empty() {
+            series.serialize_field("values", &Points(&self.points))?;
+        }
+        if !self.histograms.is_empty() {
+            let histograms = self
+                .histograms
+                .iter()
+                .map(|(time, histogram)| (Seconds(*time), Histogram(histogram)));
+            series.serialize_field("histograms", &Vec::from_iter(histograms))?;
+        }
         series.end()
+    }
+}
+
+impl Serialize for Histogram<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let buckets = Vec::from_iter(self.0.buckets().map(|bucket| {
+            let boundary_rule = match self.0.includes_bounds(&bucket) {
+                (false, true) => 0,
+                (true, false) => 1,
+                (false, false) => 2,
+                (true, true) => 3,
+            };
+            (boundary_rule, Float(bucket.lower), Float(bucket.upper), Float(bucket.count))
+        }));
+        let mut histogram = serializer.serialize_struct("Histogram", 3)?;
+        histogram.serialize_field("count", &Float(self.0.count))?;
+        histogram.serialize_field("sum", &Float(self.0.sum))?;
+        if !buckets.is_empty() {
+            histogram.serialize_field("buckets", &buckets)?;
+        }
+        histogram.end()
     }
 }
 
@@ -187,14 +228,32 @@ mod tests {
     }
 
     #[test]
+    fn a_histogram_lists_its_buckets_with_their_bounds() {
+        let histogram: NativeHistogram =
+            "{{count:6 sum:1.5 z_bucket:1 z_bucket_w:0.75 buckets:[2] n_offset:1 n_buckets:[3]}}"
+                .parse()
+                .unwrap();
+        let series =
+            RangeSeries { histograms: vec![(1_000, histogram.into())], ..RangeSeries::default() };
+        assert_eq!(
+            serde_json::to_string(&series).unwrap(),
+            r#"{"metric":{},"histograms":[[1,{"count":"6","sum":"1.5","buckets":[[1,"-2","-1","3"],[3,"-0.75","0.75","1"],[0,"0.75","1","2"]]}]]}"#
+        );
+    }
+
+    #[test]
     fn vectors_and_matrices_have_prometheus_shape() {
         let labels = Labels::from_pairs([("__name__", "up"), ("job", "edge")]);
-        let sample = Sample { labels: labels.clone(), time: 1_500, value: 2.5 };
+        let sample = Sample::float(labels.clone(), 1_500, 2.5);
         assert_eq!(
             json(&Value::Vector(vec![sample])),
             r#"{"resultType":"vector","result":[{"metric":{"__name__":"up","job":"edge"},"value":[1.5,"2.5"]}]}"#
         );
-        let series = RangeSeries { labels, points: vec![(0, f64::NAN), (10_000, 3.0)] };
+        let series = RangeSeries {
+            labels,
+            points: vec![(0, f64::NAN), (10_000, 3.0)],
+            histograms: Vec::new(),
+        };
         assert_eq!(
             json(&Value::Matrix(vec![series])),
             r#"{"resultType":"matrix","result":[{"metric":{"__name__":"up","job":"edge"},"values":[[0,"NaN"],[10,"3"]]}]}"#

@@ -16,11 +16,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tributary_model::{Exemplar, Labels, Tenant};
+use tributary_model::{Exemplar, Labels, Point, SampleExemplar, SampleValue, Tenant};
 use tributary_store::Matcher;
 
 pub use crate::error::SourceError;
 use crate::fine::FineHistograms;
+use crate::native_column::NativeColumn;
 use crate::steps::Steps;
 pub use crate::steps::TimeMs;
 
@@ -137,6 +138,7 @@ pub struct AggregatedSeries {
     pub bounds: Option<Vec<String>>,
     /// For each series or bucket one value for each evaluation time. The buckets of a histogram follow each other.
     pub values: Vec<f64>,
+    pub natives: NativeColumn,
     /// For each series or histogram whether it has a value at each evaluation time.
     pub present: Vec<bool>,
     pub warnings: Vec<String>,
@@ -150,10 +152,45 @@ pub struct Series {
     pub times: Arc<[TimeMs]>,
     /// One value for each timestamp.
     pub values: Vec<f64>,
+    pub natives: NativeColumn,
     /// The time up to which the series is complete, for span metrics. The engine evaluates such a series as
     /// of `min(t, complete_to)`, at most [`MAX_HOLD_MS`] earlier than `t`, so that graphs do not drop at
     /// their right end while windows are still open. `None` for stored samples, which are used as they are.
     pub complete_to: Option<TimeMs>,
+}
+
+impl Series {
+    /// A series of stored samples, whose times ascend.
+    pub fn of_points(labels: Labels, points: &[Point]) -> Self {
+        let mut natives = NativeColumn::default();
+        for (index, (_, value)) in points.iter().enumerate() {
+            match natives.get(index.wrapping_sub(1)).cloned() {
+                // A histogram without new observations shares its memory with the one before.
+                Some(same) if points[index - 1].1 == *value => natives.set(index, Some(same)),
+                _ => natives.set(index, value.histogram().map(Arc::new)),
+            }
+        }
+        let (times, values) = (
+            points.iter().map(|point| point.0).collect(),
+            points.iter().map(|point| point.1.float()).collect(),
+        );
+        Series { labels, times, values, natives, complete_to: None }
+    }
+
+    /// The samples as they would be stored.
+    pub fn points(&self) -> impl Iterator<Item = Point> {
+        let value = |index: usize| {
+            self.natives
+                .get(index)
+                .map_or(self.values[index].into(), |histogram| SampleValue::from(&**histogram))
+        };
+        self.times.iter().enumerate().map(move |(index, time)| (*time, value(index)))
+    }
+
+    /// The number of floats that would take as much memory as its samples.
+    pub(crate) fn size(&self) -> usize {
+        self.times.len() + self.natives.points()
+    }
 }
 
 /// How far an evaluation time may be moved back to reach complete data, in milliseconds.
@@ -176,6 +213,8 @@ pub struct SeriesExemplars {
     pub exemplars: Vec<Exemplar>,
     /// The unit of the exemplars' values, in nanoseconds.
     pub unit_ns: u64,
+    /// The exemplars of a stored series, ascending by time.
+    pub of_samples: Vec<(TimeMs, SampleExemplar)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

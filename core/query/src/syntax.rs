@@ -3,16 +3,16 @@
 use serde_json::{Map, Value as Json, json};
 
 use crate::error::Error;
-use crate::parse::parse;
+use crate::parse::parse_for_display;
 
 /// The query as Prometheus formats it: long expressions take several indented lines.
 pub fn format_query(query: &str) -> Result<String, Error> {
-    Ok(parse(query)?.prettify())
+    Ok(parse_for_display(query)?.prettify())
 }
 
 /// The syntax tree in the format of Prometheus's `parse_query`.
 pub fn syntax_tree(query: &str) -> Result<Json, Error> {
-    let tree = serde_json::to_value(parse(query)?);
+    let tree = serde_json::to_value(parse_for_display(query)?);
     let mut tree = tree.map_err(|error| Error::Internal(error.to_string()))?;
     complete(&mut tree);
     Ok(tree)

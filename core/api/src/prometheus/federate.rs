@@ -23,9 +23,9 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
     let mut found = BTreeMap::new();
     for matchers in selectors {
         let samples = engine.latest(api.source(), api.tenant(), matchers, now).await?;
-        found.extend(
-            samples.into_iter().map(|Sample { labels, time, value }| (labels, (time, value))),
-        );
+        // The text format has no native histograms.
+        let floats = samples.into_iter().filter(|sample| sample.histogram.is_none());
+        found.extend(floats.map(|Sample { labels, time, value, .. }| (labels, (time, value))));
     }
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((content_type, text(&found)).into_response())

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 
 use tributary_model::Labels;
 
-use super::frame::{Columns, Frame};
-use super::key::KeyOf;
+use super::frame::{Cell, Columns, Frame};
+use super::key::rows_by_group;
 use super::meter::Meter;
 use super::operator::{Operand, Operator};
 use super::statistics::quantile;
 use crate::annotations::Annotations;
 use crate::error::Error;
+use crate::json::Float;
 use crate::source::Grouping;
 
 pub(crate) enum ByStepKind {
@@ -39,16 +40,7 @@ impl ByStep {
         grouping: &Grouping,
         meter: &Meter,
     ) -> Result<Self, Error> {
-        let (rule, mut known) = (KeyOf::from(grouping), HashMap::new());
-        let mut groups: Vec<(Labels, Vec<usize>)> = Vec::new();
-        for (row, labels) in input.labels.iter().enumerate() {
-            let group = *known.entry(rule.key(labels)).or_insert_with_key(|key| {
-                groups.push((Labels::from_pairs(key.iter().copied()), Vec::new()));
-                groups.len() - 1
-            });
-            groups[group].1.push(row);
-        }
-        drop(known);
+        let groups = rows_by_group(&input.labels, grouping);
         let out = Columns::absent(0, input.columns.width(), meter)?;
         Ok(ByStep {
             input,
@@ -86,13 +78,18 @@ impl Operator for ByStep {
             }
             ByStepKind::CountValues(label) => {
                 for step in 0..width {
-                    for value in values(step) {
+                    for value in
+                        rows.iter().filter_map(|row| columns.float_or_histogram(*row, step))
+                    {
+                        // The text of a histogram takes long to write, even if its label exists already.
+                        meter.take(value.size().saturating_sub(1))?;
                         let mut labels = labels.clone();
                         labels.set(label.as_str(), written(value));
                         // Groups that differ only in this label are one now.
                         let row = match counted.get(&labels) {
                             Some(row) => *row,
                             None => {
+                                meter.take_bytes(labels.bytes())?;
                                 out.append(Columns::absent(1, width, meter)?);
                                 found_labels.push(labels.clone());
                                 counted.insert(labels, found_labels.len() - 1);
@@ -119,10 +116,9 @@ impl Operator for ByStep {
 }
 
 /// A value as Prometheus writes it into a label.
-fn written(value: f64) -> String {
+fn written(value: Cell) -> String {
     match value {
-        f64::INFINITY => "+Inf".into(),
-        f64::NEG_INFINITY => "-Inf".into(),
-        value => value.to_string(),
+        Cell::Float(value) => Float(value).to_string(),
+        Cell::Histogram(histogram) => histogram.to_string(),
     }
 }

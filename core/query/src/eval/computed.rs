@@ -25,7 +25,7 @@ impl Computed {
         steps: usize,
         meter: &Meter,
     ) -> Result<Self, Error> {
-        let AggregatedSeries { metric, labels, bounds, values, present, .. } = series;
+        let AggregatedSeries { metric, labels, bounds, values, present, natives, .. } = series;
         let buckets = bounds.as_ref().map_or(1, Vec::len);
         if values.len() != labels.len() * buckets * steps || present.len() != labels.len() * steps {
             return Err(Error::Internal(format!(
@@ -34,18 +34,23 @@ impl Computed {
                 values.len()
             )));
         }
-        meter.take_read(values.len())?;
+        meter.take_read(values.len() + natives.points())?;
         let present = match buckets {
             1 => present,
             _ => present.chunks_exact(steps).flat_map(|row| row.repeat(buckets)).collect(),
         };
-        Ok(Computed { metric, labels, bounds, columns: Columns::new(steps, values, present) })
+        Ok(Computed {
+            metric,
+            labels,
+            bounds,
+            columns: Columns::new(steps, values, present, natives),
+        })
     }
 
     /// Adds a note if the metric does not have the name of a counter.
     pub(crate) fn check_name(&self, notes: &mut Annotations) {
         let is_counter = COUNTER_ENDINGS.iter().any(|ending| self.metric.ends_with(ending));
-        if !self.labels.is_empty() && !is_counter {
+        if !self.labels.is_empty() && !is_counter && self.columns.natives().is_empty() {
             notes.possible_non_counter(&self.metric);
         }
     }

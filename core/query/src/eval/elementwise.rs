@@ -10,6 +10,8 @@ pub(crate) enum Elementwise {
     Filter(fn(f64, f64) -> bool),
     /// A comparison that returns 1 for true and 0 for false.
     Test(fn(f64, f64) -> bool),
+    /// An operation that only histograms have.
+    Undefined,
 }
 
 impl Elementwise {
@@ -18,12 +20,13 @@ impl Elementwise {
             BinaryOp::Arithmetic(op) => Elementwise::Compute(arithmetic(op)),
             BinaryOp::Comparison(op) if to_bool => Elementwise::Test(comparison(op)),
             BinaryOp::Comparison(op) => Elementwise::Filter(comparison(op)),
+            BinaryOp::Trim(_) => Elementwise::Undefined,
         }
     }
 
     /// Whether the result still is a value of the left operand's metric, so that it keeps the name.
     pub(crate) fn keeps_name(self) -> bool {
-        matches!(self, Elementwise::Filter(_))
+        matches!(self, Elementwise::Filter(_) | Elementwise::Undefined)
     }
 
     /// Applies the operation. `kept` is the value that a filter returns if the comparison is true.
@@ -32,6 +35,7 @@ impl Elementwise {
             Elementwise::Compute(f) => Some(f(left, right)),
             Elementwise::Filter(holds) => holds(left, right).then_some(kept),
             Elementwise::Test(holds) => Some(truth(holds(left, right))),
+            Elementwise::Undefined => None,
         }
     }
 }

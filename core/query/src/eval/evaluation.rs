@@ -10,11 +10,14 @@ use super::binary::vector_match::VectorMatch;
 use super::binary::with_scalar::WithScalar;
 use super::by_step::{ByStep, ByStepKind};
 use super::computed::Computed;
-use super::elementwise::Elementwise;
 use super::frame::{Columns, Frame};
 use super::histogram::histogram_quantile::{HistogramFunction, HistogramQuantile};
 use super::map::{self, Map, Mapping};
 use super::meter::Meter;
+use super::native::binary::CellOperation;
+use super::native::of_histograms::OfHistograms;
+use super::native::ranges::NativeRanges;
+use super::native::sum::NativeSum;
 use super::negate::Negate;
 use super::operator::{Operand, Operator, PORTION};
 use super::ranges::lookup::Lookup;
@@ -27,9 +30,10 @@ use crate::annotations::Annotations;
 use crate::answer::RangeSeries;
 use crate::error::Error;
 use crate::plan::{
-    BinaryOp, GroupSide, Matching, Op, Plan, RangeFunction, Root, ScalarFunction, Selector,
-    SelectorId,
+    BinaryOp, GroupSide, KeptFirst, Matching, Op, Plan, RangeFunction, Root, ScalarFunction,
+    Selector, SelectorId,
 };
+use crate::source::{AggregateOp, Aggregation};
 use crate::steps::Steps;
 
 pub(crate) struct Evaluation {
@@ -163,7 +167,7 @@ impl Evaluation {
                 Operand::Scalar(values) => {
                     self.push_scalar(values.into_iter().map(|value| -value).collect())
                 }
-                Operand::Vector(frame) => self.run(Negate { frame }),
+                Operand::Vector(frame) => self.run(Negate::new(frame, &self.meter)),
                 Operand::Histograms(_) => Err(wrong_operands()),
             },
             Op::VectorOf => {
@@ -181,19 +185,19 @@ impl Evaluation {
                 let left = self.pop_vector()?;
                 self.run(Set::new(left, right, op, &matching))
             }
-            Op::Aggregate(aggregation) => {
-                let input = self.pop_vector()?;
-                let aggregate = Aggregate::new(input, &aggregation, &self.meter)?;
-                self.run(aggregate)
-            }
+            Op::Aggregate(aggregation) => self.aggregate(&aggregation),
             Op::Top { kept_first, grouping } => {
-                let input = self.pop_vector()?;
+                let input = self.pop_floats_for(if kept_first == KeptFirst::Highest {
+                    "topk"
+                } else {
+                    "bottomk"
+                })?;
                 let counts = self.pop_scalar()?;
                 let top = Top::new(input, counts, kept_first, &grouping)?;
                 self.run(top)
             }
             Op::Quantile(grouping) => {
-                let input = self.pop_vector()?;
+                let input = self.pop_floats_for("quantile")?;
                 let kind = ByStepKind::Quantile(self.pop_scalar()?);
                 let quantile = ByStep::new(input, kind, &grouping, &self.meter)?;
                 self.run(quantile)
@@ -204,12 +208,12 @@ impl Evaluation {
                 self.run(counts)
             }
             Op::Deviation { is_root, grouping } => {
-                let input = self.pop_vector()?;
+                let input = self.pop_floats_for(if is_root { "stddev" } else { "stdvar" })?;
                 let deviation = Aggregate::deviation(input, &grouping, is_root, &self.meter)?;
                 self.run(deviation)
             }
             Op::Map(function) => {
-                let frame = self.pop_vector()?;
+                let frame = self.pop_floats()?;
                 self.run(Map { frame, mapping: Mapping::Value(function.compute()) })
             }
             Op::MapWith(function) => {
@@ -219,22 +223,31 @@ impl Evaluation {
                     ScalarFunction::AtLeast => map::at_least,
                     ScalarFunction::AtMost => map::at_most,
                 };
-                let frame = self.pop_vector()?;
+                let frame = self.pop_floats()?;
                 self.run(Map { frame, mapping: Mapping::WithScalar(compute, scalars) })
             }
             Op::Clamp => {
                 let greatest = self.pop_scalar()?;
                 let mapping = Mapping::Clamp(self.pop_scalar()?, greatest);
-                let frame = self.pop_vector()?;
+                let frame = self.pop_floats()?;
                 self.run(Map { frame, mapping })
             }
             Op::EvaluationTime => {
                 let times = self.steps.iter().map(|time| time as f64 / 1_000.0).collect();
-                let frame = self.pop_vector()?;
+                let mut frame = self.pop_vector()?;
+                frame.columns.forget_histograms();
                 self.run(Map { frame, mapping: Mapping::Replace(times) })
             }
-            Op::ScalarOf => {
+            Op::OnlyFloats => {
+                let frame = self.pop_floats()?;
+                self.push(Operand::Vector(frame))
+            }
+            Op::OfHistograms(function) => {
                 let frame = self.pop_vector()?;
+                self.run(OfHistograms { frame, function })
+            }
+            Op::ScalarOf => {
+                let frame = self.pop_floats()?;
                 let value = |step| {
                     let mut found =
                         (0..frame.rows()).filter_map(|row| frame.columns.cell(row, step));
@@ -273,6 +286,23 @@ impl Evaluation {
         }
     }
 
+    fn aggregate(&mut self, aggregation: &Aggregation) -> Result<(), Error> {
+        let input = match aggregation.op {
+            AggregateOp::Min => self.pop_floats_for("min")?,
+            AggregateOp::Max => self.pop_floats_for("max")?,
+            _ => self.pop_vector()?,
+        };
+        if input.columns.natives().is_empty() || aggregation.op == AggregateOp::Count {
+            return self.run(Aggregate::new(input, aggregation, &self.meter)?);
+        }
+        self.run(NativeSum::new(
+            input,
+            &aggregation.grouping,
+            aggregation.op == AggregateOp::Avg,
+            &self.meter,
+        )?)
+    }
+
     fn ask_histograms(
         &mut self,
         function: HistogramFunction,
@@ -295,13 +325,14 @@ impl Evaluation {
         matching: Matching,
         group: Option<GroupSide>,
     ) -> Result<(), Error> {
-        let op = Elementwise::new(op, to_bool);
+        let op = CellOperation::new(op, to_bool, &self.meter);
         let right = self.pop()?;
         let left = self.pop()?;
         match (left, right) {
             (Operand::Scalar(left), Operand::Scalar(right)) => {
                 let pairs = left.into_iter().zip(right);
-                let results = pairs.map(|(l, r)| op.apply(l, r, l)).collect::<Option<Vec<_>>>();
+                let results =
+                    pairs.map(|(l, r)| op.of_floats.apply(l, r, l)).collect::<Option<Vec<_>>>();
                 // The parser accepts comparisons of scalars only with `bool`, so none is filtered
                 // out.
                 self.push_scalar(results.ok_or_else(wrong_operands)?)
@@ -365,6 +396,9 @@ impl Evaluation {
                 let lookup = Lookup::new(series, ranges, function.is_some(), &self.meter)?;
                 self.run(lookup)
             }
+            Some(function) if series.iter().any(|series| !series.natives.is_empty()) => {
+                self.run(NativeRanges::new(series, ranges, function, scalars, &self.meter)?)
+            }
             Some(function) if !function.is_extrapolated() => {
                 let meter = &self.meter;
                 let over_time = OverTime::new(series, ranges, function, scalars, meter)?;
@@ -415,6 +449,22 @@ impl Evaluation {
         }
     }
 
+    /// Pops a vector, and leaves its native histograms out.
+    fn pop_floats(&mut self) -> Result<Frame, Error> {
+        let mut frame = self.pop_vector()?;
+        frame.columns.remove_histograms();
+        Ok(frame)
+    }
+
+    /// The same for an aggregation, which says so.
+    fn pop_floats_for(&mut self, aggregation: &str) -> Result<Frame, Error> {
+        let mut frame = self.pop_vector()?;
+        if frame.columns.remove_histograms() {
+            self.notes.ignored_histograms_in_aggregation(aggregation);
+        }
+        Ok(frame)
+    }
+
     fn pop_scalar(&mut self) -> Result<Vec<f64>, Error> {
         match self.pop()? {
             Operand::Scalar(values) => Ok(values),
@@ -435,15 +485,16 @@ fn ranges(selector: &Selector, steps: Steps, lookback: i64) -> SelectorRanges {
 /// Returns the samples in the range of the only evaluation time.
 fn raw_samples(series: &[Samples], ranges: SelectorRanges) -> Vec<RangeSeries> {
     let mut matrix = Vec::new();
-    for Samples { labels, times, values, complete_to } in series {
+    for Samples { labels, times, values, natives, complete_to } in series {
         let Some(window) = ranges.over(times, *complete_to).next() else {
             continue;
         };
-        let samples = times[window.from..window.until].iter().zip(&values[window.from..]);
-        let points: Vec<_> =
-            samples.filter(|&(_, &value)| !is_stale(value)).map(|(&t, &v)| (t, v)).collect();
-        if !points.is_empty() {
-            matrix.push(RangeSeries { labels: labels.clone(), points });
+        let mut samples = RangeSeries::default();
+        for at in (window.from..window.until).filter(|at| !is_stale(values[*at])) {
+            samples.push(times[at], values[at], natives.get(at));
+        }
+        if !samples.is_empty() {
+            matrix.push(RangeSeries { labels: labels.clone(), ..samples });
         }
     }
     matrix

@@ -1,11 +1,13 @@
 //! The value of an expression at all evaluation times: each series is a row, and each evaluation time is a column.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
-use tributary_model::{Labels, METRIC_NAME};
+use tributary_model::{Labels, METRIC_NAME, NativeHistogram};
 
 use super::meter::Meter;
 use crate::error::Error;
+use crate::native_column::{NativeColumn, points_of};
 
 /// The metric name and other labels that describe a metric. Values that are computed from the metric do not have them.
 const METADATA: [&str; 3] = [METRIC_NAME, "__type__", "__unit__"];
@@ -19,6 +21,14 @@ pub(crate) struct Columns {
     values: Vec<f64>,
     /// Whether each cell has a value.
     present: Vec<bool>,
+    natives: NativeColumn,
+}
+
+/// The value of a cell, for the operators that also take native histograms.
+#[derive(Clone, Debug)]
+pub(crate) enum Cell {
+    Float(f64),
+    Histogram(Arc<NativeHistogram>),
 }
 
 /// An instant vector for each evaluation time.
@@ -29,17 +39,44 @@ pub(crate) struct Frame {
     pub(crate) columns: Columns,
 }
 
+impl Cell {
+    /// A cell with a histogram that was just computed, which counts towards the query's limit.
+    pub(crate) fn computed(histogram: NativeHistogram, meter: &Meter) -> Result<Self, Error> {
+        meter.take(points_of(&histogram))?;
+        Ok(Cell::Histogram(Arc::new(histogram)))
+    }
+
+    #[inline]
+    pub(crate) fn of(value: f64, histogram: Option<&Arc<NativeHistogram>>) -> Self {
+        histogram.map_or(Cell::Float(value), |histogram| Cell::Histogram(histogram.clone()))
+    }
+
+    /// The work that computing with it takes, as a number of floats.
+    #[inline]
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Cell::Float(_) => 1,
+            Cell::Histogram(histogram) => points_of(histogram),
+        }
+    }
+}
+
 impl Columns {
     /// `values` and `present` have `width` cells for each row.
-    pub(crate) fn new(width: usize, values: Vec<f64>, present: Vec<bool>) -> Self {
-        Columns { width, values, present }
+    pub(crate) fn new(
+        width: usize,
+        values: Vec<f64>,
+        present: Vec<bool>,
+        natives: NativeColumn,
+    ) -> Self {
+        Columns { width, values, present, natives }
     }
 
     /// Creates a matrix in which no cell has a value.
     pub(crate) fn absent(rows: usize, width: usize, meter: &Meter) -> Result<Self, Error> {
         let cells = rows.saturating_mul(width);
         meter.take(cells)?;
-        Ok(Columns { width, values: vec![0.0; cells], present: vec![false; cells] })
+        Ok(Columns::new(width, vec![0.0; cells], vec![false; cells], NativeColumn::default()))
     }
 
     pub(crate) fn cells(&self) -> usize {
@@ -69,9 +106,50 @@ impl Columns {
         (&mut self.values[cells.clone()], &mut self.present[cells])
     }
 
+    /// The value is NaN if the cell has a histogram.
     pub(crate) fn cell(&self, row: usize, step: usize) -> Option<f64> {
         let cell = row * self.width + step;
         self.present[cell].then(|| self.values[cell])
+    }
+
+    #[inline]
+    pub(crate) fn float_or_histogram(&self, row: usize, step: usize) -> Option<Cell> {
+        Some(Cell::of(self.cell(row, step)?, self.natives.get(row * self.width + step)))
+    }
+
+    #[inline]
+    pub(crate) fn histogram(&self, row: usize, step: usize) -> Option<&Arc<NativeHistogram>> {
+        let cell = row * self.width + step;
+        self.natives.get(cell).filter(|_| self.present[cell])
+    }
+
+    /// It may have histograms of cells that were removed.
+    pub(crate) fn natives(&self) -> &NativeColumn {
+        &self.natives
+    }
+
+    #[inline]
+    pub(crate) fn set(&mut self, row: usize, step: usize, value: Option<Cell>) {
+        let cell = row * self.width + step;
+        self.present[cell] = value.is_some();
+        let histogram;
+        (self.values[cell], histogram) = match value {
+            None => (0.0, None),
+            Some(Cell::Float(value)) => (value, None),
+            Some(Cell::Histogram(histogram)) => (f64::NAN, Some(histogram)),
+        };
+        self.natives.set(cell, histogram);
+    }
+
+    /// Removes the cells with histograms, and returns whether there were any.
+    pub(crate) fn remove_histograms(&mut self) -> bool {
+        let natives = std::mem::take(&mut self.natives);
+        natives.iter().filter(|(cell, _)| std::mem::take(&mut self.present[*cell])).count() > 0
+    }
+
+    /// Turns the cells with histograms into floats.
+    pub(crate) fn forget_histograms(&mut self) {
+        self.natives = NativeColumn::default();
     }
 
     pub(crate) fn remove(&mut self, row: usize, step: usize) {
@@ -83,6 +161,9 @@ impl Columns {
     }
 
     pub(crate) fn append(&mut self, mut other: Columns) {
+        for (cell, histogram) in other.natives.iter() {
+            self.natives.set(self.values.len() + cell, Some(histogram.clone()));
+        }
         self.values.append(&mut other.values);
         self.present.append(&mut other.present);
     }
@@ -90,21 +171,20 @@ impl Columns {
     /// Copies the values of one row into another. Returns an error if both have a value at the same time.
     fn merge_row(&mut self, into: usize, from: usize) -> Result<(), Error> {
         for step in 0..self.width {
-            let Some(value) = self.cell(from, step) else {
+            let Some(value) = self.float_or_histogram(from, step) else {
                 continue;
             };
-            let cell = into * self.width + step;
-            if self.present[cell] {
+            if self.cell(into, step).is_some() {
                 return Err(Error::SameLabels);
             }
-            self.values[cell] = value;
-            self.present[cell] = true;
+            self.set(into, step, Some(value));
         }
         Ok(())
     }
 
     fn retain(&mut self, keep: &[bool]) {
-        let mut kept = 0;
+        let (mut kept, width) = (0, self.width);
+        self.natives = self.natives.select((0..self.cells()).filter(|cell| keep[cell / width]));
         for row in (0..keep.len()).filter(|&row| keep[row]) {
             let from = row * self.width..(row + 1) * self.width;
             self.values.copy_within(from.clone(), kept * self.width);

@@ -1,5 +1,7 @@
 //! The labels by which series are grouped or matched.
 
+use std::collections::HashMap;
+
 use tributary_model::{Labels, METRIC_NAME};
 
 use crate::plan::Matching;
@@ -49,6 +51,20 @@ impl<'n> From<&'n Matching> for KeyOf<'n> {
             Matching::Ignoring(names) => KeyOf::AllBut(names),
         }
     }
+}
+
+/// The labels of each group with its rows, in the order of their first rows.
+pub(crate) fn rows_by_group(rows: &[Labels], grouping: &Grouping) -> Vec<(Labels, Vec<usize>)> {
+    let (rule, mut known) = (KeyOf::from(grouping), HashMap::new());
+    let mut groups: Vec<(Labels, Vec<usize>)> = Vec::new();
+    for (row, labels) in rows.iter().enumerate() {
+        let group = *known.entry(rule.key(labels)).or_insert_with_key(|key| {
+            groups.push((Labels::from_pairs(key.iter().copied()), Vec::new()));
+            groups.len() - 1
+        });
+        groups[group].1.push(row);
+    }
+    groups
 }
 
 fn listed(names: &[String], name: &str) -> bool {

@@ -13,6 +13,7 @@
 //! | `top`, `by_step` | a group |
 //! | `vector_match`, `many_to_one`, `set` | the rows of both sides that match |
 //! | `histogram_quantile` | a histogram |
+//! | `native`: range functions and sums of native histograms | a cell |
 //!
 //! The semantics are those of Prometheus 3.12: windows and lookback exclude their start, a stale
 //! marker ends a series, and the metric name is dropped when a value is no longer that metric's.
@@ -28,6 +29,7 @@ mod histogram;
 mod key;
 mod map;
 mod meter;
+mod native;
 mod negate;
 mod operator;
 mod ranges;

@@ -1,12 +1,22 @@
 //! Unary minus on a vector.
 
-use super::frame::Frame;
+use super::frame::{Cell, Frame};
+use super::meter::Meter;
+use super::native::binary::scaled;
 use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
 
 pub(crate) struct Negate {
-    pub(crate) frame: Frame,
+    frame: Frame,
+    has_histograms: bool,
+    meter: Meter,
+}
+
+impl Negate {
+    pub(crate) fn new(frame: Frame, meter: &Meter) -> Self {
+        Negate { has_histograms: !frame.columns.natives().is_empty(), frame, meter: meter.clone() }
+    }
 }
 
 impl Operator for Negate {
@@ -17,7 +27,14 @@ impl Operator for Negate {
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let (values, _) = self.frame.columns.row_mut(unit);
         values.iter_mut().for_each(|value| *value = -*value);
-        Ok(values.len())
+        let (steps, mut work) = (values.len(), values.len());
+        for step in (0..steps).filter(|_| self.has_histograms) {
+            let Some(histogram) = self.frame.columns.histogram(unit, step) else { continue };
+            let negated = Cell::computed(scaled(histogram, |number| -number, true), &self.meter)?;
+            work += negated.size();
+            self.frame.columns.set(unit, step, Some(negated));
+        }
+        Ok(work)
     }
 
     fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {

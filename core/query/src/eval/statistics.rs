@@ -1,14 +1,8 @@
 //! Sums, means and other statistics of floats, rounded as in Prometheus. Aggregations and functions over time share them.
 
-use crate::source::TimeMs;
+pub(crate) use tributary_model::compensated_add;
 
-/// Adds a value to a sum. Returns the new sum and its rounding error so far, which must be added at the end.
-#[inline]
-pub(crate) fn compensated_add(value: f64, sum: f64, compensation: f64) -> (f64, f64) {
-    let total = sum + value;
-    let rest = if sum.abs() >= value.abs() { (sum - total) + value } else { (value - total) + sum };
-    (total, if total.is_infinite() { 0.0 } else { compensation + rest })
-}
+use crate::source::TimeMs;
 
 /// The mean of the values so far.
 #[derive(Clone, Copy, Default)]

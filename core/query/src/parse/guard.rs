@@ -14,6 +14,7 @@ use promql_parser::util::unquote_string;
 use tributary_model::Limit;
 
 use super::regex_budget::RegexBudget;
+use super::trim::TrimOperators;
 use crate::error::Error;
 
 /// The maximum duration in seconds, about 300 years. It is far from overflow.
@@ -21,16 +22,20 @@ const MAX_DURATION_SECONDS: f64 = 1e10;
 /// The number of arguments of `label_replace` in front of its regular expression.
 const BEFORE_PATTERN: usize = 4;
 
-/// Returns the text for the parser.
-pub(super) fn check(query: &str, regexes: &mut RegexBudget) -> Result<String, Error> {
+/// Returns the text for the parser, and the operators that it lacks.
+pub(super) fn check(
+    query: &str,
+    regexes: &mut RegexBudget,
+) -> Result<(String, TrimOperators), Error> {
     Limit::QUERY_BYTES.check(query.len())?;
-    let text = normalize(query)?;
+    let mut trims = TrimOperators::default();
+    let text = normalize(query, &mut trims)?;
     let mut guard = Guard::default();
     for lexeme in lexer(&text).map_err(Error::Parse)?.iter().flatten() {
         let span = lexeme.span();
         guard.token(lexeme.tok_id(), &text[span.start()..span.end()], regexes)?;
     }
-    Ok(text)
+    Ok((text, trims))
 }
 
 #[derive(Default)]
@@ -99,10 +104,10 @@ impl<'a> Guard<'a> {
 }
 
 /// Removes comments, and turns raw strings into quoted ones.
-fn normalize(mut rest: &str) -> Result<String, Error> {
+fn normalize(mut rest: &str, trims: &mut TrimOperators) -> Result<String, Error> {
     let mut text = String::with_capacity(rest.len());
     while let Some(at) = rest.find(['#', '"', '\'', '`']) {
-        text.push_str(&rest[..at]);
+        text.push_str(&trims.replace(&rest[..at]));
         rest = &rest[at..];
         if rest.starts_with('#') {
             rest = &rest[rest.find(['\r', '\n']).unwrap_or(rest.len())..];
@@ -115,7 +120,7 @@ fn normalize(mut rest: &str) -> Result<String, Error> {
             None => text.push_str(string),
         }
     }
-    Ok(text + rest)
+    Ok(text + &trims.replace(rest))
 }
 
 /// The length of the string with which a text begins, including its quotes.
@@ -174,7 +179,7 @@ mod tests {
     use super::*;
 
     fn checked(query: &str) -> Result<String, Error> {
-        check(query, &mut RegexBudget::default())
+        check(query, &mut RegexBudget::default()).map(|(text, _)| text)
     }
 
     fn passes(query: &str) -> bool {

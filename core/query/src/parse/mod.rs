@@ -13,8 +13,10 @@ mod guard;
 mod regex_budget;
 mod selector;
 mod tree;
+mod trim;
 
 pub use regex_budget::RegexBudget;
 pub(crate) use selector::matchers;
 pub use selector::{parse_selector, parse_selectors};
-pub(crate) use tree::parse;
+pub(crate) use tree::{parse, parse_for_display};
+pub(crate) use trim::{TRIM_LOWER, TRIM_UPPER};

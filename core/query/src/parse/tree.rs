@@ -12,10 +12,24 @@ pub(crate) fn parse(query: &str) -> Result<Expr, Error> {
     parse_within(query, &mut RegexBudget::default())
 }
 
+/// Parses a query whose tree the parser is going to write.
+pub(crate) fn parse_for_display(query: &str) -> Result<Expr, Error> {
+    let tree = parse(query)?;
+    let (_, trims) = guard::check(query, &mut RegexBudget::default())?;
+    if trims.is_empty() {
+        Ok(tree)
+    } else {
+        Err(Error::Unsupported("formatting the operators </ and >/".into()))
+    }
+}
+
 /// Parses one of several texts whose regular expressions share a budget.
 pub(super) fn parse_within(query: &str, regexes: &mut RegexBudget) -> Result<Expr, Error> {
-    let parse =
-        || promql_parser::parser::parse(&guard::check(query, regexes)?).map_err(Error::Parse);
+    let parse = || {
+        let (text, trims) = guard::check(query, regexes)?;
+        let mut tree = promql_parser::parser::parse(&text).map_err(Error::Parse)?;
+        trims.restore(&mut tree).map(|()| tree)
+    };
     // The guard rejects text that is known to make the parser panic. Any other panic fails only
     // this query. The parser has no state that a panic could corrupt.
     catch_unwind(AssertUnwindSafe(parse))

@@ -15,7 +15,9 @@ use super::order::sorted_by;
 use super::relabel::Relabel;
 use super::selector::Subquery;
 use super::statistic::StatisticCall;
-use super::{Plan, RangeFunction, RangeLength, Root, Selector, SelectorId, ValueFunction};
+use super::{
+    NativeFunction, Plan, RangeFunction, RangeLength, Root, Selector, SelectorId, ValueFunction,
+};
 use crate::error::Error;
 use crate::parse::matchers;
 use crate::source::{Aggregation, TimeMs};
@@ -234,7 +236,7 @@ impl Compiler {
             }
             ("sort" | "sort_desc", [vector]) => {
                 self.sorts = true;
-                tasks.push(Task::Visit(vector));
+                tasks.extend([Task::Emit(Op::OnlyFloats), Task::Visit(vector)]);
                 return Ok(());
             }
             ("timestamp", [_]) => Op::EvaluationTime,
@@ -249,7 +251,8 @@ impl Compiler {
             ("clamp", [_, _, _]) => Op::Clamp,
             ("absent", [vector]) => Op::Absent(labels_of_absent(vector)?),
             ("absent_over_time", [range]) => {
-                let id = self.range(range, Some(RangeFunction::Present), None)?;
+                // This function keeps the names, so that series of different metrics cannot collide.
+                let id = self.range(range, Some(RangeFunction::Last), None)?;
                 tasks.push(Task::Emit(Op::Absent(labels_of_absent(range)?)));
                 tasks.push(Task::Emit(Op::Select(id)));
                 return Ok(());
@@ -278,7 +281,10 @@ impl Compiler {
                     tasks.extend([Op::Map(function), Op::VectorOf, Op::Time].map(Task::Emit));
                     return Ok(());
                 }
-                _ => return Err(unsupported(&format!("function {name}"))),
+                _ => Op::OfHistograms(
+                    NativeFunction::named(name)
+                        .ok_or_else(|| unsupported(&format!("function {name}")))?,
+                ),
             },
         };
         tasks.push(Task::Emit(op));

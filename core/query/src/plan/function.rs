@@ -20,6 +20,7 @@ pub(crate) enum RangeFunction {
     Min,
     Max,
     Count,
+    First,
     Last,
     Present,
     StandardDeviation,
@@ -30,7 +31,7 @@ pub(crate) enum RangeFunction {
     Timestamp,
 }
 
-const OF_RANGES: [(&str, RangeFunction); 20] = [
+const OF_RANGES: [(&str, RangeFunction); 21] = [
     ("rate", RangeFunction::Rate),
     ("increase", RangeFunction::Increase),
     ("delta", RangeFunction::Delta),
@@ -45,6 +46,7 @@ const OF_RANGES: [(&str, RangeFunction); 20] = [
     ("min_over_time", RangeFunction::Min),
     ("max_over_time", RangeFunction::Max),
     ("count_over_time", RangeFunction::Count),
+    ("first_over_time", RangeFunction::First),
     ("last_over_time", RangeFunction::Last),
     ("present_over_time", RangeFunction::Present),
     ("absent_over_time", RangeFunction::Present),
@@ -81,7 +83,31 @@ impl RangeFunction {
 
     /// Whether the result still is a value of the metric, so that it keeps the name.
     pub(crate) fn keeps_name(self) -> bool {
-        matches!(self, RangeFunction::Last)
+        matches!(self, RangeFunction::First | RangeFunction::Last)
+    }
+}
+
+/// A function that computes a float from a native histogram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NativeFunction {
+    Count,
+    Sum,
+    Average,
+    Variance,
+    StandardDeviation,
+}
+
+const OF_HISTOGRAMS: [(&str, NativeFunction); 5] = [
+    ("histogram_count", NativeFunction::Count),
+    ("histogram_sum", NativeFunction::Sum),
+    ("histogram_avg", NativeFunction::Average),
+    ("histogram_stdvar", NativeFunction::Variance),
+    ("histogram_stddev", NativeFunction::StandardDeviation),
+];
+
+impl NativeFunction {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        OF_HISTOGRAMS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 }
 
@@ -175,6 +201,7 @@ pub fn function_names() -> Vec<&'static str> {
     let of_values = FUNCTIONS.iter().map(|(name, _)| *name).filter(|name| *name != "one");
     let mut names =
         Vec::from_iter(of_values.chain(OF_RANGES.map(|(name, _)| name)).chain(OTHERS.split(' ')));
+    names.extend(OF_HISTOGRAMS.map(|(name, _)| name));
     names.sort_unstable();
     names
 }

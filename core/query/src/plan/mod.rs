@@ -23,9 +23,9 @@ mod statistic;
 
 pub(crate) use compile::compile;
 pub use function::function_names;
-pub(crate) use function::{RangeFunction, ValueFunction};
+pub(crate) use function::{NativeFunction, RangeFunction, ValueFunction};
 pub(crate) use op::{
-    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, ScalarFunction,
+    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, KeptSide, Matching, Op, ScalarFunction,
     SelectorId, SetOp,
 };
 pub(crate) use selector::{Plan, RangeLength, Root, Selector};

@@ -2,8 +2,8 @@
 
 use tributary_model::Labels;
 
-use super::ValueFunction;
 use super::relabel::Relabel;
+use super::{NativeFunction, ValueFunction};
 use crate::source::{Aggregation, Grouping};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +56,10 @@ pub(crate) enum Op {
     Clamp,
     /// Replaces each value by the evaluation time, in seconds.
     EvaluationTime,
+    /// Removes the native histograms of a vector.
+    OnlyFloats,
+    /// Applies a function to each native histogram of a vector.
+    OfHistograms(NativeFunction),
     /// Turns a vector with one series into a scalar.
     ScalarOf,
     /// Pushes 1 with these labels where a vector has no value.
@@ -87,6 +91,24 @@ pub(crate) enum ScalarFunction {
 pub(crate) enum BinaryOp {
     Arithmetic(Arithmetic),
     Comparison(Comparison),
+    /// Keeps the observations of a native histogram on one side of a value.
+    Trim(KeptSide),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeptSide {
+    Below,
+    Above,
+}
+
+impl BinaryOp {
+    pub(crate) fn symbol(self) -> &'static str {
+        match self {
+            BinaryOp::Arithmetic(op) => ["+", "-", "*", "/", "%", "^", "atan2"][op as usize],
+            BinaryOp::Comparison(op) => ["==", "!=", ">", "<", ">=", "<="][op as usize],
+            BinaryOp::Trim(kept) => ["</", ">/"][kept as usize],
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

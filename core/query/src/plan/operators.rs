@@ -6,8 +6,11 @@ use promql_parser::parser::{
     AggregateExpr, BinaryExpr, Expr, LabelModifier, VectorMatchCardinality,
 };
 
-use super::op::{Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, Matching, Op, SetOp};
+use super::op::{
+    Arithmetic, BinaryOp, Comparison, GroupSide, KeptFirst, KeptSide, Matching, Op, SetOp,
+};
 use crate::error::Error;
+use crate::parse::{TRIM_LOWER, TRIM_UPPER};
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
 pub(super) fn without_parens(mut expr: &Expr) -> &Expr {
@@ -98,6 +101,8 @@ pub(super) fn arithmetic_or_comparison(id: TokenId) -> Option<BinaryOp> {
         token::T_LSS => BinaryOp::Comparison(Comparison::Less),
         token::T_GTE => BinaryOp::Comparison(Comparison::GreaterOrEqual),
         token::T_LTE => BinaryOp::Comparison(Comparison::LessOrEqual),
+        TRIM_UPPER => BinaryOp::Trim(KeptSide::Below),
+        TRIM_LOWER => BinaryOp::Trim(KeptSide::Above),
         _ => return None,
     })
 }

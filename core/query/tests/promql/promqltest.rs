@@ -2,9 +2,9 @@
 //! is also evaluated at other times with `@` at its selectors, and as a part of a range query.
 //!
 //! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`, each evaluation that does
-//! not give the stated result is printed. Native histograms and experimental functions are not supported, so many are not.
+//! not give the stated result is printed. Experimental features are not supported, so many do not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -12,36 +12,37 @@ use crate::support::MemorySource;
 use promql_parser::parser::value::ValueType;
 use promql_parser::parser::{AtModifier, Expr, MatrixSelector};
 use regex_automata::meta::Regex;
-use tributary_model::{Labels, Tenant};
-use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value, parse_selector};
+use tributary_model::{Labels, SampleValue, Tenant};
+use tributary_query::source::Series;
+use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value, notation};
 
 const TOLERANCE: f64 = 1e-6;
-const STALE: u64 = 0x7ff0_0000_0000_0002;
 /// How many evaluations gave the stated result when this was last changed. Fewer are a mistake.
-const PASSED: usize = 655;
+const PASSED: usize = 1245;
 
-type Points = Vec<Option<f64>>;
+type Samples = BTreeMap<i64, SampleValue>;
+type Points = Vec<Option<SampleValue>>;
 
 /// Scripts of experimental features. The engine that wrote them had all of these switched on.
-const EXPERIMENTAL: [&str; 9] = [
+const EXPERIMENTAL: [&str; 8] = [
     "duration_expression.test",
     "extended_vectors.test",
     "fill-modifier.test",
     "info.test",
     "limit.test",
     "name_label_dropping.test",
-    "native_histograms.test",
     "start_timestamps.test",
     "type_and_unit.test",
 ];
 
+/// The functions that Prometheus has only with `promql-experimental-functions`.
+const EXPERIMENTAL_FUNCTIONS: &str = r"\b(limitk|limit_ratio|mad_over_time|ts_of_\w+|sort_by_label\w*|double_exponential_smoothing|histogram_quantiles|min_of|max_of|step|range)\(|(^|[^@ ] *)\b(start|end)\(";
+
 #[derive(Default)]
 struct Script {
-    /// The metrics that have native histograms.
-    native: BTreeSet<String>,
-    /// The evaluations that need neither native histograms nor experimental features: right ones, and all.
+    /// The evaluations that need no experimental feature: right ones, and all.
     plain: [usize; 2],
-    series: BTreeMap<Labels, BTreeMap<i64, f64>>,
+    series: BTreeMap<Labels, Samples>,
     passed: usize,
     total: usize,
 }
@@ -73,14 +74,15 @@ async fn results_are_those_that_prometheus_states() {
     }
     let [right, all] = plain;
     crate::support::conformance::report(&format!(
-        "promqltest: {right} of {all} without native histograms and experimental features"
+        "promqltest: {right} of {all} without experimental features"
     ));
     crate::support::conformance::report(&format!("promqltest: {passed} of {total}"));
     assert!(passed >= PASSED, "{PASSED} passed before");
 }
 
 async fn run(name: &str, text: &str) -> Script {
-    let mut script = Script::default();
+    let (mut script, experimental) =
+        (Script::default(), Regex::new(EXPERIMENTAL_FUNCTIONS).expect("it is valid"));
     let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines.map(|line| if line.starts_with('#') { "" } else { line }).collect();
     for block in lines.split(|line| line.is_empty()).filter(|block| !block.is_empty()) {
@@ -98,18 +100,18 @@ async fn run(name: &str, text: &str) -> Script {
             command if command.starts_with("eval") => {
                 script.total += 1;
                 let outcome = script.check(block).await;
-                let is_plain = !script.native.iter().any(|metric| block[0].contains(metric))
-                    && !block.iter().any(|line| line.contains("{{"))
-                    && !outcome
-                        .as_ref()
-                        .is_err_and(|reason| reason.contains("is not supported yet"));
+                let is_plain = !experimental.is_match(block[0]);
                 script.plain[1] += usize::from(is_plain);
                 match outcome {
                     Ok(()) => {
                         script.passed += 1;
                         script.plain[0] += usize::from(is_plain);
                     }
-                    Err(reason) => println!("{name}: {}\n    {reason}", block[0]),
+                    Err(reason) => println!(
+                        "{name}: {}{}\n    {reason}",
+                        if is_plain { "" } else { "(experimental) " },
+                        block[0]
+                    ),
                 }
             }
             other => panic!("{name}: unknown command {other}"),
@@ -125,9 +127,6 @@ impl Script {
             return;
         }
         let labels = labels(metric);
-        if values.contains("{{") {
-            self.native.insert(labels.get("__name__").unwrap_or_default().to_owned());
-        }
         let samples = self.series.entry(labels).or_default();
         for (index, value) in points(values).into_iter().enumerate() {
             samples.extend(value.map(|value| (index as i64 * step, value)));
@@ -141,7 +140,7 @@ impl Script {
         let mut query = rest.trim();
         let source = MemorySource::default();
         for (labels, samples) in &self.series {
-            source.add(labels.clone(), samples.iter().map(|(t, v)| (*t, *v)).collect(), None);
+            source.add_series(Series::of_points(labels.clone(), &Vec::from_iter(samples.clone())));
         }
         if kind == "range" {
             let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
@@ -198,8 +197,13 @@ async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<Query
 fn at(answer: QueryAnswer, time: i64, tree: &Expr) -> QueryAnswer {
     let Value::Matrix(series) = answer.value else { panic!("not a matrix: {:?}", answer.value) };
     let samples = series.into_iter().filter_map(|series| {
-        let (time, value) = series.points.into_iter().find(|point| point.0 == time)?;
-        Some(Sample { labels: series.labels, time, value })
+        let (time, value) = series.stored_points().into_iter().find(|point| point.0 == time)?;
+        Some(Sample {
+            labels: series.labels,
+            time,
+            value: value.float(),
+            histogram: value.histogram().map(Into::into),
+        })
     });
     let mut samples: Vec<_> = samples.collect();
     let value = match tree.value_type() {
@@ -260,6 +264,8 @@ struct Expected {
     /// Whether the result has ranges of samples, at `steps`.
     has_ranges: bool,
     series: BTreeMap<Labels, Points>,
+    /// Whether it says of histograms if they are gauges. Other reset hints are not kept, so they are not compared.
+    states_gauges: bool,
     text: Option<String>,
     scalar: Option<f64>,
     is_ordered: bool,
@@ -319,6 +325,7 @@ impl Expected {
             steps,
             has_ranges: false,
             series: BTreeMap::new(),
+            states_gauges: false,
             text: None,
             scalar: None,
             is_ordered: command.contains("ordered"),
@@ -366,9 +373,7 @@ impl Expected {
                 (word, "") if number(word).is_some() => expected.scalar = number(word),
                 _ => {
                     let (metric, values) = metric_of(line);
-                    if values.contains("{{") {
-                        return Err("native histograms are not supported".into());
-                    }
+                    expected.states_gauges |= values.contains("counter_reset_hint");
                     expected.series.insert(labels(metric), points(values));
                 }
             }
@@ -385,7 +390,7 @@ impl Expected {
         };
         self.warnings.check(&warnings).map_err(|problem| format!("warnings {problem}"))?;
         self.infos.check(&infos).map_err(|problem| format!("infos {problem}"))?;
-        compare(value, &self.series, self.text.as_ref(), self.scalar, self.steps)
+        compare(value, self)
     }
 
     fn check_error(&self, error: &str) -> Result<(), String> {
@@ -402,15 +407,10 @@ fn word<'a>(words: &mut &'a str) -> &'a str {
     first
 }
 
-fn compare(
-    value: Value,
-    expected: &BTreeMap<Labels, Points>,
-    text: Option<&String>,
-    scalar: Option<f64>,
-    steps: Steps,
-) -> Result<(), String> {
-    let found: BTreeMap<Labels, BTreeMap<i64, f64>> = match value {
-        Value::String(_, found) if Some(&found) == text => return Ok(()),
+fn compare(value: Value, expected: &Expected) -> Result<(), String> {
+    let &Expected { series: ref expected, ref text, scalar, steps, states_gauges, .. } = expected;
+    let found: BTreeMap<Labels, Samples> = match value {
+        Value::String(_, found) if Some(&found) == text.as_ref() => return Ok(()),
         Value::String(_, found) => return Err(format!("{found:?}")),
         Value::Scalar(_, found) => {
             let is_right = scalar.is_some_and(|scalar| close(found, scalar));
@@ -418,18 +418,18 @@ fn compare(
         }
         Value::Vector(samples) => samples
             .into_iter()
-            .map(|sample| (sample.labels, [(sample.time, sample.value)].into()))
+            .map(|sample| (sample.labels.clone(), [(sample.time, sample.stored_value())].into()))
             .collect(),
         Value::Matrix(series) => series
             .into_iter()
-            .map(|series| (series.labels, series.points.into_iter().collect()))
+            .map(|series| (series.labels.clone(), series.stored_points().into_iter().collect()))
             .collect(),
     };
-    let expected: BTreeMap<&Labels, BTreeMap<i64, f64>> = expected
+    let expected: BTreeMap<&Labels, Samples> = expected
         .iter()
         .map(|(labels, points)| {
-            let at = |(index, value): (usize, &Option<f64>)| {
-                value.map(|value| (steps.start + index as i64 * steps.step, value))
+            let at = |(index, value): (usize, &Option<SampleValue>)| {
+                value.clone().map(|value| (steps.start + index as i64 * steps.step, value))
             };
             (labels, points.iter().enumerate().filter_map(at).collect())
         })
@@ -440,9 +440,27 @@ fn compare(
         let (mine, theirs) = (found.get(labels), expected.get(labels));
         let is_same = mine.zip(theirs).is_some_and(|(mine, theirs)| {
             mine.keys().eq(theirs.keys())
-                && mine.values().zip(theirs.values()).all(|(a, b)| close(*a, *b))
+                && mine.values().zip(theirs.values()).all(|(a, b)| {
+                    match (a.histogram(), b.histogram()) {
+                        (None, None) => close(a.float(), b.float()),
+                        (Some(a), Some(b)) => {
+                            a.is_close_to(&b, close) && (!states_gauges || a.is_gauge == b.is_gauge)
+                        }
+                        _ => false,
+                    }
+                })
         });
         if !is_same && problems.len() < 300 {
+            let text = |value: &SampleValue| {
+                value
+                    .histogram()
+                    .map_or(value.float().to_string(), |histogram| format!("{histogram:?}"))
+            };
+            let [mine, theirs] = [mine, theirs].map(|samples| {
+                Vec::from_iter(
+                    samples.into_iter().flatten().map(|(time, value)| (time, text(value))),
+                )
+            });
             let _ = write!(problems, "{labels}: {mine:?}, not {theirs:?}; ");
         }
     }
@@ -470,57 +488,11 @@ fn metric_of(line: &str) -> (&str, &str) {
 }
 
 fn labels(metric: &str) -> Labels {
-    if metric == "{}" {
-        return Labels::default();
-    }
-    let matchers = parse_selector(metric);
-    let matchers = matchers.unwrap_or_else(|error| panic!("{metric}: {error}"));
-    Labels::from_pairs(matchers.iter().map(|matcher| (matcher.name(), matcher.value())))
+    notation::labels(metric).expect("labels")
 }
 
-/// The values of a series: numbers, gaps and repetitions such as `1+2x3`.
 fn points(text: &str) -> Points {
-    let (mut all, mut rest) = (Points::new(), text.trim());
-    while !rest.is_empty() {
-        let mut end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-        if let Some(closed) = rest.find("}}").filter(|_| rest.starts_with("{{")) {
-            end = closed + rest[closed..].find(char::is_whitespace).unwrap_or(rest.len() - closed);
-        }
-        all.extend(repeated(&rest[..end]));
-        rest = rest[end..].trim_start();
-    }
-    all
-}
-
-fn repeated(word: &str) -> Points {
-    if let Some(value) = value(word) {
-        return vec![value];
-    }
-    let (value_and_step, times) = word.rsplit_once('x').unwrap_or((word, "0"));
-    let times: usize = times.parse().unwrap_or(0);
-    match value(value_and_step) {
-        Some(None) => return vec![None; times],
-        Some(value) => return vec![value; times + 1],
-        None => {}
-    }
-    let signs = value_and_step.char_indices().skip(1).filter(|(_, c)| matches!(c, '+' | '-'));
-    for (at, _) in signs {
-        if let (Some(first), Some(step)) =
-            (number(&value_and_step[..at]), number(&value_and_step[at..]))
-        {
-            return (0..=times).map(|index| Some(first + index as f64 * step)).collect();
-        }
-    }
-    // A native histogram.
-    vec![None; times + 1]
-}
-
-fn value(word: &str) -> Option<Option<f64>> {
-    match word {
-        "_" => Some(None),
-        "stale" => Some(Some(f64::from_bits(STALE))),
-        word => number(word).map(Some),
-    }
+    notation::values(text).expect("values")
 }
 
 fn number(word: &str) -> Option<f64> {

@@ -9,7 +9,7 @@ use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryAnswer, 
 
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
-const STALE: f64 = f64::from_bits(SampleValue::STALE.0);
+const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
 
 /// Series written as `name{label="value"}`, with samples at `(seconds, value)`.
 fn source_of(series: &[(&str, &[(i64, f64)])]) -> MemorySource {

@@ -5,16 +5,16 @@ use super::matches::{MatchGroup, match_groups};
 use super::vector_match::duplicates;
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::eval::elementwise::Elementwise;
 use crate::eval::frame::{Columns, Frame, drop_metadata};
 use crate::eval::meter::Meter;
+use crate::eval::native::binary::CellOperation;
 use crate::eval::operator::{Operand, Operator};
 use crate::plan::{GroupSide, Matching};
 
 pub(crate) struct ManyToOne {
     many: Frame,
     one: Frame,
-    op: Elementwise,
+    op: CellOperation,
     matching: Matching,
     /// The labels that the result gets from the side with one series.
     included: Vec<String>,
@@ -32,7 +32,7 @@ impl ManyToOne {
     pub(crate) fn new(
         left: Frame,
         right: Frame,
-        op: Elementwise,
+        op: CellOperation,
         matching: Matching,
         side: GroupSide,
         meter: &Meter,
@@ -69,17 +69,17 @@ impl ManyToOne {
             return Ok(());
         }
         let mut row = Columns::absent(1, self.many.columns.width(), &self.meter)?;
-        let (results, present) = row.row_mut(0);
-        for (step, (result, present)) in results.iter_mut().zip(present).enumerate() {
-            let cells = (self.many.columns.cell(many, step), self.one.columns.cell(one, step));
-            let (Some(many), Some(one)) = cells else { continue };
+        for step in 0..row.width() {
+            let cells = (
+                self.many.columns.float_or_histogram(many, step),
+                self.one.columns.float_or_histogram(one, step),
+            );
+            let (Some(many), Some(one)) = &cells else { continue };
             let (left, right) = if self.many_is_left { (many, one) } else { (one, many) };
-            if let Some(value) = self.op.apply(left, right, left) {
-                (*result, *present) = (value, true);
-            }
+            row.set(0, step, self.op.apply(left, right, false)?);
         }
         let mut labels = self.many.labels[many].clone();
-        if !self.op.keeps_name() {
+        if !self.op.of_floats.keeps_name() {
             drop_metadata(&mut labels);
         }
         for name in &self.included {
@@ -124,10 +124,11 @@ impl Operator for ManyToOne {
                 self.pair(*many, *one)?;
             }
         }
-        Ok(group.left.len() * group.right.len() * self.many.columns.width())
+        Ok(group.left.len() * group.right.len() * self.many.columns.width() + self.op.take_work())
     }
 
-    fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
+        self.op.finish(notes);
         let merged = self.out.merge_equal_rows();
         let ambiguous = |_| Error::Ambiguous;
         Ok(Operand::Vector(merged.map_err(ambiguous)?))

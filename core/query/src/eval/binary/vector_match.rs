@@ -8,9 +8,9 @@ use tributary_model::Labels;
 use super::matches::{MatchGroup, match_groups};
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::eval::elementwise::Elementwise;
 use crate::eval::frame::{Frame, drop_metadata};
 use crate::eval::key::KeyOf;
+use crate::eval::native::binary::CellOperation;
 use crate::eval::operator::{Operand, Operator};
 use crate::plan::Matching;
 
@@ -18,7 +18,7 @@ pub(crate) struct VectorMatch {
     left: Frame,
     right: Frame,
     matching: Matching,
-    op: Elementwise,
+    op: CellOperation,
     groups: Vec<MatchGroup>,
     /// Whether the left side has any value, for each step. This is computed only if several rows on the right
     /// may match, which is no error while the left side is empty.
@@ -36,7 +36,7 @@ struct Failure {
 }
 
 impl VectorMatch {
-    pub(crate) fn new(left: Frame, right: Frame, op: Elementwise, matching: Matching) -> Self {
+    pub(crate) fn new(left: Frame, right: Frame, op: CellOperation, matching: Matching) -> Self {
         let groups = match_groups(&left.labels, &right.labels, &matching);
         let mut left_has_value = Vec::new();
         if groups.iter().any(|group| group.right.len() > 1) {
@@ -53,13 +53,13 @@ impl VectorMatch {
         for ((value, present), (&other, &other_present)) in
             cells.zip(others.iter().zip(others_present))
         {
-            let result = self.op.apply(*value, other, *value);
+            let result = self.op.of_floats.apply(*value, other, *value);
             *present &= other_present && result.is_some();
             *value = result.unwrap_or_default();
         }
     }
 
-    fn step_by_step(&mut self, group: &MatchGroup) {
+    fn step_by_step(&mut self, group: &MatchGroup) -> Result<(), Error> {
         for step in 0..self.left.columns.width() {
             let right = &self.right.columns;
             let mut candidates = group.right.iter().filter(|&&row| right.cell(row, step).is_some());
@@ -69,24 +69,24 @@ impl VectorMatch {
                     let error = self.many_to_many(one, other);
                     self.fail(Failure { step, on_the_left: false, row: other, error });
                 }
-                return;
+                return Ok(());
             }
-            let other = one.and_then(|&row| right.cell(row, step));
+            let other = one.and_then(|&row| right.float_or_histogram(row, step));
             let mut matched = false;
             for &row in &group.left {
-                let result = other
-                    .zip(self.left.columns.cell(row, step))
-                    .and_then(|(other, value)| self.op.apply(value, other, value));
+                let result = match (self.left.columns.float_or_histogram(row, step), &other) {
+                    (Some(value), Some(other)) => self.op.apply(&value, other, false)?,
+                    _ => None,
+                };
                 if matched && result.is_some() {
                     self.fail(Failure { step, on_the_left: true, row, error: Error::ManyToOne });
-                    return;
+                    return Ok(());
                 }
                 matched |= result.is_some();
-                let (values, present) = self.left.columns.row_mut(row);
-                values[step] = result.unwrap_or_default();
-                present[step] = result.is_some();
+                self.left.columns.set(row, step, result);
             }
         }
+        Ok(())
     }
 
     fn many_to_many(&self, one: usize, other: usize) -> Error {
@@ -130,24 +130,26 @@ impl Operator for VectorMatch {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let group = std::mem::take(&mut self.groups[unit]);
+        let is_plain =
+            self.op.is_plain_for(&self.left.columns) && self.op.is_plain_for(&self.right.columns);
         match (group.left.as_slice(), group.right.as_slice()) {
-            (&[left], &[right]) => self.one_to_one(left, right),
+            (&[left], &[right]) if is_plain => self.one_to_one(left, right),
             (_, &[]) => {
                 group.left.iter().for_each(|&row| self.left.columns.row_mut(row).1.fill(false));
             }
             ([], [_]) => {}
-            _ => self.step_by_step(&group),
+            _ => self.step_by_step(&group)?,
         }
-        Ok((group.left.len() + group.right.len()) * self.left.columns.width())
+        Ok((group.left.len() + group.right.len()) * self.left.columns.width() + self.op.take_work())
     }
 
-    fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
+    fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
         if let Some(failure) = self.failure {
             return Err(failure.error);
         }
         let mut frame = self.left;
         for labels in &mut frame.labels {
-            if !self.op.keeps_name() {
+            if !self.op.of_floats.keeps_name() {
                 drop_metadata(labels);
             }
             match &self.matching {
@@ -155,6 +157,7 @@ impl Operator for VectorMatch {
                 Matching::Ignoring(names) => labels.retain(|name| names.iter().all(|n| n != name)),
             }
         }
+        self.op.finish(notes);
         let matched: Vec<bool> =
             (0..frame.rows()).map(|row| !frame.columns.is_empty_row(row)).collect();
         if matched.contains(&false) {

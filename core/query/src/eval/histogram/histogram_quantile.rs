@@ -1,9 +1,9 @@
-//! `histogram_quantile` and `histogram_fraction` over classic histograms. Rows that differ only in `le` belong to one
-//! histogram.
+//! `histogram_quantile` and `histogram_fraction` over native and classic histograms. Rows of floats that differ only in `le` belong
+//! to one classic histogram.
 
 use std::collections::{BTreeSet, HashMap};
 
-use tributary_model::Labels;
+use tributary_model::{Labels, METRIC_NAME};
 
 use super::bucket_quantile::{Bucket, bucket_fraction, bucket_quantile};
 use super::histograms::{BOUND, Histograms};
@@ -11,7 +11,9 @@ use crate::annotations::Annotations;
 use crate::error::Error;
 use crate::eval::frame::{Columns, Frame};
 use crate::eval::meter::Meter;
+use crate::eval::native::estimates;
 use crate::eval::operator::{Operand, Operator};
+use crate::native_column::points_of;
 
 pub(crate) struct HistogramQuantile {
     function: HistogramFunction,
@@ -22,6 +24,7 @@ pub(crate) struct HistogramQuantile {
     forced_monotonic: bool,
     current_buckets: Vec<Bucket>,
     out: Columns,
+    notes: Annotations,
 }
 
 /// The function to compute, with its parameters at each evaluation time.
@@ -36,6 +39,8 @@ struct Histogram {
     labels: Labels,
     /// Upper bounds with their rows, ascending.
     rows: Vec<(f64, usize)>,
+    /// The row with these labels, if it has native histograms.
+    native: Option<usize>,
 }
 
 impl HistogramQuantile {
@@ -48,20 +53,27 @@ impl HistogramQuantile {
         let mut histograms: Vec<Histogram> = Vec::new();
         let mut known = HashMap::new();
         for (row, labels) in buckets.labels.iter().enumerate() {
-            let written = labels.get(BOUND).unwrap_or_default();
-            let Ok(bound) = written.parse::<f64>() else {
-                if !buckets.columns.is_empty_row(row) {
-                    not_buckets.insert(written.to_owned());
-                }
-                continue;
+            let mut histogram_of = |key| {
+                *known.entry(key).or_insert_with_key(|key: &Vec<_>| {
+                    let labels = Labels::from_pairs(key.iter().copied());
+                    histograms.push(Histogram { labels, rows: Vec::new(), native: None });
+                    histograms.len() - 1
+                })
             };
-            let key: Vec<_> = labels.iter().filter(|(name, _)| *name != BOUND).collect();
-            let histogram = *known.entry(key).or_insert_with_key(|key| {
-                let labels = Labels::from_pairs(key.iter().copied());
-                histograms.push(Histogram { labels, rows: Vec::new() });
-                histograms.len() - 1
-            });
-            histograms[histogram].rows.push((bound, row));
+            let (columns, written) = (&buckets.columns, labels.get(BOUND).unwrap_or_default());
+            let is_native = |step: usize| columns.histogram(row, step).is_some();
+            let has_natives = !columns.natives().is_empty() && (0..columns.width()).any(is_native);
+            let native = has_natives.then(|| histogram_of(labels.iter().collect()));
+            if let Ok(bound) = written.parse::<f64>() {
+                let histogram =
+                    histogram_of(labels.iter().filter(|(name, _)| *name != BOUND).collect());
+                histograms[histogram].rows.push((bound, row));
+            } else if (0..columns.width())
+                .any(|step| columns.cell(row, step).is_some() && !is_native(step))
+            {
+                not_buckets.insert(written.to_owned());
+            }
+            native.inspect(|histogram| histograms[*histogram].native = Some(row));
         }
         for histogram in &mut histograms {
             histogram.rows.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -84,7 +96,7 @@ impl HistogramQuantile {
         rows.sort_by(|a, b| a.0.total_cmp(&b.0));
         let histogram = |(index, labels)| {
             let of_histogram = |&(bound, row): &(f64, usize)| (bound, index * buckets + row);
-            Histogram { labels, rows: rows.iter().map(of_histogram).collect() }
+            Histogram { labels, rows: rows.iter().map(of_histogram).collect(), native: None }
         };
         let histograms = labels.into_iter().enumerate().map(histogram).collect();
         Self::of(function, columns, histograms, BTreeSet::new(), meter)
@@ -106,6 +118,7 @@ impl HistogramQuantile {
             forced_monotonic: false,
             current_buckets: Vec::new(),
             out,
+            notes: Annotations::default(),
         })
     }
 }
@@ -116,14 +129,35 @@ impl Operator for HistogramQuantile {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let rows = &self.histograms[unit].rows;
-        let columns = &self.buckets;
+        let Histogram { labels, rows, native } = &self.histograms[unit];
+        let (columns, metric, mut work) =
+            (&self.buckets, labels.get(METRIC_NAME).unwrap_or_default(), 0);
         let (values, present) = self.out.row_mut(unit);
         for step in 0..values.len() {
             self.current_buckets.clear();
             self.current_buckets.extend(rows.iter().filter_map(|&(upper, row)| {
-                columns.cell(row, step).map(|count| Bucket { upper, count })
+                let count =
+                    columns.cell(row, step).filter(|_| columns.histogram(row, step).is_none())?;
+                Some(Bucket { upper, count })
             }));
+            if let Some(histogram) = native.and_then(|row| columns.histogram(row, step)) {
+                if !self.current_buckets.is_empty() {
+                    self.notes.mixed_classic_and_native(metric);
+                    continue;
+                }
+                let (name, (value, of_nan)) = match &self.function {
+                    HistogramFunction::Quantile(quantiles) => {
+                        ("histogram_quantile", estimates::quantile(quantiles[step], histogram))
+                    }
+                    HistogramFunction::Fraction(lower, upper) => (
+                        "histogram_fraction",
+                        estimates::fraction(lower[step], upper[step], histogram),
+                    ),
+                };
+                of_nan
+                    .inspect(|consequence| self.notes.nan_observations(name, consequence, metric));
+                (values[step], present[step], work) = (value, true, work + points_of(histogram));
+            }
             if self.current_buckets.is_empty() {
                 continue;
             }
@@ -139,7 +173,7 @@ impl Operator for HistogramQuantile {
             };
             present[step] = true;
         }
-        Ok(rows.len() * values.len())
+        Ok(work + rows.len() * values.len())
     }
 
     fn finish(self: Box<Self>, notes: &mut Annotations) -> Result<Operand, Error> {
@@ -147,6 +181,7 @@ impl Operator for HistogramQuantile {
             let invalid = |q: &&f64| !(0.0..=1.0).contains(*q);
             quantiles.iter().filter(invalid).for_each(|&q| notes.invalid_quantile(q));
         }
+        notes.merge(self.notes);
         self.not_buckets.iter().for_each(|bound| notes.bad_bucket_label(bound));
         if self.forced_monotonic {
             notes.forced_monotonicity();

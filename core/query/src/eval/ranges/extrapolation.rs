@@ -57,7 +57,7 @@ impl Coverage {
         (self.sampled + to_start + self.to_end) / self.sampled
     }
 
-    fn gauge_factor(&self) -> f64 {
+    pub(crate) fn gauge_factor(&self) -> f64 {
         (self.sampled + self.to_start + self.to_end) / self.sampled
     }
 }

@@ -6,7 +6,7 @@ use super::samples::{Samples, by_shared_times, is_stale, shares_times};
 use super::windows::SelectorRanges;
 use crate::annotations::Annotations;
 use crate::error::Error;
-use crate::eval::frame::{Columns, Frame};
+use crate::eval::frame::{Cell, Columns, Frame};
 use crate::eval::meter::Meter;
 use crate::eval::operator::{Operand, Operator};
 
@@ -60,6 +60,16 @@ impl Operator for Lookup {
                     series.values[at]
                 };
                 present[step] = true;
+            }
+        }
+        if !series.natives.is_empty() && !self.of_times {
+            for (step, histogram) in self
+                .latest
+                .iter()
+                .enumerate()
+                .filter_map(|(step, at)| Some((step, series.natives.get(*at)?)))
+            {
+                self.out.set(row, step, Some(Cell::Histogram(histogram.clone())));
             }
         }
         Ok(self.latest.len() + if shared { 0 } else { series.times.len() })

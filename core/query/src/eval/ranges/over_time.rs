@@ -124,7 +124,7 @@ impl Operator for OverTime {
 }
 
 /// Computes a function of at least one sample. `time` is the evaluation time.
-fn compute(
+pub(crate) fn compute(
     function: RangeFunction,
     values: &[f64],
     times: &[TimeMs],
@@ -149,6 +149,7 @@ fn compute(
         RangeFunction::Min => values.iter().copied().fold(f64::NAN, f64::min),
         RangeFunction::Max => values.iter().copied().fold(f64::NAN, f64::max),
         RangeFunction::Count => values.len() as f64,
+        RangeFunction::First => values[0],
         RangeFunction::Last => last,
         RangeFunction::Present => 1.0,
         RangeFunction::Variance => variance(values),

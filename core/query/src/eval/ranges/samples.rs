@@ -7,6 +7,7 @@ use tributary_model::{Labels, SampleValue};
 
 use crate::annotations::Annotations;
 use crate::error::Error;
+use crate::native_column::NativeColumn;
 use crate::source::{MAX_HOLD_MS, Series, TimeMs};
 
 #[derive(Clone, Debug)]
@@ -14,6 +15,7 @@ pub(crate) struct Samples {
     pub(crate) labels: Labels,
     pub(crate) times: Arc<[TimeMs]>,
     pub(crate) values: Vec<f64>,
+    pub(crate) natives: NativeColumn,
     pub(crate) complete_to: Option<TimeMs>,
 }
 
@@ -25,7 +27,7 @@ pub(crate) fn prepare(
     notes: &mut Annotations,
 ) -> Result<Vec<Samples>, Error> {
     let mut prepared = Vec::with_capacity(series.len());
-    for Series { labels, times, values, complete_to } in series {
+    for Series { labels, times, values, natives, complete_to } in series {
         if values.len() != times.len() {
             return Err(Error::Internal(format!(
                 "series {labels} has {} times and {} values",
@@ -33,7 +35,7 @@ pub(crate) fn prepare(
                 values.len()
             )));
         }
-        prepared.push(Samples { labels, times, values, complete_to });
+        prepared.push(Samples { labels, times, values, natives, complete_to });
     }
     let is_stored = |series: &Samples| series.complete_to.is_none();
     prepared.sort_by(|a, b| a.labels.cmp(&b.labels).then_with(|| is_stored(a).cmp(&is_stored(b))));
@@ -72,12 +74,14 @@ impl Samples {
     pub(crate) fn without_stale_markers(&self) -> Samples {
         let kept = self.times.iter().zip(&self.values).filter(|&(_, &value)| !is_stale(value));
         let (times, values): (Vec<_>, Vec<_>) = kept.map(|(&t, &v)| (t, v)).unzip();
-        Samples { labels: self.labels.clone(), times: times.into(), values, ..*self }
+        let natives =
+            self.natives.select((0..self.values.len()).filter(|at| !is_stale(self.values[*at])));
+        Samples { labels: self.labels.clone(), times: times.into(), values, natives, ..*self }
     }
 }
 
 pub(crate) fn is_stale(value: f64) -> bool {
-    SampleValue::from(value) == SampleValue::STALE
+    value.to_bits() == SampleValue::STALE_BITS
 }
 
 /// The indexes of the series, ordered so that those with the same timestamps are adjacent. What depends only
@@ -107,7 +111,7 @@ mod tests {
 
     fn series(job: &str, times: Arc<[TimeMs]>, values: Vec<f64>) -> Series {
         let labels = Labels::from_pairs([("job", job)]);
-        Series { labels, times, values, complete_to: Some(7) }
+        Series { labels, times, values, natives: NativeColumn::default(), complete_to: Some(7) }
     }
 
     #[test]

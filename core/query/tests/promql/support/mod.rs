@@ -22,7 +22,16 @@ impl MemorySource {
         complete_to: Option<TimeMs>,
     ) {
         let (times, values): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
-        let series = Series { labels, times: times.into(), values, complete_to };
+        self.add_series(Series {
+            labels,
+            times: times.into(),
+            values,
+            natives: Default::default(),
+            complete_to,
+        });
+    }
+
+    pub(crate) fn add_series(&self, series: Series) {
         self.series.lock().expect("no panic").push(series);
     }
 }
@@ -43,6 +52,7 @@ impl SeriesSource for MemorySource {
                     labels: labels.clone(),
                     times: Arc::from(&series.times[from..until]),
                     values: series.values[from..until].to_vec(),
+                    natives: (from..until).map(|at| series.natives.get(at).cloned()).collect(),
                     complete_to: series.complete_to,
                 });
             }
