@@ -47,6 +47,7 @@ pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;
 pub use sections::query::Query;
 pub use sections::receivers::{Cors, Receivers};
+pub use sections::remote_write::RemoteWrite;
 pub use sections::retention::{Retention, TenantRetention};
 pub use sections::rules::{Alertmanager, Rules};
 pub use sections::store::{Scrub, Store};
@@ -86,6 +87,9 @@ section! {
         pub query: Query = Query::default(),
         /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
         pub rules: Rules = Rules::default(),
+        /// The servers to which the cores send series, by name: `{mimir: {url: "http://mimir/api/v1/push", match: ["up"]}}`. Give all
+        /// cores the same section. docs/guides/remote-write.md describes the fields.
+        pub remote_write: BTreeMap<String, RemoteWrite> = BTreeMap::new(),
         /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the same section.
         pub table: Table = Table::default(),
         /// The web UI.
@@ -165,6 +169,10 @@ impl Config {
         checks.section("backup", |checks| self.backup.check(checks));
         checks.section("query", |checks| self.query.check(checks));
         checks.section("rules", |checks| self.rules.check(checks));
+        checks.count("remote_write", self.remote_write.len(), 0..=16);
+        for (name, target) in &self.remote_write {
+            checks.section(&format!("remote_write.{name}"), |checks| target.check(checks));
+        }
         checks.section("table", |checks| self.table.check(checks));
         checks.section("web_ui", |checks| self.web_ui.check(checks));
         checks.section("link", |checks| self.link.check(checks));

@@ -10,7 +10,7 @@ use tributary_model::Labels;
 use tributary_rules::{External, Options, Rules};
 
 use crate::process::Process;
-use crate::rules::{Alertmanagers, ConfiguredFiles};
+use crate::rules::{Alertmanagers, ConfiguredFiles, remote_write_target};
 
 const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 
@@ -24,7 +24,11 @@ pub(super) fn start_notifications(process: &mut Process) -> Result<(Arc<Alertman
     let external = External { url, labels: Labels::from_pairs(&config.rules.external_labels) };
     let alertmanagers =
         Arc::new(Alertmanagers::new(&config.rules.alertmanagers, external.clone())?);
+    let targets = config.remote_write.iter().map(|(name, target)| {
+        remote_write_target(name, target).with_context(|| format!("remote_write.{name}"))
+    });
     let options = Options {
+        remote_write: targets.collect::<Result<_>>()?,
         naming: config.names.naming(),
         external,
         own_alerts: config.rules.own_alerts.then(|| (process.own_tenant(), OWN_ALERTS)),

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tributary_config::{Alertmanager, ClientTls};
 
 use super::lock;
-use crate::http_client::{self, describe};
+use tributary_client::http_client::{self, describe};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

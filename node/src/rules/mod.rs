@@ -3,6 +3,7 @@
 mod alertmanagers;
 mod client;
 mod files;
+mod remote_write;
 
 pub(crate) use alertmanagers::Alertmanagers;
 pub(crate) use client::alerts_url;
@@ -11,3 +12,4 @@ pub(crate) use files::ConfiguredFiles;
 fn lock<T>(value: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     value.lock().expect("nothing panics while it is held")
 }
+pub(crate) use remote_write::remote_write_target;

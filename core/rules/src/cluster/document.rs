@@ -15,6 +15,8 @@ pub(crate) enum Kind {
     File,
     Group,
     Backfill,
+    /// The position of a target of remote write.
+    Target,
 }
 
 impl Kind {
@@ -35,6 +37,7 @@ impl Kind {
             Kind::File => "file/",
             Kind::Group => "group/",
             Kind::Backfill => "backfill/",
+            Kind::Target => "target/",
         }
     }
 }

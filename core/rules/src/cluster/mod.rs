@@ -3,6 +3,7 @@
 pub(crate) mod backfill;
 pub(crate) mod catalogue;
 pub(crate) mod document;
+pub(crate) mod remote_write_target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -19,6 +20,7 @@ use tributary_raft::{
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
 use self::document::{Kind, pack, unpack};
+use self::remote_write_target::RemoteWriteTarget;
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, Objectives, Thresholds};
@@ -41,6 +43,8 @@ pub struct Options {
     /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
     pub fine_quantiles: bool,
     pub wrap_query: WrapQuery,
+    /// The servers to which the evaluator sends series.
+    pub remote_write: Vec<RemoteWriteTarget>,
 }
 
 impl Default for Options {
@@ -53,6 +57,7 @@ impl Default for Options {
             max_points: 25_000_000,
             fine_quantiles: true,
             wrap_query: |query| query,
+            remote_write: Vec::new(),
         }
     }
 }

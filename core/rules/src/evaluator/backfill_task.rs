@@ -252,12 +252,7 @@ impl BackfillTask<'_> {
         let (mut replaced, gaps) =
             (Vec::new(), context.rules.saved_state(scheduled).unwrap_or_default().gaps);
         for stored in context.source.select(&selection).await.map_err(Error::from)?.series {
-            let old: Points = stored
-                .times
-                .iter()
-                .zip(stored.values)
-                .map(|(time_ms, value)| (*time_ms, value.into()))
-                .collect();
+            let old: Points = stored.points().collect();
             let is_shared = namesakes.iter().any(|other| other.may_write(&stored.labels));
             // Elsewhere, the data from which a value was recorded may have expired since.
             let may_vanish = |time_ms| {
@@ -292,11 +287,11 @@ fn recorded(
     chunk: Steps,
 ) -> Result<BTreeMap<Labels, Points>, String> {
     let mut all = BTreeMap::<Labels, Points>::new();
-    for RangeSeries { labels, points } in computed {
-        let labels = rule.recorded(labels);
+    for computed in computed {
+        let (points, labels) = (computed.stored_points(), rule.recorded(computed.labels));
         let series = all.entry(labels.clone()).or_default();
         for (time_ms, value) in points {
-            if series.insert(time_ms, value.into()).is_some_and(|other| !is_stale(&other)) {
+            if series.insert(time_ms, value).is_some_and(|other| !is_stale(&other)) {
                 return Err(format!(
                     "two results have the same labels once those of the rule are set: {labels}"
                 ));
@@ -322,14 +317,14 @@ fn reconcile(
         old.iter().any(|(time_ms, value)| time_ms % interval_ms != 0 && !is_stale(value));
     for (time_ms, value) in old.iter().filter(|(time_ms, _)| !may_vanish(**time_ms)) {
         if wanted.get(time_ms).is_none_or(is_stale) {
-            wanted.insert(*time_ms, *value);
+            wanted.insert(*time_ms, value.clone());
         }
     }
     let is_right = |(time_ms, old): (&i64, &SampleValue)| match wanted
         .get(time_ms)
         .filter(|new| !is_stale(new))
     {
-        Some(new) => !is_stale(old) && is_close((*old).into(), (*new).into()),
+        Some(new) => !is_stale(old) && is_close(old, new),
         None => is_stale(old),
     };
     let is_replaced = !is_foreign && !old.iter().all(is_right);

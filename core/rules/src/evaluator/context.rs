@@ -35,6 +35,8 @@ pub(super) struct Context {
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
     pub(super) source: SpanSeries,
     pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
+    /// When this core became the evaluator.
+    pub(super) began_ms: i64,
     engine: Engine,
     permits: Arc<Permits>,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
@@ -68,6 +70,7 @@ impl Context {
             catalogue: watch::Sender::new(rules.catalogue()),
             source: source.with_own_share(max_samples),
             positions: watch::Sender::default(),
+            began_ms: rules.clock.now_ms(),
             engine: Engine::new(tributary_query::Options {
                 max_samples,
                 timeout: QUERY_TIMEOUT,

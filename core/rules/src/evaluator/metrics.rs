@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use tributary_model::Tenant;
 use tributary_proto::{Counter, Gauge, Metric, MetricValue};
 
+use super::remote_write::TargetMetrics;
 use super::role::lock;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::Key;
@@ -17,6 +18,7 @@ pub struct RuleMetrics {
     pub(super) failures: Counter,
     pub(super) missed: Counter,
     pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
+    pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
     /// The tenant of each rule file and backfill that cannot be read.
     pub(super) unreadable: Mutex<Vec<Tenant>>,
     /// For each tenant, when a saved state last turned out to be unreadable. The next evaluation replaces that state.
@@ -49,6 +51,9 @@ impl RuleMetrics {
                 "Timestamps that rule groups left out, since they take longer than their interval.",
             ),
         ];
+        all.extend(
+            lock(&self.targets).iter().flat_map(|(name, target)| target.collect(name, now_ms)),
+        );
         let mut unreadable = lock(&self.unreadable).clone();
         let lost_states = lock(&self.lost_states).clone().into_iter();
         unreadable.extend(

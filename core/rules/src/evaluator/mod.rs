@@ -7,6 +7,7 @@ mod metrics;
 mod notification;
 mod objectives;
 mod readiness;
+mod remote_write;
 mod role;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use self::context::Context;
 use self::group_task::GroupTask;
 pub use self::metrics::RuleMetrics;
 pub use self::notification::{Notification, Notifier};
+use self::remote_write::{TargetTask, forget_removed_targets};
 pub use self::role::Role;
 use self::role::{Deposed, lock};
 use crate::cluster::Rules;
@@ -112,6 +114,12 @@ impl Tasks {
             let role = context.role.clone();
             self.start(key.clone(), || async move { role.save([(key, None)].into()).await });
         }
+        for target in &context.rules.options.remote_write {
+            self.start(Kind::Target.key(&target.tenant, &target.name), || {
+                TargetTask::run(context.clone(), target.clone())
+            });
+        }
+        self.start("removed targets".into(), || forget_removed_targets(context.clone()));
         self.start("thresholds".into(), || objectives::keep_thresholds(context.clone()));
         self.start("backfills".into(), || async move {
             context.role.fence_shards().await;
@@ -135,5 +143,6 @@ impl Drop for Tasks {
         self.context.metrics.is_evaluator.set(0);
         lock(&self.context.metrics.groups).clear();
         lock(&self.context.metrics.unreadable).clear();
+        lock(&self.context.metrics.targets).clear();
     }
 }

@@ -121,9 +121,12 @@ impl Role {
         for (labels, points) in series {
             let points: Vec<Point> = points
                 .range(after_ms.saturating_add(1)..)
-                .map(|(time_ms, value)| (*time_ms, *value))
+                .map(|(time_ms, value)| (*time_ms, value.clone()))
                 .collect();
-            let fits = |_, _: &[(&str, &str)], bytes| Limit::SERIES_BYTES.check(bytes);
+            let largest = points.iter().map(|(_, value)| value.heap_bytes()).max().unwrap_or(0);
+            let fits = |_, _: &[(&str, &str)], bytes| {
+                Limit::SERIES_BYTES.check(bytes).and(Limit::SAMPLE_BYTES.check(largest))
+            };
             refused = refused.and(samples.add_if(&mut labels.iter().collect(), &points, fits));
         }
         let batches = samples.finish().batches(shards);

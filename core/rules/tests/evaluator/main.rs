@@ -1,6 +1,7 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
 mod own_alerts;
+mod remote_write;
 mod world;
 
 use tributary_model::{DeltaSet, Naming, Tenant};

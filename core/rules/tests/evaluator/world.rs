@@ -19,7 +19,7 @@ use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::{
-    EvaluatorService, FileChange, GroupStatus, Notification, Notifier, Role, Rules,
+    EvaluatorService, FileChange, GroupStatus, Notification, Notifier, Options, Role, Rules,
 };
 
 /// A midnight. Times in the tests are seconds after it.
@@ -67,6 +67,10 @@ pub(crate) struct Spans {
 impl World {
     /// `groups` are the items of a rule file's list.
     pub(crate) async fn with(groups: &str) -> Self {
+        Self::with_options(groups, Options::default()).await
+    }
+
+    pub(crate) async fn with_options(groups: &str, rule_options: Options) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
         let (disk, options) =
             (MemoryDisk::new(), CoreOptions { shards: 1, bootstraps: true, ..Default::default() });
@@ -83,7 +87,7 @@ impl World {
             ..Default::default()
         };
         let source = SpanSeries::new(handle, options, clock.clone());
-        let rules = Rules::new(cluster.clone(), Default::default(), clock.clone());
+        let rules = Rules::new(cluster.clone(), rule_options, clock.clone());
         let no_objectives = "{ availability: off, latency: off }".into();
         rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
         let (sent, (evaluator, last_seqs)) =

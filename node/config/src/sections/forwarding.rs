@@ -251,7 +251,7 @@ impl Destination {
     }
 }
 
-fn has_only_known_placeholders(text: &str) -> bool {
+pub(super) fn has_only_known_placeholders(text: &str) -> bool {
     text.split("${").skip(1).all(|rest| {
         rest.contains('}')
             && ["env:", "file:", "tenant}"].iter().any(|known| rest.starts_with(known))

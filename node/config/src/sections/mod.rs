@@ -13,6 +13,7 @@ pub(crate) mod log;
 pub(crate) mod names;
 pub(crate) mod query;
 pub(crate) mod receivers;
+pub(crate) mod remote_write;
 pub(crate) mod retention;
 pub(crate) mod rules;
 pub(crate) mod store;

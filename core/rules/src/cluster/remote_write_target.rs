@@ -1,0 +1,44 @@
+//! A server to which series are sent by remote write, and the interface by which it is reached.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tributary_model::Tenant;
+use tributary_prometheus::Version;
+use tributary_store::Matcher;
+
+/// A server that gets some of a tenant's series.
+#[derive(Clone)]
+pub struct RemoteWriteTarget {
+    /// The name under which its position is saved.
+    pub name: String,
+    pub tenant: Tenant,
+    pub selectors: Vec<Vec<Matcher>>,
+    pub version: Version,
+    /// How long samples have to arrive before their time is sent.
+    pub delay: Duration,
+    /// How long a lagging edge or rule group holds the target up.
+    pub max_wait: Duration,
+    /// Unless this is zero, each sample is sent a second time, this long after the server has acknowledged it.
+    pub resend: Duration,
+    pub client: Arc<dyn RemoteWriteClient>,
+}
+
+#[async_trait]
+pub trait RemoteWriteClient: Send + Sync {
+    /// Sends one request, whose body is compressed.
+    async fn send(&self, body: Bytes) -> Delivery;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    Accepted,
+    /// The server has refused some or all of the samples, and would do so again.
+    Rejected(String),
+    /// The server takes only smaller requests.
+    TooLarge(String),
+    /// The request has to be repeated. The server may have stored it nevertheless.
+    Failed(String),
+}

@@ -1,0 +1,16 @@
+//! Remote write to other servers (decision 0065). The evaluator runs a task for each **target**.
+//!
+//! There is no queue: the shards have the samples, and a target is a time up to which they were sent.
+//!
+//! ```text
+//! wait until the data is complete ─▶ read a chunk of time ─▶ for each round of requests: send ─▶ save the position
+//! ```
+//!
+//! The next evaluator goes on from the saved position, so it repeats at most one round.
+
+mod metrics;
+mod sender;
+mod task;
+
+pub(super) use self::metrics::TargetMetrics;
+pub(super) use self::task::{TargetTask, forget_removed_targets};

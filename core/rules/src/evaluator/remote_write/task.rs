@@ -1,0 +1,269 @@
+//! Moves the position of one target forward.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tributary_model::Labels;
+use tributary_prometheus::{SeriesPoints, divide_into_requests};
+use tributary_proto::{DAY_MS, EdgeId};
+use tributary_query::source::{Selection, SeriesSource, SourceError};
+
+use super::metrics::TargetMetrics;
+use super::sender::Sender;
+use crate::cluster::document::{Key, Kind, pack, unpack};
+use crate::cluster::remote_write_target::RemoteWriteTarget;
+use crate::definition::Rule;
+use crate::evaluator::context::Context;
+use crate::evaluator::role::{Deposed, lock};
+
+/// How often samples are sent. Data is read this long after it was found to be complete, so that all replicas have it.
+const SEND_EVERY: Duration = Duration::from_secs(10);
+/// The longest time that is read at once, and the shortest.
+const MAX_CHUNK_MS: i64 = 10 * 60_000;
+const MIN_CHUNK_MS: i64 = 1000;
+/// A chunk with fewer samples is followed by a longer one.
+const SMALL_CHUNK_SAMPLES: usize = 250_000;
+const REQUEST_SAMPLES: usize = 2000;
+/// The requests of a round, which are sent at the same time.
+const ROUND_REQUESTS: usize = 4;
+
+/// How far a target is.
+#[derive(Clone, Serialize, Deserialize)]
+struct Position {
+    /// All samples up to this time were sent.
+    sent_ms: i64,
+    /// The end of the chunk that is being sent, with the last of its series that the target has. They are sent in the order of their labels.
+    chunk: Option<(i64, Option<Labels>)>,
+    /// The samples up to this time were also sent for the second time, if the target has `resend`.
+    settled_ms: i64,
+    /// The end of a chunk that was given up after it had begun, so that the target may have any of the samples before it.
+    abandoned_ms: i64,
+}
+
+pub(crate) struct TargetTask {
+    context: Arc<Context>,
+    sender: Sender,
+    key: Key,
+    position: Position,
+    /// The values of `sent_ms` that are not settled yet, each with the time at which it was reached.
+    unsettled: VecDeque<(Instant, i64)>,
+    chunk_ms: i64,
+}
+
+impl TargetTask {
+    /// A new target begins with the present.
+    pub(crate) async fn run(
+        context: Arc<Context>,
+        target: RemoteWriteTarget,
+    ) -> Result<(), Deposed> {
+        let key = Kind::Target.key(&target.tenant, &target.name);
+        let saved = context
+            .rules
+            .cluster
+            .node
+            .rule_states()
+            .states
+            .get(&key)
+            .and_then(|saved| unpack(saved).ok());
+        let now_ms = context.now_ms();
+        let position = saved.unwrap_or(Position {
+            sent_ms: now_ms,
+            chunk: None,
+            settled_ms: now_ms,
+            abandoned_ms: now_ms,
+        });
+        let metrics = Arc::new(TargetMetrics::default());
+        metrics.sent_until_ms.set(position.sent_ms as u64);
+        lock(&context.metrics.targets).insert(target.name.clone(), metrics.clone());
+        let (sender, unsettled) = (Sender::new(target, metrics), VecDeque::new());
+        let mut task = TargetTask { context, sender, key, position, unsettled, chunk_ms: 60_000 };
+        if !task.sender.target.resend.is_zero() {
+            (task.position.sent_ms, task.position.chunk) = (task.position.settled_ms, None);
+        }
+        task.save().await?;
+        loop {
+            let complete = task.complete_until().await;
+            sleep(SEND_EVERY).await;
+            let Some((until_ms, late_edges)) = complete else { continue };
+            while task.position.sent_ms < until_ms && task.send_chunk(until_ms, &late_edges).await?
+            {
+            }
+        }
+    }
+
+    /// The time up to which samples can be sent, and the edges that are not waited for any longer.
+    async fn complete_until(&self) -> Option<(i64, BTreeSet<EdgeId>)> {
+        let (context, target) = (&self.context, &self.sender.target);
+        let freshness = context.freshness().await;
+        if !freshness.has_all_shards {
+            self.sender.report_failure("some shards cannot be read");
+            return None;
+        }
+        let (catalogue, positions, now_ms) =
+            (context.rules.catalogue(), context.positions.borrow(), context.now_ms());
+        let is_selected =
+            |rule: &Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
+        let groups = catalogue.groups.iter().filter(|group| {
+            group.tenant == target.tenant && group.group.rules.iter().any(is_selected)
+        });
+        let of_rules = groups
+            .map(|group| positions.get(&group.key).map_or(i64::MIN, |position| position.until_ms));
+        // A group that begins in the next window has a sample at the end of this one. So the watermark must be beyond the time.
+        let of_edges = freshness.edges.iter().map(|edge| edge.watermark_ms.saturating_sub(1));
+        let [latest_ms, earliest_ms] =
+            [target.delay, target.max_wait].map(|age| now_ms - age.as_millis() as i64);
+        // After the cluster was down, edges and rules need some time to catch up.
+        let earliest_ms = if earliest_ms < context.began_ms { i64::MIN } else { earliest_ms };
+        let until_ms =
+            of_edges.chain(of_rules).min().unwrap_or(latest_ms).max(earliest_ms).min(latest_ms);
+        let late_edges = freshness.edges.iter().filter(|edge| edge.watermark_ms <= until_ms);
+        Some((until_ms, late_edges.map(|edge| edge.edge).collect()))
+    }
+
+    /// Returns false if it is better to wait.
+    async fn send_chunk(
+        &mut self,
+        until_ms: i64,
+        late_edges: &BTreeSet<EdgeId>,
+    ) -> Result<bool, Deposed> {
+        let Position { sent_ms, abandoned_ms, .. } = self.position;
+        // A request must not have new samples of a series together with known ones, for which the target may reject it.
+        let until_ms = if sent_ms < abandoned_ms { until_ms.min(abandoned_ms) } else { until_ms };
+        let mut may_be_known = self.position.chunk.is_some();
+        let (end_ms, done) =
+            self.position.chunk.clone().unwrap_or((until_ms.min(sent_ms + self.chunk_ms), None));
+        let mut series = match self.read(sent_ms, end_ms, late_edges).await {
+            Ok(series) => series,
+            Err(SourceError::TooMuch(_)) if end_ms - sent_ms > MIN_CHUNK_MS => {
+                self.chunk_ms = (end_ms - sent_ms) / 2;
+                let begun = self.position.chunk.take();
+                self.position.abandoned_ms =
+                    begun.map_or(abandoned_ms, |(end_ms, _)| end_ms.max(abandoned_ms));
+                return Ok(true);
+            }
+            Err(error) => {
+                self.sender.report_failure(&error.to_string());
+                return Ok(false);
+            }
+        };
+        if series.iter().map(|(_, points)| points.len()).sum::<usize>() < SMALL_CHUNK_SAMPLES {
+            self.chunk_ms = MAX_CHUNK_MS.min(2 * self.chunk_ms);
+        }
+        series.retain(|(labels, _)| Some(labels) > done.as_ref());
+        let mut done = done;
+        for round in
+            Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES)).chunks(ROUND_REQUESTS)
+        {
+            may_be_known |= sent_ms < abandoned_ms;
+            self.position.chunk = Some((end_ms, done));
+            self.save().await?;
+            self.send_round(round, may_be_known).await;
+            (done, may_be_known) = (
+                round.last().and_then(|request| request.last()).map(|(labels, _)| labels.clone()),
+                false,
+            );
+        }
+        self.advance_to(end_ms);
+        self.settle(late_edges).await;
+        self.save().await.map(|()| true)
+    }
+
+    /// The samples with `start < time <= end`, in the order of their labels.
+    async fn read(
+        &self,
+        start: i64,
+        end: i64,
+        late_edges: &BTreeSet<EdgeId>,
+    ) -> Result<Vec<SeriesPoints>, SourceError> {
+        let (source, mut all) =
+            (self.context.source.clone().not_awaiting(late_edges.clone()), BTreeMap::new());
+        for matchers in &self.sender.target.selectors {
+            let selection = Selection {
+                tenant: self.sender.target.tenant.clone(),
+                matchers: matchers.clone(),
+                start,
+                end,
+            };
+            let mut found = source.select(&selection).await?;
+            if let Some(warning) = found.warnings.pop() {
+                return Err(SourceError::Store(warning));
+            }
+            // As in queries, a span metric hides stored samples with the same labels.
+            found.series.sort_by_key(|series| series.complete_to.is_some());
+            all.extend(
+                found
+                    .series
+                    .into_iter()
+                    .map(|series| (Vec::from_iter(series.points()), series.labels))
+                    .map(|(points, labels)| (labels, points)),
+            );
+        }
+        Ok(all.into_iter().collect())
+    }
+
+    fn advance_to(&mut self, sent_ms: i64) {
+        (self.position.sent_ms, self.position.chunk) = (sent_ms, None);
+        self.sender.metrics.sent_until_ms.set(sent_ms as u64);
+        self.unsettled.push_back((Instant::now(), sent_ms));
+    }
+
+    /// Sends chunks for the second time, when `resend` has passed. A target may lose what it has acknowledged, and be back from its
+    /// crash before any request fails. So this does not wait for a failure.
+    async fn settle(&mut self, late_edges: &BTreeSet<EdgeId>) {
+        let resend = self.sender.target.resend;
+        while let Some(&(_, end_ms)) =
+            self.unsettled.front().filter(|(at, _)| at.elapsed() >= resend)
+        {
+            let read = if resend.is_zero() {
+                Ok(Vec::new())
+            } else {
+                self.read(self.position.settled_ms, end_ms, late_edges).await
+            };
+            match read {
+                Ok(series) => {
+                    let requests = Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES));
+                    for round in requests.chunks(ROUND_REQUESTS) {
+                        self.send_round(round, true).await;
+                    }
+                }
+                // Late samples have made the chunk too large, and it will stay so.
+                Err(SourceError::TooMuch(_)) => self.sender.metrics.failures.add(1),
+                Err(error) => return self.sender.report_failure(&error.to_string()),
+            }
+            self.position.settled_ms = end_ms;
+            self.unsettled.pop_front();
+        }
+    }
+
+    async fn send_round(&self, requests: &[&[SeriesPoints]], may_be_known: bool) {
+        join_all(Vec::from_iter(
+            requests.iter().map(|request| self.sender.send(request, may_be_known)),
+        ))
+        .await;
+    }
+
+    async fn save(&self) -> Result<(), Deposed> {
+        self.context.role.save([(self.key.clone(), Some(pack(&self.position)))].into()).await
+    }
+}
+
+/// Deletes the positions of targets that the configuration has lacked for a day. Until then, another core may still have them.
+pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
+    loop {
+        let (states, targets) =
+            (context.rules.cluster.node.rule_states(), &context.rules.options.remote_write);
+        let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
+            !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
+                && !unpack::<Position>(saved)
+                    .is_ok_and(|position| position.sent_ms > context.now_ms() - DAY_MS)
+        });
+        let removed =
+            removed.map(|(tenant, name, _)| (Kind::Target.key(&tenant, name), None)).collect();
+        context.role.save(removed).await?;
+        sleep(Duration::from_secs(3600)).await;
+    }
+}

@@ -1,0 +1,152 @@
+//! Remote write to a server that is as strict as Prometheus, while it and the evaluator fail.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tributary_access::{Access, Limits};
+use tributary_edge::remote_write::{Format, SeriesChecks, decode};
+use tributary_model::{HaLabels, Point, SeriesId, Tenant};
+use tributary_prometheus::Version;
+use tributary_query::parse_selector;
+use tributary_query::source::{Selection, SeriesSource};
+use tributary_rules::{Delivery, Options, RemoteWriteClient, RemoteWriteTarget};
+
+use crate::world::{START_MS, Spans, World};
+
+const SELECTOR: &str =
+    r#"{__name__=~"llm_traces_span_metrics_(calls_total|latency_bucket)|recorded"}"#;
+const RULES: &str = "{ name: g, interval: 10s, rules: [{ record: recorded, expr: 'sum(rate(llm_traces_span_metrics_latency_seconds[1m]))' }] }";
+
+type Samples = BTreeMap<SeriesId, Vec<Point>>;
+
+#[derive(Default)]
+struct Server {
+    samples: Mutex<Samples>,
+    requests: Mutex<u32>,
+    /// With it, the server takes samples in any order. Otherwise one that it has makes it reject the whole request.
+    is_lenient: bool,
+    is_down: Mutex<bool>,
+}
+
+#[async_trait]
+impl RemoteWriteClient for Server {
+    async fn send(&self, body: Bytes) -> Delivery {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        if *self.is_down.lock().unwrap() {
+            return Delivery::Failed("it is down".into());
+        }
+        let account = Access::default().account(&Tenant::default());
+        let checks =
+            SeriesChecks::new(&account, &Limits::default(), START_MS + 86_400_000, Duration::MAX);
+        let request = decode(
+            checks,
+            Format { is_version_2: true, is_zstd: false },
+            &HaLabels::default(),
+            &body,
+        )
+        .unwrap()
+        .samples;
+        let (mut samples, mut requests) =
+            (self.samples.lock().unwrap(), self.requests.lock().unwrap());
+        let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
+        if !self.is_lenient && request.rows().any(|row| last_ms(row.id) >= Some(row.points[0].0)) {
+            return Delivery::Rejected("out of order sample".into());
+        }
+        for row in request.rows() {
+            let points = samples.entry(row.id).or_default();
+            points.extend_from_slice(row.points);
+            tributary_model::keep_first_values(points);
+        }
+        *requests += 1;
+        if !self.is_lenient && *requests % 7 == 0 {
+            Delivery::Failed("the answer is lost".into())
+        } else {
+            Delivery::Accepted
+        }
+    }
+}
+
+async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
+    let target = RemoteWriteTarget {
+        name: "other".into(),
+        tenant: Tenant::default(),
+        selectors: vec![parse_selector(SELECTOR).unwrap()],
+        version: Version::Two,
+        delay: Duration::from_secs(20),
+        max_wait: Duration::from_secs(300),
+        resend,
+        client: server.clone(),
+    };
+    World::with_options(RULES, Options { remote_write: vec![target], ..Options::default() }).await
+}
+
+/// Delivers the windows of a range of time at its end.
+async fn deliver(world: &mut World, from_s: i64, to_s: i64) {
+    world.until(to_s + 2).await;
+    let of_window = |end_s| {
+        ["cart", "shop"].map(|service| Spans { service, end_s, fast: 3, slow: 1, failed: 1 })
+    };
+    world.deliver(1, (from_s..=to_s).step_by(10).flat_map(of_window), to_s).await;
+}
+
+async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
+    let (tenant, end) = (Tenant::default(), START_MS + until_s * 1000);
+    let selection = Selection {
+        tenant: tenant.clone(),
+        matchers: parse_selector(SELECTOR).unwrap(),
+        start: START_MS,
+        end,
+    };
+    let stored = world.source.select(&selection).await.unwrap().series;
+    assert!(
+        stored.iter().any(|series| !series.natives.is_empty()),
+        "the rule has recorded histograms"
+    );
+    let stored = Samples::from_iter(
+        stored
+            .iter()
+            .map(|series| (SeriesId::of(&tenant, &series.labels), series.points().collect())),
+    );
+    let mut sent = server.samples.lock().unwrap().clone();
+    sent.values_mut().for_each(|points| points.retain(|point| point.0 <= end));
+    assert_eq!(sent, stored);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_sample_is_missing_after_lost_answers_a_late_edge_and_new_evaluators() {
+    let server = Arc::new(Server::default());
+    let mut world = world_with(&server, Duration::ZERO).await;
+    for end_s in (10..=900).step_by(10).filter(|end_s| !(300..350).contains(end_s)) {
+        deliver(&mut world, if end_s == 350 { 300 } else { end_s }, end_s).await;
+        *server.is_down.lock().unwrap() = (500..650).contains(&end_s);
+        if end_s % 130 == 0 {
+            world.stop_evaluator();
+            world.until(end_s + 3).await;
+            world.start_evaluator();
+        }
+    }
+    assert_all_is_sent(&world, &server, 800).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_crashed_server_has_lost_is_sent_again() {
+    let server = Arc::new(Server { is_lenient: true, ..Server::default() });
+    let mut world = world_with(&server, Duration::from_secs(60)).await;
+    let mut on_disk = Samples::new();
+    for end_s in (10..=500).step_by(10) {
+        deliver(&mut world, end_s, end_s).await;
+        // No request fails: the server is back from its crash at once.
+        match end_s {
+            200 => on_disk = server.samples.lock().unwrap().clone(),
+            240 => assert_ne!(
+                std::mem::replace(&mut *server.samples.lock().unwrap(), on_disk.clone()),
+                on_disk
+            ),
+            _ => {}
+        }
+    }
+    assert_all_is_sent(&world, &server, 400).await;
+}
