@@ -13,7 +13,7 @@
 //! The modules are layers, and each imports only from those below it:
 //!
 //! ```text
-//! evaluator      the role of the evaluator, the tasks of rule groups, backfills
+//! evaluator      the role of the evaluator, the tasks of rule groups, backfills, remote write to other servers
 //! cluster        what any core knows and changes: files, the catalogue, saved states
 //! slo            objectives, their rules and their budgets
 //! unit_test      the tests that people write for promtool
@@ -33,6 +33,7 @@ pub mod unit_test;
 
 pub use cluster::backfill::{Backfill, RuleFilter};
 pub use cluster::catalogue::{BUILT_IN, ScheduledGroup};
+pub use cluster::remote_write_target::{Delivery, RemoteWriteClient, RemoteWriteTarget};
 pub use cluster::{FileChange, GroupStatus, Options, Rules, RulesError};
 pub use definition::{Alerting, InvalidFile, Rule, RuleGroup, parse_file};
 pub use duration::{format_duration, parse_duration};

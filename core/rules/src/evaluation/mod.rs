@@ -8,7 +8,7 @@ mod state;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
-use tributary_model::{Labels, Limit, METRIC_NAME};
+use tributary_model::{Labels, Limit, METRIC_NAME, SampleValue};
 use tributary_query::Sample;
 
 pub use self::alert::{Alert, AlertPhase};
@@ -69,7 +69,7 @@ impl GroupEvaluation {
             for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
                 results.end(ended, time_ms);
             }
-            samples.iter().for_each(|(labels, value)| results.add(labels, time_ms, *value));
+            samples.iter().for_each(|(labels, value)| results.add(labels, time_ms, value.clone()));
             *series = samples.into_keys().collect();
         }
         let ids: BTreeSet<_> = inputs.group.rules.iter().map(|rule| rule.id).collect();
@@ -100,13 +100,14 @@ impl Inputs<'_> {
         missing: &MissingData,
         alerts: &mut Vec<Alert>,
         results: &Results,
-    ) -> Result<BTreeMap<Labels, f64>, String> {
+    ) -> Result<BTreeMap<Labels, SampleValue>, String> {
         let found = self.querier.instant(results, &rule.query, self.time_ms).await?;
         let Some(alerting) = &rule.alerting else {
             check_limit(found.len(), self.group.limit, "series")?;
-            return by_labels(
-                found.into_iter().map(|sample| (rule.recorded(sample.labels), sample.value)),
-            );
+            return by_labels(found.into_iter().map(|sample| {
+                let value = sample.stored_value();
+                (rule.recorded(sample.labels), value)
+            }));
         };
         let limit = Some(self.group.limit)
             .filter(|limit| (1..MAX_ALERTS).contains(limit))
@@ -122,7 +123,11 @@ impl Inputs<'_> {
             current.push((alert.labels.clone(), alert));
         }
         alert::advance(alerts, by_labels(current)?, alerting, self.now_ms(), missing.holds_alerts);
-        Ok(alerts.iter().flat_map(Alert::samples).collect())
+        Ok(alerts
+            .iter()
+            .flat_map(Alert::samples)
+            .map(|(labels, value)| (labels, value.into()))
+            .collect())
     }
 
     async fn alert(

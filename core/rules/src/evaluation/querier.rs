@@ -85,9 +85,7 @@ impl Querier {
             })?;
         match answer.value {
             Value::Vector(samples) => Ok(samples),
-            Value::Scalar(time, value) => {
-                Ok(vec![Sample { labels: Labels::default(), time, value }])
-            }
+            Value::Scalar(time, value) => Ok(vec![Sample::float(Labels::default(), time, value)]),
             Value::String(..) | Value::Matrix(_) => {
                 Err("the result is neither an instant vector nor a scalar".into())
             }

@@ -23,8 +23,15 @@ pub(crate) fn is_stale(value: &SampleValue) -> bool {
 }
 
 /// Whether two values differ at most as sums do whose terms were added in another order.
-pub(crate) fn is_close(a: f64, b: f64) -> bool {
-    a == b || (a.is_nan() && b.is_nan()) || (a - b).abs() <= 1e-12 * a.abs().min(b.abs())
+pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
+    let are_close = |a: f64, b: f64| {
+        a == b || (a.is_nan() && b.is_nan()) || (a - b).abs() <= 1e-12 * a.abs().min(b.abs())
+    };
+    match (a.histogram(), b.histogram()) {
+        (None, None) => are_close(a.float(), b.float()),
+        (Some(a), Some(b)) => a.is_close_to(&b, are_close),
+        _ => false,
+    }
 }
 
 impl Results {
@@ -84,7 +91,7 @@ impl SeriesSource for WithResults<'_> {
             let points = points
                 .range(selection.start + 1..)
                 .take_while(|(time_ms, _)| **time_ms <= selection.end);
-            let points: Points = points.map(|(time_ms, value)| (*time_ms, *value)).collect();
+            let points: Points = points.map(|(time_ms, value)| (*time_ms, value.clone())).collect();
             (!points.is_empty()).then_some((labels, points))
         };
         let mut new = BTreeMap::<&Labels, Points>::new();
@@ -95,21 +102,13 @@ impl SeriesSource for WithResults<'_> {
         }
         set.series.retain(|series| {
             let Some(points) = new.get_mut(&series.labels) else { return true };
-            points.extend(
-                series
-                    .times
-                    .iter()
-                    .zip(&series.values)
-                    .map(|(time_ms, value)| (*time_ms, (*value).into())),
-            );
+            points.extend(series.points());
             false
         });
-        set.series.extend(new.into_iter().map(|(labels, points)| Series {
-            labels: labels.clone(),
-            times: points.keys().copied().collect(),
-            values: points.into_values().map(f64::from).collect(),
-            complete_to: None,
-        }));
+        set.series
+            .extend(new.into_iter().map(|(labels, points)| {
+                Series::of_points(labels.clone(), &Vec::from_iter(points))
+            }));
         Ok(set)
     }
 

@@ -211,7 +211,7 @@ mod tests {
 
     fn expand(text: &str) -> Expansion {
         let labels = Labels::from_pairs([("instance", "db.example.org:9100"), ("job", "node")]);
-        let sample = Sample { labels, time: 0, value: 1_234_567.0 };
+        let sample = Sample::float(labels, 0, 1_234_567.0);
         let external =
             External { url: "https://example.org/metrics".into(), ..External::default() };
         let scope = Scope { sample: &sample, external: &external, now_ms: 86_400_500 };

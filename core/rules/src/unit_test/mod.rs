@@ -1,7 +1,5 @@
 //! Runs the unit tests that people write for `promtool test rules`, with this engine and this evaluation.
 
-mod series;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +9,8 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
-use tributary_model::{Labels, Tenant};
-use tributary_query::Engine;
+use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
+use tributary_query::{Engine, notation};
 
 use crate::definition::{ALERT_NAME, RuleGroup, read_yaml};
 use crate::duration::{format_duration, parse_duration};
@@ -82,6 +80,17 @@ struct QueryCase {
 struct ExpectedSample {
     labels: String,
     value: f64,
+    histogram: Option<String>,
+}
+
+impl ExpectedSample {
+    fn parse(&self) -> Result<(Labels, SampleValue), String> {
+        let histogram = self.histogram.as_deref().map(str::parse::<NativeHistogram>).transpose()?;
+        Ok((
+            notation::labels(&self.labels)?,
+            histogram.as_ref().map_or(self.value.into(), SampleValue::from),
+        ))
+    }
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
@@ -216,10 +225,10 @@ impl Test {
     fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, String> {
         let mut data = Results::default();
         for input in &self.input_series {
-            let labels = series::labels(&input.series)?;
-            for (step, value) in (0..).zip(series::values(&input.values)?) {
+            let labels = notation::labels(&input.series)?;
+            for (step, value) in (0..).zip(notation::values(&input.values)?) {
                 let time_ms = start_ms.saturating_add(interval_ms.saturating_mul(step));
-                value.inspect(|value| data.add(&labels, time_ms, *value));
+                value.into_iter().for_each(|value| data.add(&labels, time_ms, value));
             }
         }
         Ok(data)
@@ -250,21 +259,22 @@ impl AlertCase {
 impl QueryCase {
     async fn check(&self, querier: &Querier, data: &Results, start_ms: i64) -> Result<(), String> {
         let found = querier.instant(data, &self.expr, start_ms + self.eval_time.0).await?;
-        let found =
-            BTreeMap::from_iter(found.into_iter().map(|sample| (sample.labels, sample.value)));
-        let expected = self
-            .exp_samples
-            .iter()
-            .flatten()
-            .map(|sample| Ok((series::labels(&sample.labels)?, sample.value)));
+        let found = BTreeMap::from_iter(
+            found.iter().map(|sample| (sample.labels.clone(), sample.stored_value())),
+        );
+        let expected = self.exp_samples.iter().flatten().map(ExpectedSample::parse);
         let expected = expected.collect::<Result<BTreeMap<_, _>, String>>()?;
         if found.keys().eq(expected.keys())
-            && found.values().zip(expected.values()).all(|(a, b)| is_close(*a, *b))
+            && found.values().zip(expected.values()).all(|(a, b)| is_close(a, b))
         {
             return Ok(());
         }
-        let lines = |samples: BTreeMap<Labels, f64>| {
-            samples.iter().map(|(labels, value)| format!("{labels} {value}")).collect()
+        let lines = |samples: BTreeMap<Labels, SampleValue>| {
+            let line = |(labels, value): (&Labels, &SampleValue)| match value.histogram() {
+                Some(histogram) => format!("{labels} {histogram} with schema {}", histogram.schema),
+                None => format!("{labels} {}", value.float()),
+            };
+            samples.iter().map(line).collect()
         };
         Err(difference(lines(expected), lines(found)))
     }
