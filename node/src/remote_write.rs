@@ -14,10 +14,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tokio::time::timeout;
 use tributary_access::{Access, Caller, FairSlots, Permission, Scope, Share, Volume};
-use tributary_edge::remote_write::{Format, SeriesChecks, decode};
+use tributary_control::{ElectionError, HaPairs};
+use tributary_edge::remote_write::{Decoded, Format, HaReplica, SeriesChecks, decode};
 use tributary_edge::{EdgeHandle, SampleDelivery};
 use tributary_http::{Methods, Routes, read_body};
-use tributary_model::{Limit, Tenant};
+use tributary_model::{Limit, RequestSamples, Tenant};
+use tributary_prometheus::IMPORT_HEADER;
 use tributary_proto::{Clock, Counter, Metric};
 use tributary_receivers::IngestError;
 
@@ -34,6 +36,7 @@ pub(crate) type RetentionOf = Arc<dyn Fn(&Tenant) -> Duration + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct RemoteWrite {
     edge: EdgeHandle,
+    ha_pairs: HaPairs,
     access: Arc<Access>,
     retention: RetentionOf,
     clock: Arc<dyn Clock>,
@@ -46,6 +49,7 @@ pub(crate) struct RemoteWrite {
 pub(crate) struct RemoteWriteMetrics {
     samples: Counter,
     refused: Counter,
+    deduplicated: Counter,
 }
 
 impl RemoteWriteMetrics {
@@ -54,6 +58,10 @@ impl RemoteWriteMetrics {
             self.samples.metric(
                 "tributary_remote_write_samples_total",
                 "Samples that were stored from remote write requests.",
+            ),
+            self.deduplicated.metric(
+                "tributary_remote_write_deduplicated_samples_total",
+                "Samples that were not stored, because the other server of their HA pair is elected.",
             ),
             self.refused.metric(
                 "tributary_remote_write_requests_refused_total",
@@ -66,12 +74,22 @@ impl RemoteWriteMetrics {
 impl RemoteWrite {
     pub(crate) fn new(
         edge: EdgeHandle,
+        ha_pairs: HaPairs,
         access: Arc<Access>,
         retention: RetentionOf,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let (running, waiting) = (FairSlots::new(MAX_REQUESTS), FairSlots::new(usize::MAX));
-        RemoteWrite { edge, access, retention, clock, running, waiting, metrics: Arc::default() }
+        RemoteWrite {
+            edge,
+            ha_pairs,
+            access,
+            retention,
+            clock,
+            running,
+            waiting,
+            metrics: Arc::default(),
+        }
     }
 
     pub(crate) fn metrics(&self) -> &Arc<RemoteWriteMetrics> {
@@ -87,6 +105,9 @@ impl RemoteWrite {
 }
 
 type Refusal = (StatusCode, String);
+
+/// The numbers of floats, histograms and exemplars that a sender need not repeat.
+type Written = [u64; 3];
 
 async fn write(
     State(target): State<RemoteWrite>,
@@ -104,32 +125,33 @@ async fn write(
             .into_response();
     }
     let outcome = match Format::of(&headers) {
-        Ok(format) => target.store(&tenant, format, body).await,
+        Ok(format) => {
+            target.store(&tenant, format, headers.contains_key(IMPORT_HEADER), body).await
+        }
         Err(reason) => Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, reason)),
     };
-    let (samples, outcome) = match outcome {
-        Ok((samples, None)) => (samples, Ok(StatusCode::NO_CONTENT)),
-        Ok((samples, Some(rejected))) => (samples, Err((StatusCode::BAD_REQUEST, rejected))),
-        Err(refusal) => (0, Err(refusal)),
-    };
+    let ([samples, histograms, exemplars], outcome) =
+        outcome.unwrap_or_else(|refusal| (Written::default(), Err(refusal)));
     target.metrics.refused.add(u64::from(outcome.is_err()));
     // Without these, a sender of version 2.0 assumes that nothing was stored.
     let written = [
         ("x-prometheus-remote-write-samples-written", samples),
-        ("x-prometheus-remote-write-histograms-written", 0),
-        ("x-prometheus-remote-write-exemplars-written", 0),
+        ("x-prometheus-remote-write-histograms-written", histograms),
+        ("x-prometheus-remote-write-exemplars-written", exemplars),
     ];
     (written, outcome).into_response()
 }
 
 impl RemoteWrite {
-    /// Returns the number of samples that were stored, and why others were not. A sender drops what is answered with a status of 400 to 499, and repeats the rest.
+    /// Returns what was stored, and the status, which says why the rest was not. A sender drops what is answered with a status of 400
+    /// to 499, and repeats the rest.
     async fn store(
         &self,
         tenant: &Tenant,
         format: Format,
+        is_import: bool,
         body: Body,
-    ) -> Result<(u64, Option<String>), Refusal> {
+    ) -> Result<(Written, Result<StatusCode, Refusal>), Refusal> {
         let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
         let waiting = self.waiting.try_acquire(tenant, Share::AtMost(MAX_WAITING));
         let _waiting = waiting.ok_or_else(|| {
@@ -147,11 +169,36 @@ impl RemoteWrite {
             (self.access.account(tenant), self.access.tenant_registry().limits(tenant));
         let checks =
             SeriesChecks::new(&account, &limits, self.clock.now_ms(), (self.retention)(tenant));
-        let (samples, rejected) = decode(checks, format, &body).map_err(bad)?;
+        let ha_labels = self
+            .access
+            .tenant_registry()
+            .tenants
+            .get(tenant)
+            .and_then(|spec| spec.ha_pairs.clone())
+            .unwrap_or_default();
+        let Decoded { samples, rejected, sender } =
+            decode(checks, format, &ha_labels, &body).map_err(bad)?;
         drop(body);
-        let count = samples.len() as u64;
-        let written = self.edge.ingest_series(samples, SampleDelivery::Soon).await;
-        written.map_err(|error: IngestError| {
+        let (count, written) = (samples.len() as u64, by_kind(&samples));
+        if let Some(HaReplica { cluster, replica }) = sender.filter(|_| !is_import) {
+            let counts =
+                self.ha_pairs.counts(tenant, &cluster, &replica, self.clock.now_ms()).await;
+            let counts = counts.map_err(|error| match error {
+                ElectionError::Limit(over) => {
+                    account.reject(over.limit.name, count, &error.to_string());
+                    bad(error.to_string())
+                }
+                ElectionError::Unavailable(_) | ElectionError::Timeout => {
+                    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+                }
+            })?;
+            if !counts {
+                self.metrics.deduplicated.add(count);
+                return Ok((written, Ok(StatusCode::ACCEPTED)));
+            }
+        }
+        let stored = self.edge.ingest_series(samples, SampleDelivery::Soon).await;
+        stored.map_err(|error: IngestError| {
             if error.is_retryable() {
                 (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
             } else {
@@ -161,6 +208,17 @@ impl RemoteWrite {
         self.metrics.samples.add(count);
         account.add(Volume::Samples, count);
         rejected.iter().for_each(|(reason, count, problem)| account.reject(reason, count, problem));
-        Ok((count, rejected.message()))
+        Ok((
+            written,
+            rejected.message().map_or(Ok(StatusCode::NO_CONTENT), |message| Err(bad(message))),
+        ))
     }
+}
+
+fn by_kind(samples: &RequestSamples) -> Written {
+    let mut written = Written::default();
+    for (_, value) in samples.rows().flat_map(|row| row.points) {
+        written[usize::from(value.is_histogram()) + 2 * usize::from(value.is_exemplar())] += 1;
+    }
+    written
 }

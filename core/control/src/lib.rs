@@ -10,6 +10,7 @@
 mod api_keys;
 mod edge_registry;
 mod error;
+mod ha_pairs;
 mod registrations;
 mod registry_change;
 mod retention;
@@ -27,6 +28,7 @@ use tributary_rules::Rules;
 pub use api_keys::ApiKeys;
 pub use edge_registry::EdgeRegistry;
 pub use error::ControlError;
+pub use ha_pairs::{ElectionError, HaPairs};
 pub use registrations::Registrations;
 pub use retention::RetentionTask;
 pub use settings::ClusterSettings;

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_model::{
-    AttributeSum, Limit, LimitExceeded, METRIC_NAME, OtlpMetrics, Sampling, SpanProcessing,
-    TailSampling, Tenant,
+    AttributeSum, HaLabels, Limit, LimitExceeded, METRIC_NAME, NativeHistogram, OtlpMetrics,
+    SampleExemplar, Sampling, SpanProcessing, TailSampling, Tenant,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +16,7 @@ pub struct TenantSpec {
     /// Without it, all traces are kept.
     pub sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
+    pub ha_pairs: Option<HaLabels>,
 }
 
 /// How long each tier of the tenant's data is kept.
@@ -103,13 +104,16 @@ impl SeriesLimits {
         labels: &[(&str, &str)],
         encoded_bytes: usize,
     ) -> Result<(), LimitExceeded> {
-        let mut is_info = false;
+        let (mut is_info, mut count) = (false, 0);
         for (name, value) in labels {
             self.name_length.check(name.len())?;
             self.value_length.check(value.len())?;
             is_info |= *name == METRIC_NAME && value.ends_with("_info");
+            // Tributary adds these two.
+            count +=
+                usize::from(![SampleExemplar::LABEL.0, NativeHistogram::PART_LABEL].contains(name));
         }
-        if is_info { self.labels_of_info } else { self.labels }.check(labels.len())?;
+        if is_info { self.labels_of_info } else { self.labels }.check(count)?;
         Limit::SERIES_BYTES.check(encoded_bytes)
     }
 }

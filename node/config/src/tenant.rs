@@ -6,8 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_access::{Limits, MetricRules, TenantSpec};
 use tributary_model::{
-    AttributeSum, Duration, Family, METRIC_NAME, OtlpMetrics, Rename, Sampling, SpanFilter,
-    SpanProcessing, TailSampling, Tenant, Weight,
+    AttributeSum, Duration, Family, HaLabels, METRIC_NAME, OtlpMetrics, Rename, Sampling,
+    SpanFilter, SpanProcessing, TailSampling, Tenant, Weight,
 };
 
 use crate::checks::{Checks, InvalidValue};
@@ -42,6 +42,8 @@ pub struct TenantFile {
     sampling: Option<TailSampling>,
     #[serde(skip_serializing_if = "is_default")]
     otlp_metrics: Option<OtlpMetrics>,
+    #[serde(skip_serializing_if = "is_default")]
+    ha_pairs: Option<HaLabels>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -107,6 +109,7 @@ impl TenantFile {
             limits: spec.limits,
             sampling: spec.sampling,
             otlp_metrics: spec.otlp_metrics,
+            ha_pairs: spec.ha_pairs,
             metrics: Metrics {
                 dimensions,
                 histogram,
@@ -147,6 +150,7 @@ impl TenantFile {
             limits: self.limits,
             sampling: self.sampling,
             otlp_metrics: self.otlp_metrics,
+            ha_pairs: self.ha_pairs,
             metrics: MetricRules {
                 dimensions,
                 bounds_ns,
@@ -181,6 +185,15 @@ impl TenantFile {
         }
         if let Some(metrics) = &self.otlp_metrics {
             checks.section("otlp_metrics", |checks| check_otlp_metrics(metrics, checks));
+        }
+        if let Some(HaLabels { cluster_label, replica_label }) = &self.ha_pairs
+            && [cluster_label, METRIC_NAME].contains(&replica_label.as_str())
+        {
+            checks.invalid(
+                "ha_pairs.replica_label",
+                quoted(replica_label),
+                "another label than cluster_label and __name__",
+            );
         }
         checks.into_invalid_values()
     }

@@ -39,7 +39,12 @@ const OF_CLUSTERS: [&str; 19] = [
 ];
 
 /// The prefixes of the metrics that need a destination or a source.
-const OF_FEATURES: [&str; 3] = ["tributary_forward_", "tributary_sampling_", "tributary_source_"];
+const OF_FEATURES: [&str; 4] = [
+    "tributary_forward_",
+    "tributary_remote_write_out_",
+    "tributary_sampling_",
+    "tributary_source_",
+];
 
 #[tokio::test]
 async fn documented_metrics_are_those_of_a_running_node() {

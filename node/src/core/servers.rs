@@ -211,8 +211,13 @@ impl CoreProcess {
             usual.effective(own.unwrap_or_default()).raw.get()
         };
         let access = self.cluster().node.access.clone();
-        let remote_write =
-            RemoteWrite::new(own_edge, access, Arc::new(retention), process.clock.clone());
+        let remote_write = RemoteWrite::new(
+            own_edge,
+            tributary_control::HaPairs(self.cluster().clone()),
+            access,
+            Arc::new(retention),
+            process.clock.clone(),
+        );
         let metrics = remote_write.metrics().clone();
         process.registry.add(&[], move || metrics.collect());
         api::routes(api)

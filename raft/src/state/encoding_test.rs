@@ -261,5 +261,13 @@ fn tenant() -> TenantSpec {
         hours_ms: Some(3),
         exemplars_ms: Some(4),
     };
-    TenantSpec { revision: 0, retention, limits, metrics, sampling: None, otlp_metrics: None }
+    TenantSpec {
+        revision: 0,
+        retention,
+        limits,
+        metrics,
+        sampling: None,
+        otlp_metrics: None,
+        ha_pairs: None,
+    }
 }

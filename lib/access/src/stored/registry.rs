@@ -1,7 +1,7 @@
 //! Maps the tenant registry to the messages of `tenants.proto`.
 
 use tributary_model::{
-    AttributeSum, OtlpMetrics, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter,
+    AttributeSum, HaLabels, OtlpMetrics, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter,
     SpanProcessing, TailSampling, Tenant,
 };
 
@@ -12,7 +12,16 @@ use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
 
 stored_struct!(TenantRegistry { version, tenants, keys, full_tenants });
-stored_struct!(TenantSpec { revision, retention, limits, metrics, sampling, otlp_metrics });
+stored_struct!(TenantSpec {
+    revision,
+    retention,
+    limits,
+    metrics,
+    sampling,
+    otlp_metrics,
+    ha_pairs
+});
+stored_struct!(HaLabels { cluster_label, replica_label });
 stored_struct!(OtlpMetrics { promote_resource_attributes, drop_metrics, drop_labels });
 stored_struct!(TailSampling { policies, wait, exemplars });
 stored_struct!(SamplingPolicy {
