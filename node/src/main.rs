@@ -4,6 +4,7 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -19,6 +20,10 @@ use tributary_node::{core, edge, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
 use tributary_raft::MembershipError;
+
+/// How long a thread of the runtime waits for more blocking work before it ends. A long computation hands its thread's tasks to an idle
+/// one, so that in time all of them hold memory of the allocator, which only the end of a thread gives back.
+const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -309,6 +314,7 @@ fn run<F: Future<Output = Result<()>>>(
     let disk_threads = 16 + 10 * std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(disk_threads)
+        .thread_keep_alive(IDLE_THREAD_LIFETIME)
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;
