@@ -4,6 +4,9 @@ import type { Labels } from "./responses";
 export type { Labels };
 export type Parameters = Record<string, string | number | undefined>;
 
+/** A sample of a native histogram, without its buckets. */
+export type HistogramSample = [seconds: number, histogram: { count: string; sum: string }];
+
 export interface Answer<T> {
   data: T;
   warnings?: string[];

@@ -1,4 +1,4 @@
-import { type Answer, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
+import { type Answer, type HistogramSample, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { completeTo, isBehind } from "../core/completeness";
 import { seriesName } from "../core/format";
 import { completeness } from "../core/status";
@@ -34,7 +34,10 @@ export interface ChartOptions extends RequestOptions {
   name?: (labels: Labels) => string;
 }
 
-export type Matrix = { result: { metric: Labels; values?: [number, string][] }[] };
+export type Matrix = { result: { metric: Labels; values?: [number, string][]; histograms?: HistogramSample[] }[] };
+
+const HISTOGRAM_HINT =
+  "The graph shows the count of each native histogram. For a quantile, use histogram_quantile(0.99, …).";
 
 /** Evaluates a query over the web UI's time range. A line ends where its data is missing. */
 export const loadChart = (query: string, options: ChartOptions = {}) =>
@@ -56,12 +59,13 @@ export async function loadLines(
   const { data, warnings = [], infos = [] } = await load({ ...seconds, behind });
 
   let missingFrom = Infinity;
-  const lines = data.result.map(({ metric, values: samples = [] }): Line => {
+  const lines = data.result.map(({ metric, values: floats = [], histograms = [] }): Line => {
     const complete = completeToOf(metric.region);
     const last = complete.isBehind ? complete.time + offset : Infinity;
     missingFrom = Math.min(missingFrom, last);
     const values = Array<number | null>((end - start) / step + 1).fill(null);
-    for (const [seconds, text] of samples) {
+    const counts = histograms.map(([seconds, { count }]) => [seconds, count] as const);
+    for (const [seconds, text] of [...floats, ...counts]) {
       const [time, value] = [seconds * 1000 + offset, Number(text)];
       if (time <= last && Number.isFinite(value)) values[Math.round((time - start) / step)] = value;
     }
@@ -74,7 +78,7 @@ export async function loadLines(
     step,
     lines,
     missingFrom: missingFrom < end ? missingFrom : undefined,
-    warnings: [...warnings, ...infos],
+    warnings: [...warnings, ...infos, ...(data.result.some((series) => series.histograms) ? [HISTOGRAM_HINT] : [])],
   };
 }
 

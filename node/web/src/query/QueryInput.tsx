@@ -69,8 +69,9 @@ function server(): Server {
     functions: settings.functions,
     read: async <T,>(path: string, parameters: object) =>
       (await api<T>(path, { ...parameters, start: period.value.start })).data,
+    // The route refuses the operators </ and >/, which are valid where < and > are.
     check: (query) =>
-      api("format_query", { query }, { maxAge: 0 }).then(
+      api("format_query", { query: query.replace(/([<>])\//g, "$1 ") }, { maxAge: 0 }).then(
         () => undefined,
         (error: ApiError) => (error.status === 400 ? plainMessage(error) : undefined),
       ),

@@ -1,4 +1,4 @@
-import { type Labels, type RequestOptions, api } from "../core/api";
+import { type HistogramSample, type Labels, type RequestOptions, api } from "../core/api";
 import { seriesName } from "../core/format";
 import { regionMatchers } from "../core/promql";
 import { settings } from "../core/status";
@@ -7,7 +7,13 @@ import { region } from "../core/url";
 import { type Chart, loadChart, mergeCharts } from "../graph/chart";
 
 type Sample = [seconds: number, value: string];
-type Series = { metric: Labels; value?: Sample; values?: Sample[] };
+type Series = {
+  metric: Labels;
+  value?: Sample;
+  values?: Sample[];
+  histogram?: HistogramSample;
+  histograms?: HistogramSample[];
+};
 type Instant =
   { resultType: "vector" | "matrix"; result: Series[] } | { resultType: "scalar" | "string"; result: Sample };
 
@@ -64,9 +70,13 @@ async function loadRows(query: string, name: (labels: Labels) => string, options
   const { data, warnings = [], infos = [] } = await api<Instant>("query", { query, time: period.value.end }, options);
   const isSeries = data.resultType === "vector" || data.resultType === "matrix";
   const series = isSeries ? data.result : [{ metric: { __name__: data.resultType }, value: data.result as Sample }];
-  const rows = (series as Series[]).map(({ metric, value, values }) => ({
-    name: name(metric),
-    samples: values ?? [value!],
-  }));
+  const rows = (series as Series[]).map((one) => ({ name: name(one.metric), samples: samplesOf(one) }));
   return { rows, warnings: [...warnings, ...infos] };
+}
+
+/** The samples in the order of their times. A native histogram is shown as its count and its sum. */
+function samplesOf({ value, values = [], histogram, histograms = [] }: Series): Sample[] {
+  const asText = ([seconds, { count, sum }]: HistogramSample): Sample => [seconds, `count ${count}, sum ${sum}`];
+  if (value || histogram) return [value ?? asText(histogram!)];
+  return [...values, ...histograms.map(asText)].sort(([a], [b]) => a - b);
 }
