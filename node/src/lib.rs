@@ -17,14 +17,12 @@ pub mod demo;
 pub mod edge;
 mod forwarding;
 pub mod health;
-mod http_client;
 #[cfg_attr(not(feature = "kafka"), path = "kafka/absent.rs")]
 mod kafka;
 mod kubernetes;
 pub mod local;
 pub mod logs;
 mod options;
-mod placeholders;
 pub mod probe;
 pub mod process;
 mod remote_write;

@@ -24,7 +24,7 @@ use tributary_proto::admin::{RegistryChanged, StatusAnswer, StatusRequest};
 
 /// How long a core may take. It gives up earlier on a change that finds no majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
-const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
+pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
 
 type Client = AdminClient<InterceptedService<Channel, SendKey>>;
 
@@ -57,7 +57,7 @@ pub struct AdminArgs {
 }
 
 /// The folder of a core that was started in this one, or else that of a core which `install.sh` has installed.
-fn default_data() -> PathBuf {
+pub(crate) fn default_data() -> PathBuf {
     let [here, installed] = ["./data", "/var/lib/tributary"].map(PathBuf::from);
     if !here.exists() && installed.exists() { installed } else { here }
 }

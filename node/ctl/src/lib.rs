@@ -4,6 +4,7 @@ mod backup;
 mod client;
 mod cluster;
 mod explain;
+mod import;
 mod keys;
 mod progress;
 mod rule_checks;
@@ -46,6 +47,8 @@ pub enum Command {
     Slo(slos::SloCommand),
     /// Shows which labels account for a change in the failures, slow requests or traffic of a service
     Explain(explain::ExplainArgs),
+    /// Copies the samples of a Prometheus-compatible server, and goes on after an interruption
+    Import(import::ImportArgs),
     /// Lists and revokes join tokens
     #[command(subcommand)]
     Token(tokens::TokenCommand),
@@ -69,6 +72,7 @@ pub async fn run(command: Command) -> Result<()> {
         Command::Rule(command) => rules::run(command).await,
         Command::Slo(command) => slos::run(command).await,
         Command::Explain(args) => explain::run(args).await,
+        Command::Import(args) => import::run(args).await,
         Command::Token(command) => tokens::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Node(command) => cores::run(command).await,

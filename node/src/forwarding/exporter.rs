@@ -21,15 +21,12 @@ use tributary_config::{Destination, Protocol};
 use tributary_forward::{Cause, Export, Exporter, Outcome};
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
 
-use crate::http_client::{self, describe};
-use crate::placeholders::TENANT;
+use tributary_client::http_client::{self, describe};
+use tributary_client::placeholders::TENANT;
 
 /// A request may take this long, and the time that its body needs on a slow link which other requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: u64 = 16 << 10;
-/// How the texts begin with which Go and NGINX refuse plain HTTP on a port for TLS, and VictoriaLogs an unknown path. Their status is 400.
-const WRONG_ADDRESS_TEXTS: [&str; 3] =
-    ["Client sent an HTTP request to an HTTPS server", "<html>", "unsupported path requested"];
 /// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers refuse pings that are more frequent.
 const PING_EVERY: Duration = Duration::from_secs(300);
 const GRPC_PREFIX_BYTES: usize = 5;
@@ -133,9 +130,7 @@ fn of_http(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
     let cause = match status.as_u16() {
         200..300 if content_type.starts_with("text/html") => Cause::Address,
         200..300 => return accepted(if is_protobuf { body } else { &[] }),
-        400 if WRONG_ADDRESS_TEXTS.iter().any(|beginning| text.starts_with(beginning)) => {
-            Cause::Address
-        }
+        400 if http_client::is_wrong_address(&text) => Cause::Address,
         400 | 413 | 422 | 500 => {
             return Outcome::Rejected { reason: format!("it answers {status}: {text}") };
         }

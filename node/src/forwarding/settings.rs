@@ -14,7 +14,7 @@ use tributary_model::Tenant;
 
 use super::exporter::OtlpExporter;
 use crate::kafka;
-use crate::placeholders::fill_in;
+use tributary_client::placeholders::fill_in;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 

@@ -15,7 +15,7 @@ use tributary_config::{Destination, Kafka};
 use tributary_forward::{Compression, Export, Exporter, Outcome};
 
 use super::client::{LastError, explain, settings};
-use crate::placeholders::TENANT;
+use tributary_client::placeholders::TENANT;
 
 /// Room for the headers and the framing of a message.
 const FRAMING_BYTES: u64 = 64 << 10;

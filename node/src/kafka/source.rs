@@ -34,7 +34,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::client::settings;
 use super::source_status::SourceStatus;
-use crate::placeholders::fill_in;
+use tributary_client::placeholders::fill_in;
 
 /// The messages that are counted together end with the one that reaches this size.
 const ROUND_BYTES: usize = 8 << 20;

@@ -1,4 +1,4 @@
-//! The HTTP client for the servers that a configuration names: destinations and Alertmanagers.
+//! The HTTP client for the servers that a user names: destinations, Alertmanagers, targets of remote write and sources of imports.
 
 use std::time::Duration;
 
@@ -16,6 +16,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of an answer is kept.
 const MAX_ANSWER_BYTES: usize = 16 << 10;
 
+/// How the texts begin with which Go and NGINX refuse plain HTTP on a port for TLS, and VictoriaLogs and VictoriaMetrics an unknown path. Their status is 400.
+const WRONG_ADDRESS_TEXTS: [&str; 3] =
+    ["Client sent an HTTP request to an HTTPS server", "<html>", "unsupported path requested"];
+
 /// What the errors of rustls and h2 usually mean, by a part of their text.
 const ADVICE: [(&str, &str); 4] = [
     (
@@ -28,7 +32,7 @@ const ADVICE: [(&str, &str); 4] = [
 ];
 
 /// Reads the files of `tls`. The client follows no redirect, which would take secrets to another server.
-pub(crate) fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
+pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
     let ClientTls { ca_file, certificate_file, key_file } = tls;
     let certificates = |file: &str| {
         let found: Result<Vec<_>, _> =
@@ -67,12 +71,17 @@ pub(crate) fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
         .connect_timeout(CONNECT_TIMEOUT))
 }
 
-pub(crate) fn is_https(url: &str) -> bool {
+/// Whether the body of an answer with the status 400 shows that the URL is wrong, and not the data.
+pub fn is_wrong_address(text: &str) -> bool {
+    WRONG_ADDRESS_TEXTS.iter().any(|beginning| text.starts_with(beginning))
+}
+
+pub fn is_https(url: &str) -> bool {
     url.to_ascii_lowercase().starts_with("https:")
 }
 
 /// Returns the head of a response with the trailers among its headers, and the beginning of its body.
-pub(crate) async fn read(
+pub async fn read(
     response: reqwest::Response,
 ) -> reqwest::Result<(http::StatusCode, HeaderMap, Bytes)> {
     let ((mut head, mut body), mut bytes) =
@@ -89,7 +98,7 @@ pub(crate) async fn read(
 }
 
 /// The innermost cause says what is wrong, and the others only where.
-pub(crate) fn describe(error: reqwest::Error) -> String {
+pub fn describe(error: reqwest::Error) -> String {
     if error.is_timeout() {
         return "it does not answer".into();
     }

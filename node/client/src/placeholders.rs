@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, bail};
 
 /// In the value of a header, it stands for the tenant of the request.
-pub(crate) const TENANT: &str = "${tenant}";
+pub const TENANT: &str = "${tenant}";
 
 /// Replaces `${env:NAME}` and `${file:PATH}`. Errors quote no value.
-pub(crate) fn fill_in(mut text: &str) -> Result<String> {
+pub fn fill_in(mut text: &str) -> Result<String> {
     let mut filled = String::new();
     while let Some((before, rest)) = text.split_once("${") {
         let (placeholder, after) = rest.split_once('}').context("a placeholder lacks its }")?;

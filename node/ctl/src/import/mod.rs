@@ -1,0 +1,154 @@
+//! `tributary ctl import`: copies the samples of another server (decision 0066).
+//!
+//! It takes one metric after the other, each in slices of time, and notes each finished slice in a file. Writing a sample again
+//! changes nothing, so a slice can be repeated.
+
+mod progress;
+mod server;
+mod source;
+mod target;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use tokio::time::Instant;
+use tributary_model::{METRIC_NAME, rfc3339};
+use tributary_proto::{Clock, DAY_MS, SystemClock};
+
+use self::progress::Progress;
+use self::source::{Slice, Source};
+use self::target::Target;
+use crate::client::default_data;
+use crate::rules::time_ms;
+use crate::table::time;
+
+/// The length of a metric's first slice, and the shortest one. Slices grow up to a day while they are small.
+const FIRST_SLICE_MS: i64 = 2 * 3_600_000;
+const MIN_SLICE_MS: i64 = 10_000;
+const SMALL_SLICE_SAMPLES: usize = 250_000;
+const PRINT_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub struct ImportArgs {
+    /// URL of the server's API without /api/v1, such as http://prometheus:9090 or http://mimir/prometheus
+    source: String,
+    /// Start of the range: a duration before now, such as 30d, or a time such as 2026-01-02T15:04:05Z
+    #[arg(long, value_name = "TIME")]
+    from: String,
+    /// End of the range [default: now]
+    #[arg(long, value_name = "TIME")]
+    to: Option<String>,
+    /// Only the series that this selector matches, such as '{job="shop"}' [default: all]
+    #[arg(long = "match", value_name = "SELECTOR")]
+    selector: Option<String>,
+    /// A label to set on all series, or to remove if the value is empty. It can be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
+    /// A header for the source, such as 'Authorization: Bearer ${env:TOKEN}'. It can be repeated
+    #[arg(long = "source-header", value_name = "HEADER")]
+    source_headers: Vec<String>,
+    /// File with the CA certificate of the source, instead of those of the system
+    #[arg(long, value_name = "FILE")]
+    source_ca: Option<String>,
+    /// URL of a core's HTTP API
+    #[arg(long, default_value = "http://localhost:9090")]
+    url: String,
+    /// The tenant that gets the samples [default: that of the API key]
+    #[arg(long)]
+    tenant: Option<String>,
+    /// File with an API key that may write, or - for standard input. The default is TRIBUTARY_KEY
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// File with the core's CA certificate, instead of the one in the data folder or those of the system
+    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
+    ca: Option<PathBuf>,
+    /// Data folder of a core on this machine, which contains the CA certificate
+    #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
+    data: PathBuf,
+    /// File in which the progress is kept. It is deleted at the end
+    #[arg(long, value_name = "FILE", default_value = "tributary-import.json")]
+    progress_file: PathBuf,
+    /// Goes on if the core rejects samples, for example for the limits of the tenant
+    #[arg(long)]
+    skip_rejected: bool,
+}
+
+pub(crate) async fn run(args: ImportArgs) -> Result<()> {
+    let labels = args
+        .labels
+        .iter()
+        .map(|label| label.split_once('=').filter(|(name, _)| !["", METRIC_NAME].contains(name)));
+    let labels: Vec<_> = labels
+        .collect::<Option<_>>()
+        .context("--label takes NAME=VALUE, for another label than __name__")?;
+    let mut progress = open_progress(&args)?;
+    let (mut source, target) = (Source::new(&args)?, Target::new(&args)?);
+    let mut metrics = source.metric_names(progress.from_ms, progress.to_ms).await?;
+    let all = metrics.len();
+    metrics.retain(|metric| *metric >= progress.metric);
+    let (began, mut printed) = (Instant::now(), Instant::now());
+    for (index, metric) in metrics.iter().enumerate() {
+        progress.begin(metric);
+        let mut slice_ms = FIRST_SLICE_MS;
+        while progress.done_ms < progress.to_ms {
+            let until_ms = progress.to_ms.min(progress.done_ms + slice_ms);
+            let mut series = match source.read(metric, progress.done_ms, until_ms).await? {
+                Slice::Series(series) => series,
+                Slice::Refused(reason) => {
+                    slice_ms = (until_ms - progress.done_ms) / 4;
+                    ensure!(
+                        slice_ms >= MIN_SLICE_MS,
+                        "cannot read even a short time of {metric}, so narrow --match: {reason}"
+                    );
+                    continue;
+                }
+            };
+            series
+                .iter_mut()
+                .for_each(|(own, _)| labels.iter().for_each(|(name, value)| own.set(name, value)));
+            let samples: usize = series.iter().map(|(_, points)| points.len()).sum();
+            let rejected = target.write(series).await.with_context(|| {
+                format!("cannot store {metric}; the same command goes on from there")
+            })?;
+            progress.finish_slice(until_ms, samples as u64 - rejected, rejected)?;
+            if samples < SMALL_SLICE_SAMPLES {
+                slice_ms = DAY_MS.min(4 * slice_ms);
+            }
+            if printed.elapsed() >= PRINT_EVERY {
+                let done = index as f64 + progress.share_of_metric();
+                let left = began.elapsed().as_secs_f64() / done * (metrics.len() as f64 - done);
+                let (number, samples) = (all - metrics.len() + index + 1, progress.samples);
+                eprintln!(
+                    "metric {number} of {all}, {metric}: {samples} samples so far; about {} more",
+                    time(left as u64 + 1)
+                );
+                printed = Instant::now();
+            }
+        }
+    }
+    let [from, to] = [progress.from_ms, progress.to_ms].map(rfc3339::format);
+    println!("Imported {} samples of {all} metrics, from {from} to {to}.", progress.samples);
+    if progress.rejected > 0 {
+        println!("The core has rejected {} samples.", progress.rejected);
+    }
+    progress.delete()
+}
+
+/// The progress of an interrupted run of the same command, or else that of a new one.
+fn open_progress(args: &ImportArgs) -> Result<Progress> {
+    let ImportArgs { source, from, to, selector, labels, tenant, url, progress_file, .. } = args;
+    let command = format!("{source} {from} {to:?} {selector:?} {labels:?} {url} {tenant:?}");
+    if let Some(progress) = Progress::load(progress_file, &command)? {
+        eprintln!("Going on with {}, as {} says.", progress.metric, progress_file.display());
+        return Ok(progress);
+    }
+    let parse = |flag, text: &str| time_ms(text).map_err(anyhow::Error::msg).context(flag);
+    let (from_ms, to_ms) = (
+        parse("--from", from)?,
+        to.as_deref().map_or(Ok(SystemClock.now_ms()), |to| parse("--to", to))?,
+    );
+    ensure!(from_ms < to_ms, "--from has to be before --to");
+    Ok(Progress::new(progress_file, command, from_ms, to_ms))
+}

@@ -1,0 +1,224 @@
+//! Reads the raw samples of another server: by remote read if it has that, and otherwise by queries such as `up[2h]`.
+
+use anyhow::{Context, Result, bail, ensure};
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use tributary_client::placeholders::fill_in;
+use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
+use tributary_prometheus::{SeriesPoints, remote_read};
+use tributary_query::parse_selector;
+use tributary_store::MatchOp;
+
+use super::ImportArgs;
+use super::server::{Answer, MAX_ANSWER_BYTES, Server};
+
+const OPERATORS: [(MatchOp, &str); 4] = [
+    (MatchOp::Equal, "="),
+    (MatchOp::NotEqual, "!="),
+    (MatchOp::Regex, "=~"),
+    (MatchOp::NotRegex, "!~"),
+];
+
+pub(super) struct Source {
+    server: Server,
+    selector: Option<String>,
+    matchers: Vec<remote_read::Matcher>,
+    /// `None` until it was tried.
+    has_remote_read: Option<bool>,
+}
+
+pub(super) enum Slice {
+    Series(Vec<SeriesPoints>),
+    /// A shorter time may succeed.
+    Refused(String),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Envelope<T> {
+    data: T,
+    #[serde(default)]
+    warnings: Vec<String>,
+    /// A cluster of VictoriaMetrics sets it if some of its nodes did not answer.
+    #[serde(default)]
+    is_partial: bool,
+}
+
+#[derive(Deserialize)]
+struct Matrix {
+    result: Vec<RawSeries>,
+}
+
+#[derive(Deserialize)]
+struct RawSeries {
+    metric: Labels,
+    #[serde(default)]
+    values: Vec<(f64, String)>,
+    histograms: Option<IgnoredAny>,
+}
+
+impl Source {
+    pub(super) fn new(args: &ImportArgs) -> Result<Self> {
+        let header = |header: &String| {
+            let (name, value) =
+                header.split_once(':').context("--source-header takes 'Name: value'")?;
+            Ok((name.trim().to_owned(), fill_in(value.trim())?))
+        };
+        let headers = args.source_headers.iter().map(header).collect::<Result<_>>()?;
+        let server =
+            Server::new(&args.source, args.source_ca.clone().unwrap_or_default(), headers)?;
+        let matchers = args
+            .selector
+            .as_deref()
+            .map(parse_selector)
+            .transpose()
+            .context("--match")?
+            .unwrap_or_default();
+        let matchers = matchers.iter().map(|matcher| remote_read::Matcher {
+            operator: OPERATORS.iter().take_while(|(op, _)| *op != matcher.op()).count() as i32,
+            name: matcher.name().into(),
+            value: matcher.value().into(),
+        });
+        Ok(Source {
+            server,
+            selector: args.selector.clone(),
+            matchers: matchers.collect(),
+            has_remote_read: None,
+        })
+    }
+
+    /// The names of the selected metrics, sorted.
+    pub(super) async fn metric_names(&self, from_ms: i64, to_ms: i64) -> Result<Vec<String>> {
+        let range = [("start", rfc3339::format(from_ms)), ("end", rfc3339::format(to_ms + 1000))];
+        let parameters = Vec::from_iter(
+            range.into_iter().chain(self.selector.clone().map(|selector| ("match[]", selector))),
+        );
+        let answer = self
+            .server
+            .ask(Method::GET, "label/__name__/values", |request| request.query(&parameters))
+            .await?;
+        let mut names: Vec<String> = data_of(&answer)
+            .context("cannot list the metrics of the source: check its URL and --source-header")?;
+        names.sort();
+        Ok(names)
+    }
+
+    /// The samples of a metric with `after_ms < time <= until_ms`.
+    pub(super) async fn read(
+        &mut self,
+        metric: &str,
+        after_ms: i64,
+        until_ms: i64,
+    ) -> Result<Slice> {
+        let mut matchers = self.matchers.clone();
+        matchers.insert(
+            0,
+            remote_read::Matcher { operator: 0, name: METRIC_NAME.into(), value: metric.into() },
+        );
+        if self.has_remote_read.is_none() {
+            let has_it = matches!(
+                self.read_remotely(&matchers, after_ms, after_ms + 1).await?,
+                Slice::Series(_)
+            );
+            eprintln!(
+                "{}",
+                if has_it {
+                    "Reading by remote read."
+                } else {
+                    "The source has no remote read, so its samples are queried."
+                }
+            );
+            self.has_remote_read = Some(has_it);
+        }
+        let mut slice = match self.has_remote_read {
+            Some(true) => self.read_remotely(&matchers, after_ms, until_ms).await?,
+            _ => self.query(&matchers, after_ms, until_ms).await?,
+        };
+        if let Slice::Series(series) = &mut slice {
+            series.iter_mut().for_each(|(_, points)| {
+                points.retain(|(time_ms, _)| (after_ms + 1..=until_ms).contains(time_ms))
+            });
+        }
+        Ok(slice)
+    }
+
+    async fn read_remotely(
+        &self,
+        matchers: &[remote_read::Matcher],
+        after_ms: i64,
+        until_ms: i64,
+    ) -> Result<Slice> {
+        let body = remote_read::encode_request(matchers.to_vec(), after_ms, until_ms);
+        let with_body = |request: reqwest::RequestBuilder| {
+            remote_read::HEADERS
+                .into_iter()
+                .fold(request, |request, (name, value)| request.header(name, value))
+                .body(body.clone())
+        };
+        let answer = self.server.ask(Method::POST, "read", with_body).await?;
+        let Some(body) = answer.body.as_ref().filter(|_| answer.status.is_success()) else {
+            return Ok(Slice::Refused(answer.problem()));
+        };
+        Ok(remote_read::decode_response(body, MAX_ANSWER_BYTES)
+            .map_or_else(Slice::Refused, Slice::Series))
+    }
+
+    async fn query(
+        &self,
+        matchers: &[remote_read::Matcher],
+        after_ms: i64,
+        until_ms: i64,
+    ) -> Result<Slice> {
+        let matchers = matchers.iter().map(|remote_read::Matcher { operator, name, value }| {
+            let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            let quoted = |text: &str| serde_json::Value::from(text).to_string();
+            format!(
+                "{}{}{}",
+                if is_plain { name.clone() } else { quoted(name) },
+                OPERATORS[*operator as usize].1,
+                quoted(value)
+            )
+        });
+        // Servers differ in whether a range includes its ends, so it is a little wider.
+        let (end, length) = (until_ms / 1000 + 1, (until_ms - after_ms) / 1000 + 3);
+        let parameters = [
+            ("query", format!("{{{}}}[{length}s]", Vec::from_iter(matchers).join(","))),
+            ("time", end.to_string()),
+        ];
+        let answer =
+            self.server.ask(Method::GET, "query", |request| request.query(&parameters)).await?;
+        let series = |RawSeries { metric, values, histograms }| {
+            ensure!(
+                histograms.is_none(),
+                "{metric} has native histograms, which only remote read returns exactly: leave it out with --match"
+            );
+            let point = |(seconds, value): (f64, String)| {
+                Ok(((seconds * 1000.0).round() as i64, value.parse::<f64>()?.into()))
+            };
+            let mut points = values.into_iter().map(point).collect::<Result<_>>()?;
+            keep_first_values(&mut points);
+            Ok((metric, points))
+        };
+        match data_of::<Matrix>(&answer) {
+            Ok(matrix) => {
+                matrix.result.into_iter().map(series).collect::<Result<_>>().map(Slice::Series)
+            }
+            Err(error) => Ok(Slice::Refused(format!("{error:#}"))),
+        }
+    }
+}
+
+fn data_of<T: DeserializeOwned>(answer: &Answer) -> Result<T> {
+    let Some(body) = answer.body.as_ref().filter(|_| answer.status.is_success()) else {
+        bail!(answer.problem())
+    };
+    let Envelope { data, warnings, is_partial } =
+        serde_json::from_slice(body).context("the answer is not one of Prometheus's API")?;
+    ensure!(
+        warnings.is_empty() && !is_partial,
+        "the answer may be incomplete: {}",
+        warnings.join("; ")
+    );
+    Ok(data)
+}
