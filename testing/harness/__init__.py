@@ -4,6 +4,7 @@ server         `Server`: one process of the binary, and `ctl` for it
 cluster        `Cluster`: cores and edges that a test adds, stops and starts one by one
 local_cluster  the cluster of `deploy/cluster`, as `make cluster` starts it
 client         `Client`: HTTP requests and PromQL queries to a node or to a Prometheus
+answers        query results with native histograms and exemplars, and their comparison
 otlp           spans as OTLP/JSON and protobuf, sent over HTTP or gRPC
 remote_write   samples as remote write requests
 attacks        small requests that are expensive for a node

@@ -14,6 +14,7 @@ from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 CALLS = "llm_traces_span_metrics_calls_total"
 LATENCY = "llm_traces_span_metrics_latency_bucket"
+NATIVE_LATENCY = "llm_traces_span_metrics_latency_seconds"
 
 
 class Client:
@@ -30,6 +31,9 @@ class Client:
 
     def port(self, standard):
         return standard + self.offset
+
+    def url(self, path="", port=API):
+        return f"{'https' if self.tls else 'http'}://{self.host}:{self.port(port)}{path}"
 
     def request(self, port, method, path, body=None, headers=None):
         headers = self.headers | (headers or {})

@@ -9,9 +9,12 @@ from testing.harness.waiting import eventually
 
 
 @contextlib.contextmanager
-def prometheus(directory, config, *flags, binary=None):
-    """Runs a Prometheus with this configuration, and yields a client of its API with the attribute `process`."""
-    home, client = Path(directory, "prometheus"), Client(ports.free_offset())
+def prometheus(directory, config, *flags, binary=None, offset=None):
+    """Runs a Prometheus with this configuration, and yields a client of its API with the attribute `process`.
+
+    With the folder and the `offset` of one that has ended, it has the same data and the same port.
+    """
+    home, client = Path(directory, "prometheus"), Client(offset or ports.free_offset())
     command = [
         binary or tools.prometheus(),
         f"--config.file={write_file(home, 'prometheus.yml', config)}",

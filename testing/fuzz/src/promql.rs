@@ -7,7 +7,8 @@ use crate::small_stack::on_small_stack;
 pub fn check(data: &[u8]) {
     let Ok(query) = str::from_utf8(data) else { return };
     on_small_stack(|| {
-        if format_query(query).is_ok() {
+        // The operators `</` and `>/` are compiled, but not printed.
+        if format_query(query).is_ok() || query.contains('/') {
             drop((syntax_tree(query), selectors(query), parse_selector(query)));
         }
     });

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use prost::Message;
 use tributary_access::{Access, Limits};
-use tributary_edge::remote_write::{Format, SeriesChecks, decode};
+use tributary_edge::remote_write::{Decoded, Format, SeriesChecks, decode};
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{RequestSamples, Tenant};
+use tributary_model::{HaLabels, RequestSamples, Tenant};
 
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -27,6 +27,11 @@ struct Version2 {
 struct Series {
     #[prost(bytes = "vec", repeated, tag = "2")]
     samples: Vec<Vec<u8>>,
+    /// Histograms and exemplars, whose fields the versions have swapped.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    third: Vec<Vec<u8>>,
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    fourth: Vec<Vec<u8>>,
 }
 
 pub fn check_version_1(data: &[u8]) {
@@ -44,18 +49,24 @@ fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
             Limits { active_series: Some(8), label_value_length: Some(64), ..Limits::default() };
         let checks =
             SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(366 * 86_400));
-        decode(checks, Format { is_version_2, is_zstd }, body)
+        decode(checks, Format { is_version_2, is_zstd }, &HaLabels::default(), body)
     };
     // The bytes are also tried as a compressed body, if they begin like one.
     if let Some(body) = data.strip_prefix(b"z") {
         drop((read(body, true), read(body, false)));
     }
     let body = snap::raw::Encoder::new().compress_vec(data).expect("it is short");
-    let Ok((samples, rejected)) = read(&body, false) else { return };
+    let Ok(Decoded { samples, rejected, .. }) = read(&body, false) else { return };
     if let Some(series) = of_prost {
-        let of_floats = rejected.iter().filter(|(reason, ..)| *reason != "native_histogram");
-        let seen = samples.len() + of_floats.map(|(_, count, _)| count as usize).sum::<usize>();
-        assert_eq!(seen, series.iter().map(|series| series.samples.len()).sum::<usize>());
+        let seen =
+            samples.len() + rejected.iter().map(|(_, count, _)| count as usize).sum::<usize>();
+        assert_eq!(
+            seen,
+            series
+                .iter()
+                .map(|series| series.samples.len() + series.third.len() + series.fourth.len())
+                .sum::<usize>()
+        );
     }
     let mut record = Writer::new();
     samples.encode(&mut record);

@@ -19,7 +19,7 @@ pub fn check(data: &[u8]) {
 
 fn expand(template: &Template) {
     let labels = Labels::from_pairs([("instance", "db.example.org:9100"), ("job", "node")]);
-    if let Ok(text) = template.expand_for(&Sample { labels, time: 0, value: 1234.5 }) {
+    if let Ok(text) = template.expand_for(&Sample::float(labels, 0, 1234.5)) {
         Limit::TEMPLATE_BYTES.check(text.len()).expect("a longer text is an error");
     }
 }

@@ -24,20 +24,22 @@ def prometheus_3_binary():
     return os.environ.get("PROMETHEUS_BIN") or tools.go_program("prometheus", *PROMETHEUS, "cmd/prometheus")
 
 
-def prometheus_3(directory, *more):
+def prometheus_3(directory, *more, config=None, offset=None):
     flags = "--web.enable-remote-write-receiver", "--storage.tsdb.retention.time=100y", "--query.max-samples=2000000000"
-    return prometheus(directory, {}, *flags, *more, "--query.timeout=10m", binary=prometheus_3_binary())
+    flags += *more, "--query.timeout=10m"
+    return prometheus(directory, config or {}, *flags, binary=prometheus_3_binary(), offset=offset)
 
 
 @contextlib.contextmanager
-def victoria_metrics(directory):
+def victoria_metrics(directory, *more, offset=None):
     """Runs a VictoriaMetrics, and yields a client of its API with the attribute `process`."""
-    home, client = Path(directory, "victoria-metrics"), Client(ports.free_offset())
+    home, client = Path(directory, "victoria-metrics"), Client(offset or ports.free_offset())
     command = [
         victoria_binary(),
         f"-storageDataPath={home / 'data'}",
         f"-httpListenAddr=127.0.0.1:{client.port(ports.API)}",
         *"-retentionPeriod=100y -search.maxQueryDuration=10m -search.latencyOffset=0s -loggerLevel=WARN".split(),
+        *more,
     ]
     with processes.background(command, home / "server.log") as client.process:
         eventually(lambda: client.is_up("/health") or client.process.poll() is not None)

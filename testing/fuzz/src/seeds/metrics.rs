@@ -29,6 +29,23 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         explicit_bounds: vec![0.1],
         ..Default::default()
     };
+    let buckets = Some(exponential_histogram_data_point::Buckets {
+        offset: -2,
+        bucket_counts: vec![1, 0, 2],
+    });
+    let exemplars = vec![Exemplar {
+        trace_id: vec![1; 16],
+        filtered_attributes: attributes(),
+        ..Default::default()
+    }];
+    let exponential = ExponentialHistogramDataPoint {
+        count: 6,
+        scale: 12,
+        positive: buckets.clone(),
+        negative: buckets,
+        exemplars,
+        ..Default::default()
+    };
     let summary =
         SummaryDataPoint { quantile_values: vec![Default::default()], ..Default::default() };
     let kinds = [1, 2].into_iter().flat_map(|aggregation_temporality| {
@@ -37,6 +54,10 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
                 data_points: vec![number.clone()],
                 aggregation_temporality,
                 is_monotonic: true,
+            }),
+            Data::ExponentialHistogram(ExponentialHistogram {
+                data_points: vec![exponential.clone()],
+                aggregation_temporality,
             }),
             Data::Histogram(Histogram {
                 data_points: vec![histogram.clone()],

@@ -56,6 +56,17 @@ pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
         int64::encode(2, &time_ms, &mut sample);
         series.extend(field(2, sample));
     }
+    let (mut histogram, mut exemplar) =
+        ([field(11, [8, 2, 16, 2]), field(12, [2, 4])].concat(), Vec::new());
+    int64::encode(15, &NOW_MS, &mut histogram);
+    int64::encode(3, &NOW_MS, &mut exemplar);
+    series.extend(
+        [
+            field(3 + u32::from(!is_version_2), histogram),
+            field(3 + u32::from(is_version_2), exemplar),
+        ]
+        .concat(),
+    );
     let texts = ["", "__name__", "up_info", "job", "node"];
     let message = if is_version_2 {
         uint32::encode_packed(1, &[1, 2, 3, 4], &mut series);

@@ -3,7 +3,9 @@
 import json
 import time
 
-from testing.harness import otlp, ports
+import pytest
+
+from testing.harness import answers, otlp, ports
 from testing.harness.client import CALLS, by_label
 
 
@@ -13,6 +15,14 @@ def request(temporality, name, age_s=0):
     point |= {"explicitBounds": [0.5], "bucketCounts": [1, 2]}
     histogram = {"aggregationTemporality": temporality, "dataPoints": [point]}
     metric = {"name": name, "unit": "s", "description": "Waits.", "histogram": histogram}
+    return json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+
+
+def exponential_request(temporality, name, scale):
+    end_ns = time.time_ns()
+    point = {"startTimeUnixNano": end_ns - 10**10, "timeUnixNano": end_ns, "count": 3, "sum": 7.5, "scale": scale}
+    point["positive"] = {"offset": 0, "bucketCounts": [1, 2]}
+    metric = {"name": name, "exponentialHistogram": {"aggregationTemporality": temporality, "dataPoints": [point]}}
     return json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
 
 
@@ -27,6 +37,16 @@ def test_a_cumulative_histogram_begins_at_zero_and_has_metadata(server):
     server.await_total('__metadata__{metric="lock_wait_seconds"}', 1)
     metadata = server.api("metadata", metric="lock_wait_seconds")["data"]
     assert metadata == {"lock_wait_seconds": [{"type": "histogram", "help": "Waits.", "unit": "seconds"}]}
+
+
+@pytest.mark.parametrize("temporality, name", [(1, "delta_size"), (2, "cumulative_size")])
+def test_an_exponential_histogram_becomes_a_native_one_unless_it_is_invalid(server, temporality, name):
+    reply = otlp.post(server, exponential_request(temporality, name, scale=-5), path="/v1/metrics")
+    rejected, reason = otlp.partial_success(reply)
+    assert rejected == 1 and "schema" in reason
+    send(server, exponential_request(temporality, name, scale=0))
+    server.await_total(f"histogram_count({name})", 3)
+    assert list(answers.instant(server, name).values()) == [{"count": 3, "sum": 7.5, "(1, 2]": 1, "(2, 4]": 2}]
 
 
 def test_deltas_count_once_through_a_crash_repair_history_and_can_be_deleted(server):
