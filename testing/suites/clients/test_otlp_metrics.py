@@ -21,17 +21,17 @@ from testing.harness.peers.stores import prometheus_3
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
+RECEIVER = "/api/v1/otlp"
 SCRAPERS = "cpu", "disk", "filesystem", "load", "memory", "network", "paging", "processes"
 
 
 def url(client):
-    return f"http://127.0.0.1:{client.port(ports.OTLP_HTTP)}"
+    return client.url(port=ports.OTLP_HTTP)
 
 
 @pytest.fixture
 def peer(tmp_path):
     with prometheus_3(tmp_path, "--web.enable-otlp-receiver") as client:
-        client.url = f"http://127.0.0.1:{client.port(ports.API)}/api/v1/otlp"
         yield client
 
 
@@ -40,7 +40,7 @@ def test_names_labels_and_values_equal_those_of_prometheus(tmp_path, peer):
     with Cluster(tmp_path, "a", **quick()) as cluster:
         edge = cluster.add_edge("eu")
         cluster.start()
-        with metrics_collector(tmp_path, [url(edge), peer.url], hosts) as fan_out:
+        with metrics_collector(tmp_path, [url(edge), peer.url(RECEIVER)], hosts) as fan_out:
             run_applications(tmp_path, url(fan_out))
         end = int(time.time()) + 1
         theirs = peer.raw_samples('{__name__=~".+"}', end - 3600, end)
@@ -78,7 +78,7 @@ def run_function(endpoints):
 
 
 def test_the_deltas_of_short_processes_add_up_while_edges_are_killed(tmp_path, peer):
-    converter = metrics_collector(tmp_path, [peer.url], processors={"deltatocumulative": {}})
+    converter = metrics_collector(tmp_path, [peer.url(RECEIVER)], processors={"deltatocumulative": {}})
     with Cluster(tmp_path, "a", **quick()) as cluster, converter as converter:
         edges, kills = [cluster.add_edge(name) for name in ("eu", "us")], 0
         cluster.start()
