@@ -483,6 +483,28 @@ groups:
           description: "Recorded series have gaps, and short faults may cause no alert."
           runbook: docs/guides/operations.md#tributaryruleevaluationsmissed
 
+  - name: tributary-remote-write
+    interval: 15s
+    rules:
+      - alert: TributaryRemoteWriteBehind
+        expr: max by (target) (last_over_time(tributary_remote_write_out_behind_seconds[1m])) > 900
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The remote write target {{ $labels.target }} is lagging by more than 15 minutes."
+          description: "The target is down or slow, or its URL or credential is wrong. Its samples wait in the shards."
+          runbook: docs/guides/operations.md#tributaryremotewritebehind
+
+      - alert: TributaryRemoteWriteRejected
+        expr: sum by (target) (increase(tributary_remote_write_out_rejected_samples_total[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The remote write target {{ $labels.target }} rejects samples."
+          description: "These samples are not sent again, so the target has gaps. Tributary still has them."
+          runbook: docs/guides/operations.md#tributaryremotewriterejected
+
   - name: tributary-backup
     interval: 15s
     rules:

@@ -274,3 +274,26 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: '{reason="queue_full"}', value: 1 }
+
+  - name: a target of remote write that lags or rejects samples fires alerts, and repeated samples do not
+    interval: 15s
+    input_series:
+      - series: 'tributary_remote_write_out_behind_seconds{instance="core-1:8888", target="mimir"}'
+        values: 30+15x80
+      - series: 'tributary_remote_write_out_behind_seconds{instance="core-1:8888", target="victoria"}'
+        values: 30x80
+      - series: 'tributary_remote_write_out_repeated_samples_total{instance="core-1:8888", target="mimir"}'
+        values: 0+100x80
+      - series: 'tributary_remote_write_out_rejected_samples_total{instance="core-1:8888", target="mimir"}'
+        values: 0x80
+      - series: 'tributary_remote_write_out_rejected_samples_total{instance="core-1:8888", target="victoria"}'
+        values: 0x60 2000x20
+    promql_expr_test:
+      - expr: sum by (alertname, target) (ALERTS{target!="", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: sum by (alertname, target) (ALERTS{target!="", alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{alertname="TributaryRemoteWriteBehind", target="mimir"}', value: 1 }
+          - { labels: '{alertname="TributaryRemoteWriteRejected", target="victoria"}', value: 1 }
