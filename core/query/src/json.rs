@@ -94,7 +94,7 @@ impl Serialize for Sample {
         sample.serialize_field("metric", &Metric(&self.labels))?;
         match &self.histogram {
             Some(histogram) => {
-                sample.serialize_field("histogram", &(Seconds(self.time), Histogram(histogram)))?
+                sample.serialize_field("histogram", &(Seconds(self.time), Histogram(histogram)))?;
             }
             None => sample.serialize_field("value", &Point(self.time, self.value))?,
         }

@@ -214,7 +214,7 @@ impl<'a> SeriesReader<'a> {
                     Err(error) => rejected.add("invalid_histogram", 1, || error.to_string()),
                 },
                 _ if key == exemplar => {
-                    exemplars.push(read_exemplar(fields.bytes()?, symbols, &mut exemplar_bytes)?)
+                    exemplars.push(read_exemplar(fields.bytes()?, symbols, &mut exemplar_bytes)?);
                 }
                 other => fields.skip(other)?,
             }

@@ -106,7 +106,7 @@ async fn add_stored(
     let matchers = Vec::from_iter(matchers.iter().chain([&marked]));
     let found = views.iter().map(|view| view.find_series(tenant, &matchers, *start, *end));
     let found = try_join_all(found).await.map_err(store_error)?;
-    let share = MAX_EXEMPLARS / found.iter().map(|series| series.len()).sum::<usize>().max(1);
+    let share = MAX_EXEMPLARS / found.iter().map(BTreeMap::len).sum::<usize>().max(1);
     if share == 0 {
         return Err(SourceError::TooMuch(format!("exemplars of more than {MAX_EXEMPLARS} series")));
     }

@@ -1,4 +1,5 @@
 //! Remote write to a server that is as strict as Prometheus, while it and the evaluator fail.
+#![allow(clippy::unwrap_used, reason = "these are tests")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

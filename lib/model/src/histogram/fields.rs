@@ -54,7 +54,7 @@ impl NativeHistogram {
                 ZERO_COUNT => histogram.zero_count = value,
                 CUSTOM_BOUNDS.. => histogram.custom_bounds.push(value),
                 _ if key < NEGATIVE - MAX_INDEX as u32 => {
-                    histogram.positive.push((key as i32 - POSITIVE as i32, value))
+                    histogram.positive.push((key as i32 - POSITIVE as i32, value));
                 }
                 _ => histogram.negative.push((key as i32 - NEGATIVE as i32, value)),
             }

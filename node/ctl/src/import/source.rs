@@ -137,7 +137,7 @@ impl Source {
         };
         if let Slice::Series(series) = &mut slice {
             series.iter_mut().for_each(|(_, points)| {
-                points.retain(|(time_ms, _)| (after_ms + 1..=until_ms).contains(time_ms))
+                points.retain(|(time_ms, _)| (after_ms + 1..=until_ms).contains(time_ms));
             });
         }
         Ok(slice)

@@ -200,7 +200,7 @@ impl CellSeries {
         let (first, last) = (histograms[0], histograms[histograms.len() - 1]);
         if is_counter && histograms.iter().any(|histogram| histogram.is_gauge) {
             notes.wrong_histogram_kind("counter", &self.metric);
-        } else if !is_counter && !(first.is_gauge && last.is_gauge) {
+        } else if !is_counter && [first, last].iter().any(|histogram| !histogram.is_gauge) {
             notes.wrong_histogram_kind("gauge", &self.metric);
         }
         let is_lost = |at: &usize| is_counter && self.is_reset[samples.start + at + 1];

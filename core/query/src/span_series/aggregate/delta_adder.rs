@@ -191,7 +191,7 @@ impl DeltaAdder {
             };
             match self.metric {
                 Metric::Calls | Metric::Count | Metric::Native => {
-                    add(0, opening.count, windows.counts())
+                    add(0, opening.count, windows.counts());
                 }
                 Metric::Seen => add(0, opening.spans, windows.spans()),
                 Metric::Sum | Metric::Total => {

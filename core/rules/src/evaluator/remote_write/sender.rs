@@ -43,7 +43,7 @@ impl Sender {
                 Delivery::Accepted => self.metrics.sent.add(samples),
                 Delivery::TooLarge(_) if series.len() > 1 => waiting.extend(halves(series)),
                 Delivery::Rejected(_) if may_be_known && series.len() > 1 => {
-                    waiting.extend(halves(series))
+                    waiting.extend(halves(series));
                 }
                 Delivery::Rejected(reason) if may_be_known => {
                     self.metrics.repeated.add(samples);
