@@ -84,6 +84,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this time.
 const UNLOGGED: Duration = Duration::from_secs(5);
 const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
+/// After this time without a message, the watermark is repeated. Only an answer tells that the shard was restored and needs the kept
+/// messages, and after its clock was set back, an edge may have nothing new to say for minutes.
+const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 /// How often to log that the shard has not acknowledged a message.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
@@ -127,10 +130,14 @@ impl ShardSender {
 
     async fn send_new_messages(&mut self) -> Result<(), TimelineChanged> {
         let (mut sent_watermark_ms, mut sent_exemplars) = (i64::MIN, 0);
+        let mut answered = Instant::now();
         loop {
             // Taken before the outbox is read, so that the batches before this watermark are sent first.
             let latest = self.latest.borrow_and_update().clone();
-            self.send_waiting_messages(&mut sent_watermark_ms).await?;
+            if !self.outbox.waiting(self.shard).is_empty() {
+                self.send_waiting_messages(&mut sent_watermark_ms).await?;
+                answered = Instant::now();
+            }
             if let Some(producer) = self.current {
                 if let Some(Watermark { after, watermark_ms }) = latest.watermark
                     && watermark_ms > sent_watermark_ms
@@ -140,7 +147,7 @@ impl ShardSender {
                     self.metrics.unacked_since.set(self.shard, Some(watermark_ms), now_ms);
                     self.deliver(&message, Delivery::First).await?;
                     self.purge_backed_up().await;
-                    sent_watermark_ms = watermark_ms;
+                    (sent_watermark_ms, answered) = (watermark_ms, Instant::now());
                 }
                 if latest.exemplars_set > sent_exemplars
                     && let Some(payload) = latest.exemplars
@@ -154,8 +161,17 @@ impl ShardSender {
                 }
             }
             self.metrics.unacked_since.clear(self.shard);
-            if self.latest.changed().await.is_err() && self.outbox.waiting(self.shard).is_empty() {
-                return Ok(());
+            let has_kept = !self.outbox.kept(self.shard).is_empty();
+            tokio::select! {
+                biased;
+                changed = self.latest.changed() => {
+                    if changed.is_err() && self.outbox.waiting(self.shard).is_empty() {
+                        return Ok(());
+                    }
+                }
+                () = tokio::time::sleep_until(answered + LONGEST_SILENCE), if has_kept => {
+                    (sent_watermark_ms, answered) = (i64::MIN, Instant::now());
+                }
             }
         }
     }
