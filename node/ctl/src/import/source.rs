@@ -191,7 +191,7 @@ impl Source {
         let series = |RawSeries { metric, values, histograms }| {
             ensure!(
                 histograms.is_none(),
-                "{metric} has native histograms, which only remote read returns exactly: leave it out with --match"
+                "{metric} has native histograms, which only remote read returns exactly: leave it out with --match, and delete the progress file"
             );
             let point = |(seconds, value): (f64, String)| {
                 Ok(((seconds * 1000.0).round() as i64, value.parse::<f64>()?.into()))
