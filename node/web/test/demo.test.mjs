@@ -90,7 +90,8 @@ test("a filter recomputes the causes", async () => {
   await page.locator(".filtered-causes").getByText("do not differ").waitFor();
   await page.locator("a.cause", { hasText: "eu-west-1" }).first().waitFor();
   await open("service?name=payment&is.service_version=2.4.0&is.region=eu-west-1");
-  await page.getByText("These requests began with the change.").waitFor();
+  // The version and the region explain the change equally well, so either may be the cause's label.
+  await page.getByText("No further label explains it.").waitFor();
 });
 
 test("a cause without labels has no share, and an instance does not become a filter", async () => {

@@ -25,10 +25,13 @@ function FilteredCauses({ service, causes }: { service: string; causes: Cause[] 
   const chosen = filters();
   const loaded = useExplanation(service, chosen);
   const isSelected = (labels: Labels) => Object.entries(labels).every(([name, value]) => chosen[name] === value);
-  // The requests of a new version have no earlier ones from which they could differ.
-  const areNew = causes.some((cause) => !cause.earlierRequests && isSelected(cause.labels));
-  if (areNew && loaded.data?.requests && !loaded.data.causes.length)
-    return <p class="muted">These requests began with the change. No further label explains it.</p>;
+  const selected = causes.filter((cause) => Object.keys(cause.labels).length && isSelected(cause.labels));
+  if (selected.length && loaded.data?.requests && !loaded.data.causes.length) {
+    // The requests of a new version have no earlier ones from which they could differ.
+    const areNew = selected.some((cause) => !cause.earlierRequests);
+    const sentence = areNew ? "These requests began with the change." : "The change is in these requests.";
+    return <p class="muted">{sentence} No further label explains it.</p>;
+  }
   return <CauseList loaded={loaded} isFiltered />;
 }
 
