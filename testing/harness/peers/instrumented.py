@@ -57,6 +57,8 @@ def run_applications(directory, endpoint):
     }
     settings = {"EXPORTER_OTLP_ENDPOINT": endpoint, "EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
     settings |= {"TRACES_EXPORTER": "none", "LOGS_EXPORTER": "none", "METRIC_EXPORT_INTERVAL": "2000"}
+    # The Java agent takes a program that is run from its source for a tool of the JDK.
+    settings["JAVAAGENT_ENABLED"] = "true"
     for service, command in commands.items():
         environment = {f"OTEL_{name}": value for name, value in (settings | {"SERVICE_NAME": service}).items()}
         processes.run(command, env=os.environ | environment)
