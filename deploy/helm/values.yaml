@@ -102,7 +102,8 @@ edge:
   resources:
     requests: { cpu: 250m, memory: 1Gi }
     limits: { memory: 1Gi }
-  storage: { size: 20Gi, className: "" }
+  # By default the outbox, the journal, and the queues for forwarding and tail sampling hold up to 21 GiB together.
+  storage: { size: 30Gi, className: "" }
   # The Service for OTLP.
   service: { type: ClusterIP, annotations: {} }
   # Keeps each client address on one edge, because only the edge that has counted a request recognises its retry.

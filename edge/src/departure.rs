@@ -1,7 +1,7 @@
 //! How an edge leaves its cluster, after it has stopped accepting requests.
 //!
 //! ```text
-//! flush all windows ─▶ send the outbox ─▶ close the producers ─▶ wait for the backup ─▶ sign off
+//! flush all windows ─▶ send the outbox ─▶ close the producers ─▶ wait for the backup ─▶ finish forwarding ─▶ sign off
 //! ```
 //!
 //! The first three steps are those of the recovery after a crash. So the edge can be killed at any moment, and its next start, or
@@ -41,15 +41,22 @@ pub enum LeaveError {
         "the cores have all of this edge's counts, but their backup lacks the last ones. Keep the data folder until 'tributary edge --drain' succeeds"
     )]
     NotBackedUp,
+    #[error(
+        "the cores have all of this edge's counts, but it has not signed off: {0}. Start the edge again, or deliver the rest with 'tributary edge --drain'"
+    )]
+    NotForwarded(String),
 }
 
 /// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the folder may be deleted.
+///
+/// `forwarding` runs after the counts are sent, and says why the folder still has data for a destination.
 pub async fn leave(
     options: Options,
     files: Arc<dyn Files>,
     clock: Arc<dyn Clock>,
     shards: Arc<RemoteShards>,
     patience: Duration,
+    forwarding: impl Future<Output = Result<(), String>>,
 ) -> Result<(), LeaveError> {
     let id = edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await;
     let id = id.map_err(EdgeError::from)?;
@@ -71,6 +78,7 @@ pub async fn leave(
     if !is_sent {
         return Err(LeaveError::Unsent(patience));
     }
+    forwarding.await.map_err(LeaveError::NotForwarded)?;
     if let Ok(Ok(())) = timeout(SIGN_OFF_TIMEOUT, shards.sign_off(id)).await {
         info!("the cores have all of this edge's counts, and it has signed off");
     } else {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
+use futures::TryFutureExt;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -92,8 +93,9 @@ pub async fn run(options: Options) -> Result<()> {
     if let Err(error) = ended.and(process.stop(async { Ok(()) }).await) {
         return Err(Box::pin(rejoin_after(error, &process)).await);
     }
+    let forwarded = process.undelivered.get().map_or(Ok(()), |rest| Err(rest.to_string()));
     let left = tokio::select! {
-        left = Box::pin(cluster.leave(&process)) => left,
+        left = Box::pin(cluster.leave(&process, async { forwarded })) => left,
         () = signals.received() => Err(anyhow!("a second signal has come, and counts that are not sent yet stay in the data folder")),
     };
     // Nothing is lost, so a supervisor need not see a failure.
@@ -112,8 +114,8 @@ pub async fn drain(mut options: Options) -> Result<()> {
     let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let (process, cluster) =
         Box::pin(open(options, ports, Health::new(Arc::new(SystemClock)))).await?;
-    Box::pin(cluster.leave(&process)).await?;
-    Box::pin(process.drain_forwarder(cluster.shards.clone())).await?;
+    let forwarding = Box::pin(process.drain_forwarder(cluster.shards.clone()));
+    Box::pin(cluster.leave(&process, forwarding.map_err(|error| format!("{error:#}")))).await?;
     println!(
         "The cores have all counts of {}. Its data folder can be deleted.",
         cluster.cores.name
@@ -159,12 +161,17 @@ impl ClusterLink {
         }
     }
 
-    async fn leave(&self, process: &Process) -> Result<()> {
+    async fn leave(
+        &self,
+        process: &Process,
+        forwarding: impl Future<Output = Result<(), String>>,
+    ) -> Result<()> {
         let (options, files) =
             (process.edge_options(DIR, &Labels::default()), process.folder.disk.clone());
         let patience = process.options.config.edge.shutdown.timeout.get();
+        let (clock, shards) = (process.clock.clone(), self.shards.clone());
         tokio::select! {
-            left = Box::pin(leave(options, files, process.clock.clone(), self.shards.clone(), patience)) => Ok(left?),
+            left = Box::pin(leave(options, files, clock, shards, patience, forwarding)) => Ok(left?),
             failed = Box::pin(self.keep_credentials(&process.options.joining.join)) => Err(failed),
         }
     }

@@ -61,7 +61,7 @@ pub enum OpenError {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("data for these destinations stays in the data folder, until the next start: {}", .0.join(", "))]
+#[error("data for these destinations stays in the data folder: {}", .0.join(", "))]
 pub struct Undelivered(Vec<String>);
 
 pub struct Forwarder {

@@ -35,9 +35,12 @@ impl Process {
     ) -> Result<Forwarding> {
         let (forwarder, handle, settings) = self.open_forwarder(false).await?;
         let (sampler, to_sampler) = self.open_sampler(handle.clone(), relay).await?;
-        self.edge_stage.spawn("the forwarder", |shutdown| async {
+        let undelivered = self.undelivered.clone();
+        self.edge_stage.spawn("the forwarder", |shutdown| async move {
             let running = forwarder.run(sampler.run(shutdown.clone()), shutdown);
-            Box::pin(running).await.unwrap_or_else(|error| warn!("{error}"));
+            if let Err(rest) = Box::pin(running).await {
+                warn!("{}", undelivered.get_or_init(|| rest));
+            }
         });
         let [keeping, watched_sampler, observed_sampler] = [(); 3].map(|()| to_sampler.clone());
         edge.keep_exemplar_traces(move |traces| keeping.keep_exemplars(traces));

@@ -1,7 +1,7 @@
 //! The parts that every running process has.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use tokio::net::TcpListener;
@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tributary_config::ListenAddress;
 use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{EdgeHandle, Pods};
+use tributary_forward::Undelivered;
 use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_memory as memory;
@@ -50,6 +51,8 @@ pub(crate) struct Process {
     /// The receivers, the API, and all other tasks that receive requests or data.
     pub(crate) input_stage: Stage,
     pub(crate) edge_stage: Stage,
+    /// The destinations that still lacked data when that stage stopped.
+    pub(crate) undelivered: Arc<OnceLock<Undelivered>>,
     /// The pods of the Kubernetes cluster, if spans get their attributes.
     pub(crate) pods: Option<Arc<Pods>>,
 }
@@ -109,6 +112,7 @@ impl Process {
             scraped_edges: scrape::Edges::default(),
             input_stage,
             edge_stage: Stage::default(),
+            undelivered: Arc::default(),
             pods,
         };
         process.observe();

@@ -171,9 +171,10 @@ impl EdgeSetup {
         ended?;
         if shutdown.is_requested() {
             // What it cannot send in time, its next start sends.
-            let _ = forwarder.await;
+            let forwarded = forwarder.await.expect("the forwarder does not panic");
+            let forwarding = async { forwarded.map_err(|rest| rest.to_string()) };
             let patience = Duration::from_millis(between(1..20_000));
-            let _ = Box::pin(leave(options, files, clock, shards, patience)).await;
+            let _ = Box::pin(leave(options, files, clock, shards, patience, forwarding)).await;
         }
         Ok(())
     }

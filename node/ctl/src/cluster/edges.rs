@@ -87,7 +87,7 @@ fn print_edges(edges: &[EdgeStatus], output: Output) {
             name,
             region,
             state,
-            age(edge.complete_to_ms),
+            if edge.signed_off_ms.is_some() { "all sent".into() } else { age(edge.complete_to_ms) },
             waiting,
             if edge.is_lagging { "lagging" } else { "caught up" }.into(),
             id,

@@ -5,8 +5,8 @@ import pytest
 from testing.harness import otlp, processes
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
-from testing.harness.ports import HEALTH
-from testing.harness.server import quick
+from testing.harness.ports import HEALTH, OTLP_GRPC
+from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
 
@@ -60,6 +60,24 @@ def test_drain_delivers_what_an_edge_could_not_send(cluster):
     assert "can be deleted" in processes.run([*edge.command(), "--drain"]).stdout
     assert has_signed_off(cluster)
     core.await_total(f'{CALLS}{{service_name="left"}}', 10, seconds=20)
+
+
+def test_edge_signs_off_only_when_its_destination_has_all_data(cluster, tmp_path):
+    [edge], far = cluster.edges, Server(tmp_path, config=quick())
+    usual, destination = edge.config, {"endpoint": f"http://127.0.0.1:{far.port(OTLP_GRPC)}"}
+    edge.config = usual | {"destinations": {"far": destination}}
+    edge.start()
+    eventually(lambda: not has_signed_off(cluster))
+    otlp.send(edge, otlp.spans(10, "forwarded", "op"))
+    assert edge.stop() == 0 and "has not signed off" in edge.log.read_text()
+    assert "data folder: far" in processes.run([*edge.command(), "--drain"], fails=True).stderr
+    assert not has_signed_off(cluster)
+    with far:
+        far.start()
+        processes.run([*edge.command(), "--drain"])
+        far.await_total(f'{CALLS}{{service_name="forwarded"}}', 10)
+    assert has_signed_off(cluster)
+    edge.config = usual
 
 
 def test_edge_that_cannot_join_is_live_but_not_ready(cluster):
