@@ -232,23 +232,32 @@ impl Outbox {
         self.streams.purge_lazily(stream(shard), next).await
     }
 
+    /// Sets the gauges of the outbox.
+    pub(crate) fn observe(&self, metrics: &EdgeMetrics) {
+        let waiting = self.waiting_messages();
+        metrics.outbox_messages.set(waiting);
+        metrics.outbox_kept_messages.set(self.kept_messages());
+        metrics.outbox_bytes.set(if waiting == 0 { 0 } else { self.live_bytes() });
+    }
+
     /// The size of the waiting and the kept messages, in bytes.
-    pub(crate) fn live_bytes(&self) -> u64 {
+    fn live_bytes(&self) -> u64 {
         self.streams.reader().usage().live_bytes
     }
 
-    pub(crate) fn kept_messages(&self) -> u64 {
+    fn waiting_messages(&self) -> u64 {
+        let waiting = self.shards().map(|shard| self.waiting(shard));
+        waiting.map(|waiting| waiting.end.0 - waiting.start.0).sum()
+    }
+
+    fn kept_messages(&self) -> u64 {
         self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
     }
 
     /// While the cores are down, most messages wait. The few kept ones may be the only copy then, and would free little space.
     fn should_evict(&self) -> bool {
-        let waiting = || {
-            self.shards()
-                .map(|shard| self.waiting(shard))
-                .map(|waiting| waiting.end.0 - waiting.start.0)
-        };
-        self.live_bytes() > self.evict_above_bytes && 4 * self.kept_messages() >= waiting().sum()
+        self.live_bytes() > self.evict_above_bytes
+            && 4 * self.kept_messages() >= self.waiting_messages()
     }
 
     /// Removes all kept messages. The shards have them, so they would only be missed after the loss of all replicas.

@@ -205,6 +205,7 @@ impl ShardSender {
                     self.purge_backed_up().await;
                 }
             }
+            self.outbox.observe(&self.metrics);
         }
         Ok(())
     }

@@ -153,7 +153,7 @@ impl Sequencer {
                 }
             });
         }
-        self.observe_outbox();
+        self.outbox.observe(&self.metrics);
     }
 
     fn wake_senders(&self) {
@@ -201,17 +201,6 @@ impl Sequencer {
             info!(%producer, "all data of an earlier process is in the outbox");
         }
         Ok(())
-    }
-
-    pub(super) fn observe_outbox(&self) {
-        let waiting = (0..self.senders.len() as u16).map(|shard| {
-            let waiting = self.outbox.waiting(ShardId(shard));
-            waiting.end.0 - waiting.start.0
-        });
-        let messages = waiting.sum();
-        self.metrics.outbox_messages.set(messages);
-        self.metrics.outbox_kept_messages.set(self.outbox.kept_messages());
-        self.metrics.outbox_bytes.set(if messages == 0 { 0 } else { self.outbox.live_bytes() });
     }
 }
 

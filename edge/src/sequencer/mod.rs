@@ -410,7 +410,7 @@ impl Sequencer {
     fn observe(&mut self) {
         self.limit_groups();
         self.observe_open();
-        self.observe_outbox();
+        self.outbox.observe(&self.metrics);
         self.metrics.totals_bytes.set(self.journal_state.totals_bytes() as u64);
         self.metrics.groups.set(self.groups.len() as u64);
         self.metrics.groups_bytes.set(self.groups.bytes() as u64);

@@ -115,7 +115,10 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     sleep(Duration::from_secs(5)).await;
     assert_eq!(values(&handle)["unacked_age_seconds"], age + 5.0);
 
+    // The gauge follows the acknowledgement, and does not wait for the next flush.
     answering.send_replace(true);
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(values(&handle)["outbox_messages"], 0.0);
     sleep(Duration::from_secs(20)).await;
     let acked = values(&handle);
     assert_eq!((acked["outbox_messages"], acked["unacked_age_seconds"]), (0.0, 0.0));
