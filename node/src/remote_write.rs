@@ -13,7 +13,7 @@ use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use tokio::time::timeout;
-use tributary_access::{Access, Caller, FairSlots, Permission, Scope, Share, Volume};
+use tributary_access::{Access, Caller, FairSlots, Permission, Scope, Share, Volume, tenant_in};
 use tributary_control::{ElectionError, HaPairs};
 use tributary_edge::remote_write::{Decoded, Format, HaReplica, SeriesChecks, decode};
 use tributary_edge::{EdgeHandle, SampleDelivery};
@@ -124,11 +124,13 @@ async fn write(
         )
             .into_response();
     }
-    let outcome = match Format::of(&headers) {
-        Ok(format) => {
-            target.store(&tenant, format, headers.contains_key(IMPORT_HEADER), body).await
-        }
-        Err(reason) => Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, reason)),
+    let is_import = headers.contains_key(IMPORT_HEADER);
+    // Without API keys, an unknown tenant stands for `default`. A year of history must not end up there by a typing error.
+    let unknown = tenant_in(&headers).filter(|named| is_import && *named != tenant.as_str());
+    let outcome = match (unknown, Format::of(&headers)) {
+        (Some(named), _) => Err((StatusCode::NOT_FOUND, format!("there is no tenant {named}"))),
+        (None, Ok(format)) => target.store(&tenant, format, is_import, body).await,
+        (None, Err(reason)) => Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, reason)),
     };
     let ([samples, histograms, exemplars], outcome) =
         outcome.unwrap_or_else(|refusal| (Written::default(), Err(refusal)));

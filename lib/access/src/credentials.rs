@@ -26,8 +26,8 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
     Some(user_and_key.split_off(colon + 1).into())
 }
 
-/// A header that is repeated or is no text gives a name that no tenant has.
-pub(crate) fn tenant_in(headers: &HeaderMap) -> Option<&str> {
+/// The tenant that a request names. A header that is repeated or is no text gives a name that no tenant has.
+pub fn tenant_in(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(ORG_ID).into_iter().chain(headers.get_all(TENANT_ID));
     let first = values.next()?;
     Some(first.to_str().ok().filter(|_| values.all(|other| other == first)).unwrap_or("?"))

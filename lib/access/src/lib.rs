@@ -31,6 +31,7 @@ mod tenant_registry;
 pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
+pub use credentials::tenant_in;
 pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};
 pub use rate::OverLimit;

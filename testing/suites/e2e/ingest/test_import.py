@@ -19,6 +19,8 @@ def test_selected_series_of_another_tributary_are_imported_from_the_given_time(s
         source.await_total('count_over_time({job="shop", __name__="level"}[4d])', 72)
         expected = answers.raw(source, '{job="shop"}', now - 2 * DAY, now)
         flags = "--from", "2d", "--match", '{job="shop"}', "--url", server.url(), "--progress-file", progress
+        assert "no tenant typo" in server.ctl_refusal("import", source.url(), *flags, "--tenant", "typo")
+        progress.unlink(missing_ok=True)
         printed = server.ctl_text("import", source.url(), *flags)
     assert "Imported 96 samples" in printed and not progress.exists()
     eventually(
