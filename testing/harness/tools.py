@@ -90,16 +90,20 @@ def cargo(command, *arguments, **options):
     return run(["cargo", command, "--locked", *arguments], cwd=ROOT, **options)
 
 
-def workspace_program(variable, name, *arguments, folder=""):
+def workspace_program(variable, name, *arguments, feature=None):
     """The program that an environment variable names, or else the result of `cargo build` with these arguments.
 
-    A build with other features needs a `folder` of its own, so that it does not replace the usual binary.
+    A build with a `feature` shares the libraries of the usual one. It is renamed, so that nothing takes it for the usual binary.
     """
     if variable in os.environ:
         return os.path.abspath(os.environ[variable])
-    target = Path(os.environ["CARGO_TARGET_DIR"], folder)
-    cargo("build", "--target-dir", target, *arguments)
-    return target / ("release" if "--release" in arguments else "debug") / name
+    cargo("build", *arguments, *(["--features", feature] if feature else []))
+    program = Path(os.environ["CARGO_TARGET_DIR"], "release" if "--release" in arguments else "debug", name)
+    if not feature:
+        return program
+    renamed = program.with_name(f"{name}-{feature}")
+    renamed.unlink(missing_ok=True)
+    return program.rename(renamed)
 
 
 def debian_program(package, name):

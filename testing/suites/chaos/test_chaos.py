@@ -16,8 +16,8 @@ def chaos():
 @pytest.fixture
 def with_injected_bugs():
     """An unoptimised binary in which an environment variable switches on one of several bugs."""
-    arguments = "-p", "tributary-node", "--features", "injected-bugs"
-    return tools.workspace_program("TRIBUTARY_INJECTED_BUGS_BIN", "tributary", *arguments, folder="injected-bugs")
+    arguments = "-p", "tributary-node"
+    return tools.workspace_program("TRIBUTARY_INJECTED_BUGS_BIN", "tributary", *arguments, feature="injected-bugs")
 
 
 @pytest.mark.parametrize("mode", ["kill", "power", "full", "eio", "step"])

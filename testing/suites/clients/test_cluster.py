@@ -75,8 +75,8 @@ def test_counts_are_exact_after_growing_shrinking_and_losing_a_disk_and_a_zone(t
 @pytest.fixture
 def previous():
     """An unoptimised binary that lacks the newest format level."""
-    arguments = "-p", "tributary-node", "--features", "previous-level"
-    return tools.workspace_program("TRIBUTARY_PREVIOUS_BIN", "tributary", *arguments, folder="previous-level")
+    arguments = "-p", "tributary-node"
+    return tools.workspace_program("TRIBUTARY_PREVIOUS_BIN", "tributary", *arguments, feature="previous-level")
 
 
 def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(tmp_path, previous):
