@@ -107,12 +107,13 @@ def scraper_config(port, nodes):
 
 
 def load_until_scraped(target, scraper):
+    began = time.time()
+
     def has_enough_scrapes():
         target.api("query_range", query="vector(time())", start=0, end=random.randrange(5000), step=1)
         target.api(random.choice(["labels", "status/flags", "status/runtimeinfo", "targets", "rules"]))
-        return scraper.query("min(sum_over_time(up[12s])) >= 11")
+        return scraper.query(f"min(sum_over_time(up[{int(time.time() - began) + 1}s])) >= 12")
 
-    eventually(lambda: not has_enough_scrapes())
     eventually(has_enough_scrapes, every=0.05)
 
 
