@@ -65,7 +65,7 @@ impl AdminPorts {
                     ca,
                     SystemClock.now_ms(),
                 )
-                .await?
+                .await?;
             }
         }
         // BBR draws random numbers of its own. TLS checks certificates by the true time, so the identity has that clock too.

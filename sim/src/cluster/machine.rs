@@ -134,7 +134,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
     pub(crate) async fn go_down(&self, outage: Outage) {
         match outage {
             Outage::Power { steps, under } | Outage::Process { steps, under } => {
-                _ = timeout(PATIENCE, self.disk.trap().set(steps, under)).await
+                _ = timeout(PATIENCE, self.disk.trap().set(steps, under)).await;
             }
             Outage::Stop => {
                 self.stop.send_replace(true);

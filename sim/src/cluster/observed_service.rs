@@ -108,7 +108,7 @@ impl ObservedService {
                 self.voted.notify_waiters();
             }
             (RequestKind::AppendEntries(append), _) if !append.lengths.is_empty() => {
-                self.appended.notify_waiters()
+                self.appended.notify_waiters();
             }
             _ => {}
         }
