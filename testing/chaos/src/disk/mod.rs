@@ -71,7 +71,8 @@ impl Disk {
         // The kernel closes the files of a dead process asynchronously.
         let mut tries = 0;
         loop {
-            match rustix::mount::unmount(&self.point, rustix::mount::UnmountFlags::empty()) {
+            // A container that has started meanwhile has a copy of the mount. Without force, the threads would serve that for ever.
+            match rustix::mount::unmount(&self.point, rustix::mount::UnmountFlags::FORCE) {
                 Ok(()) => break,
                 Err(rustix::io::Errno::BUSY) if tries < UNMOUNT_TRIES => {
                     tries += 1;

@@ -21,7 +21,9 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     let load = run.take_crew()?.load(run.server.ports());
     run.pause(50, 500).await;
     let wrong = match run.rng.gen_range(0..20) {
-        0..=10 => Wrong { syncs: run.rng.gen_range(1..=20), ..Wrong::default() },
+        // A slow machine does not get through many syncs before the fault ends, and would never see one succeed after a failure.
+        0..=5 => Wrong { syncs: 1, ..Wrong::default() },
+        6..=10 => Wrong { syncs: run.rng.gen_range(2..=20), ..Wrong::default() },
         11..=14 => Wrong { syncs: u64::MAX, ..Wrong::default() },
         15 => Wrong { within: LOG, syncs: run.rng.gen_range(1..=20), ..Wrong::default() },
         16 => Wrong { within: SHARDS, syncs: run.rng.gen_range(1..=40), ..Wrong::default() },
