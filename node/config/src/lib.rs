@@ -128,9 +128,11 @@ impl Config {
 
     fn parse_for(file: &Path, text: &str, machine: Option<Machine>) -> Result<Config, Error> {
         parse_checked(file, text, |config: &mut Config| {
-            if let Some(machine) = machine {
-                let Config { edge, store, query, .. } = config;
-                machine.fit(edge, store, query, &read::read(text).unwrap_or_default());
+            let Config { edge, store, query, .. } = config;
+            let file = read::read(text).unwrap_or_default();
+            match machine {
+                Some(machine) => machine.fit(edge, store, query, &file),
+                None => machine::follow_low_soft_limit(edge, store, &file),
             }
             config.invalid_values()
         })
