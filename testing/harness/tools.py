@@ -93,17 +93,24 @@ def cargo(command, *arguments, **options):
 def workspace_program(variable, name, *arguments, feature=None):
     """The program that an environment variable names, or else the result of `cargo build` with these arguments.
 
-    A build with a `feature` shares the libraries of the usual one. It is renamed, so that nothing takes it for the usual binary.
+    A build with a `feature` shares the libraries of the usual one. It gets another name, and the usual binary stays.
     """
     if variable in os.environ:
         return os.path.abspath(os.environ[variable])
-    cargo("build", *arguments, *(["--features", feature] if feature else []))
     program = Path(os.environ["CARGO_TARGET_DIR"], "release" if "--release" in arguments else "debug", name)
     if not feature:
+        cargo("build", *arguments)
         return program
-    renamed = program.with_name(f"{name}-{feature}")
-    renamed.unlink(missing_ok=True)
-    return program.rename(renamed)
+    usual, variant = program.with_name(f"{name}-usual"), program.with_name(f"{name}-{feature}")
+    if program.exists():
+        program.rename(usual)
+    try:
+        cargo("build", *arguments, "--features", feature)
+        variant.unlink(missing_ok=True)
+        return program.rename(variant)
+    finally:
+        if usual.exists():
+            usual.rename(program)
 
 
 def debian_program(package, name):
