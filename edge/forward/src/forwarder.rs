@@ -29,6 +29,8 @@ use crate::sender::Sender;
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long the backlog of a removed destination is kept, in case that was a mistake.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
+/// How long a forwarder that stops waits for destinations that fail. A single refusal must not leave data behind.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// How many large bodies are counted or sampled at once after their sync. The receivers have given up their own permit by then.
 const LARGE_BODIES: usize = 2;
 /// Memory for the latest records. Beyond it, the oldest are only on disk.
@@ -151,18 +153,19 @@ impl Forwarder {
         Ok((forwarder, handle))
     }
 
-    /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination that works has a backlog.
+    /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination that has worked lately has a backlog.
     pub async fn run(
         mut self,
         sampler: impl Future<Output = ()>,
         shutdown: Shutdown,
     ) -> Result<(), Undelivered> {
         let (mut next_store, mut deadline) = (Instant::now(), None);
+        let mut worked = Instant::now();
         let mut sampler = Box::pin(sampler.fuse());
         self.start_senders().await;
         while deadline.is_none_or(|deadline| {
-            Instant::now() < deadline
-                && (!sampler.is_terminated() || self.movable_bytes().is_some())
+            let may_move = self.has_backlog() && worked.elapsed() < STOP_PATIENCE;
+            Instant::now() < deadline && (!sampler.is_terminated() || may_move)
         }) {
             tokio::select! {
                 biased;
@@ -171,6 +174,9 @@ impl Forwarder {
                 () = &mut sampler => {}
                 () = sleep_until(next_store) => {
                     self.keep_up().await;
+                    if deadline.is_none() || self.movable_bytes().is_some() {
+                        worked = Instant::now();
+                    }
                     let is_catching_up = self.movable_bytes() > Some(RECENT_BYTES as u64);
                     next_store = Instant::now() + if is_catching_up { STORE_EVERY / 10 } else { STORE_EVERY };
                 }
@@ -185,6 +191,11 @@ impl Forwarder {
         });
         let behind = Vec::from_iter(behind.map(|sender| sender.destination.name.clone()));
         if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind)) }
+    }
+
+    fn has_backlog(&self) -> bool {
+        let next = self.queue.extent().next;
+        self.senders.borrow().iter().any(|sender| sender.progress.position() < next)
     }
 
     /// The largest backlog of a destination that takes data, if any has one.

@@ -278,5 +278,17 @@ async fn a_shutdown_waits_for_the_destinations_that_work_and_names_the_others() 
         (running.task.await.unwrap().unwrap_err().0, up.items()),
         (vec!["down".to_owned()], 1)
     );
-    assert!(began.elapsed() < Duration::from_secs(2));
+    assert!(began.elapsed() < STOP_PATIENCE + Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_outlasts_a_short_failure() {
+    let server = Server::down();
+    let running = Running::start(&MemoryDisk::new(), false, vec![server.named("busy")]).await;
+    running.send("default", "a").await.unwrap();
+    running.stop.send_replace(true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    server.come_up().await;
+    running.task.await.unwrap().unwrap();
+    assert_eq!(server.items(), 1);
 }
