@@ -5,46 +5,44 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use rand::Rng;
+use tokio::time::timeout;
 
-use super::{NEAR_FLUSH, Run};
+use super::Run;
 use crate::disk::{Power, Trap};
-use crate::oracle;
 
 /// Where a cut is set to come: journal and log are what an ack rests on.
 const PLACES: [&str; 5] = ["journal/", "journal/", "log/", "shards/", ""];
 
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
-    if !run.server.is_running() && run.rng.gen_bool(0.15) {
-        // A machine that goes down again while it comes up.
-        set_trap(run, &PLACES, 1..=600)?;
+    if !run.server.is_running() && run.rng.gen_bool(0.3) {
+        // A machine that goes down again while it comes up. Its first write to the outbox has the windows that it has
+        // recovered. Later ones are mostly cursors, so only here can a cut be aimed at a flush.
+        let (places, steps, longest_ms) = if run.rng.gen_bool(0.5) {
+            (&["outbox/"][..], 1..=2, 10_000)
+        } else {
+            (&PLACES[..], 1..=600, run.rng.gen_range(0..=1500))
+        };
+        set_trap(run, places, steps)?;
         run.server.spawn()?;
         let power = power(run)?;
-        tokio::select! {
-            () = power.sprung() => {}
-            () = run.pause(0, 1500) => {}
-        }
+        let _ = timeout(Duration::from_millis(longest_ms), power.sprung()).await;
         cut(run).await?;
     }
     if !run.begin().await? {
         return Ok(());
     }
-    // The outbox is written in a few steps at each flush, which a cut hardly meets by chance.
-    let to_flush = oracle::until_flush();
-    let is_at_flush = to_flush < NEAR_FLUSH && run.rng.gen_bool(0.6);
-    if is_at_flush {
-        set_trap(run, &["outbox/"], 1..=3)?;
-    } else if run.rng.gen_bool(0.5) {
+    if run.rng.gen_bool(0.5) {
         set_trap(run, &PLACES, 1..=300)?;
     }
     let load = run.take_crew()?.load(run.server.ports());
     let power = power(run)?;
     tokio::select! {
         () = power.sprung() => {}
-        () = tokio::time::sleep(to_flush + NEAR_FLUSH), if is_at_flush => {}
-        () = run.pause_for_load(), if !is_at_flush => {}
+        () = run.pause_for_load() => {}
     }
     run.note_duplicates().await;
     cut(run).await?;
