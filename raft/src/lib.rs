@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Each shard is a **Raft group** of its own, and so are the [`ClusterMetadata`] and the [`RuleStates`]. All Raft groups of a core share
-//! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member needs no
-//! election.
+//! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member
+//! elects itself.
 //!
 //! - [`LinkedCore`] bootstraps or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
 //! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.

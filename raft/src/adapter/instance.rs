@@ -35,8 +35,6 @@ pub(crate) struct Instance {
     pub(crate) timeline: Timeline,
     /// The vote, the role and the members. The channel closes when openraft ends, as it does after any error of its storage.
     pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
-    /// The vote by which a sole member leads from the start, without an election.
-    pub(crate) restored_vote: Option<Vote>,
     stop_machine: watch::Sender<bool>,
 }
 
@@ -50,9 +48,9 @@ impl Instance {
     ) -> Result<Arc<Self>, String> {
         let read = async {
             let log = RaftLog::open(node, replica.clone(), opened, activity.clone()).await?;
-            Ok::<_, StreamError>((log.members()?, log.vote()?, log))
+            Ok::<_, StreamError>((log.members()?, log))
         };
-        let (members, vote, log) = match read.await {
+        let (members, log) = match read.await {
             Ok(read) => read,
             Err(error) => {
                 if !error.is_retryable()
@@ -63,12 +61,7 @@ impl Instance {
                 return Err(error.to_string());
             }
         };
-        // A leader that has lost the end of its log must not lead on in its term: it would give the lost indexes to other
-        // entries. So it has to win an election first, unless it is the sole member.
-        let has_others = members.nodes().count() > 1 || log.index().has_membership();
-        let restored_vote =
-            vote.filter(|vote| vote.committed && vote.leader_id.node_id == node.id && !has_others);
-        let config = Arc::new(config(restored_vote.is_some()));
+        let config = Arc::new(config(log.has_sole_leader));
         let (stop_machine, shutdown) = Shutdown::channel();
         let network = Network { id: replica.id(), node: node.clone(), activity: activity.clone() };
         let machine =
@@ -81,19 +74,26 @@ impl Instance {
             log,
             timeline: replica.timeline().unwrap_or_default(),
             replica,
-            restored_vote,
             stop_machine,
         }))
+    }
+
+    /// Waits until this core leads, and has applied the first entry of its term. Returns its vote.
+    pub(crate) async fn await_election(&self) -> Option<Vote> {
+        let mut server = self.server.clone();
+        server.wait_until(|server| server.state.is_leader() && server.vote.committed).await.ok()?;
+        let vote = self.vote();
+        let has_applied = |state: &Option<ReplicaState>| {
+            state.is_some_and(|state| state.applied.leader.term >= vote.leader_id.term)
+        };
+        self.replica.subscribe().wait_for(has_applied).await.ok()?;
+        Some(vote)
     }
 
     /// Waits until neither openraft nor its state machine touch the replica any more.
     pub(crate) async fn stop(&self) {
         self.stop_machine.send_replace(true);
-        // The task goes on if the caller stops waiting. If a shutdown is cancelled, openraft panics in each later call.
-        let raft = self.raft.clone();
-        if let Ok(Err(error)) | Err(error) =
-            tokio::spawn(async move { raft.shutdown().await }).await
-        {
+        if let Err(error) = self.raft.try_shutdown().await {
             error!(%error, "the Raft group of {} has panicked", self.replica.id());
         }
         self.stop_machine.closed().await;
@@ -125,11 +125,12 @@ impl Instance {
     /// leadership transfer to any other node has that effect.
     pub(crate) async fn end_leader_lease(&self) {
         let another_node = !self.server.borrow_watched().id;
-        // If openraft has ended, the runner notices it.
-        let _ = self
-            .raft
-            .handle_transfer_leader(TransferLeaderRequest::new(self.vote(), another_node, None))
-            .await;
+        // A follower starts with a lease, before `server` has its vote. If openraft has ended, the
+        // runner notices it.
+        if let Ok(vote) = self.raft.with_raft_state(|state| *state.vote_ref()).await {
+            let announcement = TransferLeaderRequest::new(vote, another_node, None);
+            let _ = self.raft.handle_transfer_leader(announcement).await;
+        }
     }
 
     pub(crate) fn vote(&self) -> Vote {
@@ -154,23 +155,23 @@ impl Instance {
 }
 
 /// The settings of openraft. Two cores share one heartbeat for all Raft groups, which openraft does not see. So its timers are
-/// off, and its timeouts are longer than those of the link (decision 0032).
-fn config(restores_leader: bool) -> Config {
+/// off, and the link ends requests that take too long (decision 0032).
+fn config(has_sole_leader: bool) -> Config {
     const MINUTE_MS: u64 = 60_000;
     let config = Config {
         enable_tick: false,
-        // This is also the timeout of an append.
+        enable_elect: false,
         heartbeat_interval: MINUTE_MS,
-        // This is also the timeout of a vote.
         election_timeout_min: 2 * MINUTE_MS,
         // This is also the leader's lease. It has to outlast an idle time, and `end_leader_lease` ends it.
         election_timeout_max: 24 * 60 * MINUTE_MS,
-        enable_leader_restore: Some(restores_leader),
+        // A former leader with other members needs a pre-vote first, or it would depose its successor.
+        enable_leader_restore: Some(has_sole_leader),
         // A member may have lost the end of its log to damage, which the leader learns only from its next append.
         allow_log_reversion: Some(true),
         // A leader transfers its leadership before it is removed.
         removed_leader_step_down: StepDownPolicy::Never,
-        backoff: "100ms ...500ms".into(),
+        backoff: Some("100ms ...500ms".into()),
         // The runner triggers each snapshot, and decides which entries it covers.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,

@@ -33,6 +33,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct RaftLog {
     streams: StreamsHandle,
     pub(crate) stream: StreamId,
+    /// Whether this core was the sole member and the leader when the log was opened. Each entry on
+    /// its disk is then committed, and openraft elects it at the start.
+    pub(crate) has_sole_leader: bool,
     replica: LocalReplica,
     activity: Arc<Activity>,
     index: Arc<Mutex<LogIndex>>,
@@ -67,7 +70,12 @@ impl RaftLog {
             streams.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
         }
         let index = Arc::new(Mutex::new(index));
-        Ok(RaftLog { streams, stream, replica, activity, index })
+        let mut log = RaftLog { streams, stream, has_sole_leader: false, replica, activity, index };
+        let has_others = log.members()?.nodes().count() > 1 || log.index().has_membership();
+        let has_led =
+            log.vote()?.is_some_and(|vote| vote.committed && vote.leader_id.node_id == node.id);
+        log.has_sole_leader = has_led && !has_others;
+        Ok(log)
     }
 
     pub(crate) fn last(&self) -> Option<LogId> {
@@ -78,11 +86,6 @@ impl RaftLog {
         let encoded = self.streams.reader().metadata(self.stream, VOTE)?;
         let damaged = StreamError::Unfit { what: "the vote of a Raft group is damaged" };
         encoded.map(|encoded| decode_vote(&encoded).ok_or(damaged)).transpose()
-    }
-
-    /// The number of entries, including those that were purged.
-    pub(crate) fn end(&self) -> u64 {
-        self.index().next()
     }
 
     pub(crate) fn members(&self) -> Result<StoredMembers, StreamError> {
@@ -206,7 +209,13 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     /// The saved members are committed, so openraft applies the log up to them at its start. Otherwise a leader that needs a
     /// lagging member for its majority could not export a replica that fits its members.
+    ///
+    /// A sole member applies its whole log before its election. The election appends an entry, and a
+    /// full log has room for that only after a checkpoint of applied entries.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        if self.has_sole_leader {
+            return Ok(self.last());
+        }
         Ok(self
             .members()
             .map_err(io::Error::other)?

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -66,7 +66,9 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let before = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(before);
         let mut bulk = BytesMut::new();
         let mut lengths = Vec::with_capacity(request.entries.len());
         for entry in request.entries {
@@ -77,7 +79,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let append = AppendEntries {
             raft_group: self.id.0,
             vote: Some(vote_to_wire(&request.vote)),
-            before: request.prev_log_id.map(id_to_wire),
+            before: before.map(id_to_wire),
             committed: request.leader_commit.map(id_to_wire),
             lengths,
         };
@@ -88,12 +90,16 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 if is_lagging && self.activity.copy.is_recent() {
                     self.activity.copy.record();
                 }
-                AppendEntriesResponse::Success
+                Ok(last)
             }
-            AppendOutcome::Conflict(_) => AppendEntriesResponse::Conflict,
-            AppendOutcome::HigherVote(vote) => {
-                AppendEntriesResponse::HigherVote(vote_from_wire(vote))
+            AppendOutcome::Conflict(_) => {
+                let impossible =
+                    io::Error::other("the member reports a conflict before the first entry");
+                let log_id = before.ok_or_else(|| NetworkError::new(&impossible))?;
+                // Without a hint, the leader finds the last common entry by binary search.
+                Err(AppendError::Conflict { log_id, hint: None })
             }
+            AppendOutcome::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_wire(vote))),
         })
     }
 
@@ -212,18 +218,14 @@ pub(crate) async fn answer_append(
 ) -> Result<AppendAnswer, String> {
     let request = read_append(&append, bulk).ok_or("the entries are malformed")?;
     let outcome = match raft.append_entries(request).await.map_err(|error| error.to_string())? {
-        AppendEntriesResponse::Success => {
+        Ok(_) => {
             if !append.lengths.is_empty() {
                 activity.leader.record();
             }
             AppendOutcome::Appended(Empty {})
         }
-        AppendEntriesResponse::Conflict => AppendOutcome::Conflict(Empty {}),
-        AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote_to_wire(&vote)),
-        // openraft has this answer for networks that divide a request, and never gives it itself.
-        AppendEntriesResponse::PartialSuccess(_) => {
-            return Err("the member took only some entries".into());
-        }
+        Err(AppendError::Conflict { .. }) => AppendOutcome::Conflict(Empty {}),
+        Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote_to_wire(&vote)),
     };
     Ok(AppendAnswer { outcome: Some(outcome) })
 }
@@ -235,7 +237,9 @@ pub(crate) async fn answer_vote(raft: &Raft, request: RequestVote) -> Result<Vot
         raft.pre_vote(asked).await
     } else {
         // Each election follows a pre-vote or a leadership transfer, so the leader's lease is over.
-        raft.vote(VoteRequest { leadership_transfer: true, ..asked }).await
+        // openraft ignores the lease if the request names the leader that this member follows.
+        let leadership_transfer_from = raft.with_raft_state(|state| *state.vote_ref()).await.ok();
+        raft.vote(VoteRequest { leadership_transfer_from, ..asked }).await
     };
     let voted = voted.map_err(|error| error.to_string())?;
     Ok(VoteAnswer {

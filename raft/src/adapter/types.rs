@@ -50,9 +50,9 @@ pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;
 pub(crate) type LogId = openraft::LogId<LeaderId<u64, u64>>;
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, u64>>;
 pub(crate) type Members = Membership<u64, EmptyNode>;
-pub(crate) type StoredMembers = StoredMembership<LeaderId<u64, u64>, u64, EmptyNode>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId<u64, u64>, u64, EmptyNode, ()>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId<u64, u64>, u64, EmptyNode>;
+pub(crate) type StoredMembers = StoredMembership<LeaderId<u64, u64>, Members>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId<u64, u64>, Members, ()>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId<u64, u64>, Members>;
 
 pub(crate) fn log_id(leader: Leader, index: u64) -> LogId {
     LogId::new(LeaderId { term: leader.term, node_id: leader.node }, index)
@@ -67,8 +67,8 @@ pub(crate) fn last_of(position: LogPosition) -> Option<LogId> {
     position.entries.checked_sub(1).map(|index| log_id(position.leader, index))
 }
 
-/// The vote of the sole member of a Raft group. The member leads in a new term, so openraft appends a first entry of that
-/// term, and commits all earlier entries with it.
+/// The first vote of the sole member of a Raft group. openraft takes the member for a former leader,
+/// and elects it at the start. The first entry of the new term commits all earlier entries.
 pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote {
     Vote::new_committed(last_term + 1, node)
 }

@@ -47,7 +47,8 @@ impl Situation<'_> {
     }
 
     fn change_learners(&self) -> Option<Step> {
-        let unwanted = self.members.learner_ids().find(|core| !self.wanted_holders.contains(core));
+        let unwanted =
+            self.members.non_write_voter_ids().find(|core| !self.wanted_holders.contains(core));
         let has_copied =
             |core: &u64| self.members.get_node(core).is_none() && (self.has_replica)(*core);
         let copied = self.wanted_holders.iter().copied().find(has_copied);
@@ -58,7 +59,7 @@ impl Situation<'_> {
         let mut next = voters.clone();
         next.extend(
             self.members
-                .learner_ids()
+                .non_write_voter_ids()
                 .find(|core| self.wanted_voters.contains(core) && (self.is_healthy)(*core)),
         );
         if next.len() > REPLICAS || self.wanted_voters.iter().all(|core| next.contains(core)) {

@@ -115,7 +115,7 @@ impl RaftGroups {
             return None;
         }
         let (voters, learners) =
-            (members.voter_ids().collect(), members.membership().learner_ids().collect());
+            (members.voter_ids().collect(), members.membership().non_write_voter_ids().collect());
         Some((group.id, Placement { timeline: instance.timeline, entries, voters, learners }))
     }
 }

@@ -40,6 +40,9 @@ const FIRST_COPY_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_COPY_PAUSE: Duration = Duration::from_secs(60);
 /// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off until the next checkpoint.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a sole member waits for its own election, which needs two writes. If its disk takes
+/// none, it serves reads after this time.
+const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The log of a shard keeps this many times as many bytes while another member copies the shard.
 const RETENTION_FACTOR_FOR_COPIES: u64 = 8;
 
@@ -83,7 +86,8 @@ impl Runner {
             let (job, log) = match opened {
                 None => (self.stay_closed(copy_at, timeline).await, None),
                 Some(opened) => match self.start(opened).await {
-                    Ok(instance) => {
+                    None => break,
+                    Some(Ok(instance)) => {
                         let began = Instant::now();
                         let job = Box::pin(self.serve(&instance, opened, copy_at, timeline)).await;
                         if began.elapsed() > LONGEST_PAUSE {
@@ -91,7 +95,7 @@ impl Runner {
                         }
                         (self.stop(&instance, job).await, Some(instance.log.clone()))
                     }
-                    Err(reason) => {
+                    Some(Err(reason)) => {
                         warn!(reason, "the Raft group of {id} cannot start");
                         // Other cores stand in, so nothing has to wait for this replica.
                         if !self.groups.node.is_alone() {
@@ -165,15 +169,17 @@ impl Runner {
         }
     }
 
-    async fn start(&self, opened: ReplicaState) -> Result<Arc<Instance>, String> {
+    /// Starts openraft, which first applies the committed entries. Returns `None` if the core stops
+    /// meanwhile.
+    async fn start(&self, opened: ReplicaState) -> Option<Result<Arc<Instance>, String>> {
         self.enter(Stage::Starting);
-        Instance::start(
-            &self.groups.node,
-            self.replica.clone(),
-            opened,
-            self.group().activity.clone(),
-        )
-        .await
+        let activity = self.group().activity.clone();
+        let start = Instance::start(&self.groups.node, self.replica.clone(), opened, activity);
+        tokio::select! {
+            biased;
+            started = Box::pin(start) => Some(started),
+            () = self.shutdown.requested() => None,
+        }
     }
 
     /// Puts the replica into service, and returns when openraft has to stop.
@@ -185,15 +191,11 @@ impl Runner {
         timeline: Timeline,
     ) -> Option<Job<'_>> {
         let serve = async {
-            // A sole member leads at once, and its whole log is committed. With others, only a leader can say how much is.
-            if let Some(vote) = instance.restored_vote {
-                let _ = instance.server.clone().wait_until(|server| server.state.is_leader()).await;
-                let end = instance.log.end();
-                let _ = self
-                    .replica
-                    .subscribe()
-                    .wait_for(|state| state.is_some_and(|state| state.applied.entries >= end))
-                    .await;
+            // A sole member has applied its whole log. Its first proposals wait for its election.
+            if instance.log.has_sole_leader
+                && let Ok(Some(vote)) =
+                    timeout(SOLE_ELECTION_TIMEOUT, instance.await_election()).await
+            {
                 self.group().note_leader(vote);
             }
             self.enter(Stage::Running(instance.clone()));

@@ -266,6 +266,29 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sole_member_that_restarts_with_a_full_log_is_elected_and_takes_entries() {
+    let with_log_of = |max_bytes| Options {
+        shards: 1,
+        log: streams::Options { segment_bytes: 16 << 10, max_bytes, ..Default::default() },
+        ..Options::default()
+    };
+    let disk = MemoryDisk::new();
+    let shard = Shard::open_with(&disk, with_log_of(384 << 10)).await;
+    flushes_fail(&disk);
+    let mut seq = 0;
+    while shard.propose(seq + 1).await.is_ok() {
+        seq += 1;
+        assert!(seq < 10_000, "it is never full");
+    }
+    disk.crash(1);
+    disk.clear_faults();
+    // With the lower limit, not even the empty entry of the election fits.
+    let shard = Shard::open_with(&disk.reopen(), with_log_of(368 << 10)).await;
+    assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Applied));
+    assert_eq!(shard.spans().await, u128::from(seq + 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rows_without_the_log_behind_them_are_refused() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;
