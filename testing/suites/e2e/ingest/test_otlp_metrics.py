@@ -1,6 +1,7 @@
 """OTLP metrics from the port to the query API. The suite `clients` compares them with Prometheus."""
 
 import json
+import random
 import time
 
 import pytest
@@ -37,6 +38,19 @@ def test_a_cumulative_histogram_begins_at_zero_and_has_metadata(server):
     server.await_total('__metadata__{metric="lock_wait_seconds"}', 1)
     metadata = server.api("metadata", metric="lock_wait_seconds")["data"]
     assert metadata == {"lock_wait_seconds": [{"type": "histogram", "help": "Waits.", "unit": "seconds"}]}
+
+
+def test_doubles_in_json_keep_their_last_digit(server):
+    draw = random.Random(1)
+    values = {str(index): draw.random() * 10 ** draw.randint(-20, 20) for index in range(1000)}
+    points = []
+    for index, value in values.items():
+        attribute = {"key": "index", "value": {"stringValue": index}}
+        points.append({"timeUnixNano": time.time_ns(), "asDouble": value, "attributes": [attribute]})
+    metric = {"name": "drawn", "gauge": {"dataPoints": points}}
+    send(server, json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}))
+    server.await_total("count(drawn)", len(values))
+    assert by_label(server.query("drawn"), "index") == values
 
 
 @pytest.mark.parametrize("temporality, name", [(1, "delta_size"), (2, "cumulative_size")])
