@@ -14,34 +14,45 @@ DIR ?= ./cluster
 DIST ?= ./dist
 EDGES ?= 2
 FEATURES ?= kafka
+LONG ?=
 NAME ?=
+PROGRAMS ?= tributary
 SUITE ?= e2e
 TIME ?= 1m
 
 WITH_ENV := . .ci/env
 # All crates but the simulator, which has other compiler flags and a target folder of its own.
 CRATES := --workspace --exclude tributary-sim
-# The binary that a suite tests. The quick suites take the one that is built with the Rust tests.
-QUICK := $(filter e2e web,$(SUITE))
-TESTED := $(if $(QUICK),debug,release)
+# The packages of the optimised build. They are always selected together, so that their libraries get the same features.
+OPTIMISED := -p tributary-node -p tributary-bench -p tributary-microbench -p tributary-chaos
+# `--examples` builds nothing, but gives the libraries the features that they have in tests. So `make dev` and `make test`
+# share all that they compile.
+DEBUG_BINARY := $(CRATES) --bin tributary --examples
+FUZZ_FLAGS := -Ccodegen-units=1 -Cpasses=sancov-module \
+    $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 
-.PHONY: help dev cluster build install dist test lint fmt web sim check bench test-binaries
+.PHONY: help dev cluster build optimised install dist test lint lint-all fmt web sim check bench \
+    debug-binary test-binaries sim-binary injected-bugs fuzz-targets
 
 help: ## this list
-	@sed -n 's/^\([a-z]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
-	    printf '  make %-8s %s\n' "$$name" "$$text"; done
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | while IFS=$$'\t' read -r name text; do \
+	    printf '  make %-10s %s\n' "$$name" "$$text"; done
 
-dev: ## build without optimisation and run `tributary dev`: ARGS="--demo --data DIR --port-offset N"
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) -p tributary-node; \
-	    exec "$$CARGO_TARGET_DIR/debug/tributary" dev $(ARGS)
+dev: debug-binary ## build without optimisation and run `tributary dev`: ARGS="--demo --data DIR --port-offset N"
+	@$(WITH_ENV); exec "$$CARGO_TARGET_DIR/debug/tributary" dev $(ARGS)
 
-cluster: ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) -p tributary-node; \
+cluster: debug-binary ## run cores and edges as processes on this machine: CORES=3 EDGES=2 DIR=./cluster DEMO=1
+	@$(WITH_ENV); \
 	    exec deploy/cluster --binary "$$CARGO_TARGET_DIR/debug/tributary" --cores $(CORES) --edges $(EDGES) --dir "$(DIR)" \
 	    $(if $(filter-out 0,$(DEMO)),--demo) $(ARGS)
 
-build: ## build the release binary; FEATURES= leaves Kafka out, which saves some minutes
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) --release -p tributary-node --features "$(FEATURES)"
+build: ## build the release binary; FEATURES= leaves Kafka out, which saves a minute
+	@.ci/setup; $(if $(filter kafka,$(FEATURES)),.ci/setup kafka;) $(WITH_ENV); \
+	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features "$(FEATURES)"
+
+optimised: ## build for benchmarks and long suites: as `make build`, but incrementally and without Kafka
+	@.ci/setup; $(WITH_ENV); CARGO_PROFILE_RELEASE_INCREMENTAL=true cargo build $(CARGO_FLAGS) --release $(OPTIMISED) \
+	    $(addprefix --bin ,$(PROGRAMS)) --target-dir "$$CARGO_TARGET_DIR/optimised"
 
 install: build ## install the release binary: BIN=/usr/local/bin
 	@$(WITH_ENV); install "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)"; \
@@ -55,19 +66,23 @@ dist: ## build the archives, symbols and container images of a release: ARCH="x8
 	@binaries=(); for architecture in $(ARCH); do binary=$$(deploy/dist/compile "$$architecture"); binaries+=("$$binary"); done; \
 	    deploy/dist/pack "$${binaries[@]}" "$(DIST)"
 
-test: test-binaries ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
-	@$(WITH_ENV); if cargo nextest --version >/dev/null 2>&1; then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \
+test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
+	@.ci/setup; $(WITH_ENV); if cargo nextest --version >/dev/null 2>&1; \
+	    then cargo nextest run --config-file .ci/nextest.toml $(CARGO_FLAGS) $(CRATES) --no-fail-fast $(ARGS); \
 	    else cargo test $(CARGO_FLAGS) $(CRATES) --tests --no-fail-fast $(ARGS); fi
 
-test-binaries:
-	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(CRATES) --tests --bin tributary
-
-lint: ## check formatting, clippy, dependencies, Python and shell scripts
+lint: ## check formatting, dependencies, Python and shell scripts, and the product with clippy
 	@.ci/setup; .ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m ruff check --no-cache; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache --check
-	@shellcheck -x .ci/run .ci/full .ci/setup .ci/steps deploy/install.sh deploy/dist/compile
-	@$(WITH_ENV); cargo deny $(CARGO_FLAGS) check --config .ci/deny.toml bans licenses sources
-	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) $(CRATES) --all-targets -- -D warnings
+	@shellcheck -x .ci/run .ci/full .ci/setup .ci/in-copy .ci/rustc deploy/install.sh deploy/dist/compile
+	@$(WITH_ENV); cargo deny $(CARGO_FLAGS) check --config .ci/deny.toml bans licenses sources; cargo machete
+	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.ci.features $(OPTIMISED)
+	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) -p tributary-node -- -D warnings
+
+lint-all: lint ## also check tests, tools, Kafka and the simulator with clippy, and the links in doc comments
+	@.ci/setup kafka; $(WITH_ENV); cargo clippy $(CARGO_FLAGS) $(CRATES) --all-targets --features tributary-node/kafka -- -D warnings
+	@$(WITH_ENV); sim_cargo clippy $(CARGO_FLAGS) -p tributary-sim --all-targets -- -D warnings
+	@$(WITH_ENV); cargo doc $(CARGO_FLAGS) $(CRATES) --no-deps --document-private-items
 
 fmt: ## format the Rust and Python code
 	@.ci/setup python; $(WITH_ENV); cargo fmt --all; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache
@@ -76,13 +91,35 @@ web: ## build the web UI into node/web/dist, which is committed; needs Node.js
 	@command -v npm >/dev/null || .ci/setup packages nodejs npm
 	@cd node/web; npm ci --ignore-scripts --no-audit --no-fund; npm run build
 
-sim: ## run the deterministic simulator with fresh seeds: TIME=1m ARGS=--help; see sim/README.md
-	@.ci/setup; $(WITH_ENV); sim_cargo run $(CARGO_FLAGS) -q -p tributary-sim -- --time $(TIME) $(ARGS)
+sim: sim-binary ## run the deterministic simulator with fresh seeds: TIME=1m ARGS=--help; see sim/README.md
+	@$(WITH_ENV); "$$CARGO_TARGET_DIR/sim/debug/tributary-sim" --time $(TIME) $(ARGS)
 
-check: $(if $(or $(TRIBUTARY_BIN),$(filter terraform fuzz histories,$(SUITE))),,$(if $(QUICK),test-binaries,build)) ## test the binary from outside: SUITE=e2e ARGS="-k retention"; see testing/README.md
-	@.ci/setup python; $(WITH_ENV); TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/$(TESTED)/tributary}" \
-	    "$$TRIBUTARY_PYTHON" -m pytest testing -m "$(SUITE)" $(if $(filter e2e,$(SUITE)),-n 4) $(ARGS)
+# The suite e2e runs in several processes, which would not show the progress of the build.
+check: $(if $(or $(TRIBUTARY_BIN),$(LONG)),,$(if $(filter e2e,$(SUITE)),debug-binary)) ## test the binary from outside: SUITE=e2e LONG=1 ARGS="-k retention"; see testing/README.md
+	@.ci/setup python; $(WITH_ENV); "$$TRIBUTARY_PYTHON" -m pytest testing -m "$(SUITE) and $(if $(LONG),,not) long" \
+	    $(if $(LONG),,$(if $(filter e2e,$(SUITE)),-n 4)) $(ARGS)
 
-bench: $(if $(TRIBUTARY_BIN),,$(if $(NAME),build)) ## run a benchmark, or list them: NAME=spans ARGS=--help
-	@.ci/setup python; $(WITH_ENV); TRIBUTARY_BIN="$${TRIBUTARY_BIN:-$$CARGO_TARGET_DIR/release/tributary}" \
-	    "$$TRIBUTARY_PYTHON" -m testing.benchmarks $(NAME) $(ARGS)
+bench: ## run a benchmark, or list them: NAME=spans ARGS=--help
+	@.ci/setup python; $(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.benchmarks $(NAME) $(ARGS)
+
+# The builds that the targets above and testing/builds.py ask for.
+
+debug-binary:
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY)
+
+test-binaries:
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY) --tests
+
+sim-binary:
+	@.ci/setup; $(WITH_ENV); sim_cargo build $(CARGO_FLAGS) -p tributary-sim
+
+injected-bugs:
+	@.ci/setup; $(WITH_ENV); cargo build $(CARGO_FLAGS) $(DEBUG_BINARY) --features tributary-node/injected-bugs \
+	    --target-dir "$$CARGO_TARGET_DIR/injected-bugs"
+
+# Rust and C code get coverage counters, which the system's zstd lacks. With an explicit target, build scripts get none.
+fuzz-targets:
+	@.ci/setup; command -v clang >/dev/null || .ci/setup packages clang
+	@$(WITH_ENV); unset ZSTD_SYS_USE_PKG_CONFIG; RUSTFLAGS="$(FUZZ_FLAGS)" CC="ccache clang" CFLAGS=-fsanitize=fuzzer-no-link \
+	    CARGO_BUILD_BUILD_DIR="$$CARGO_BUILD_BUILD_DIR/fuzz" cargo build $(CARGO_FLAGS) --profile fuzz -p tributary-fuzz \
+	    --target host-tuple --target-dir "$$CARGO_TARGET_DIR/fuzz"

@@ -36,7 +36,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
-use crate::{LEVELS, self_metrics};
+use crate::{levels, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -273,7 +273,7 @@ async fn link_to_cores(
     let region =
         process.options.config.edge.external_labels.get("region").cloned().unwrap_or_default();
     let (files, access) = (process.folder.disk.clone(), process.guard.access.clone());
-    let shards = RemoteShards::load(link.clone(), region, LEVELS, files, access).await?;
+    let shards = RemoteShards::load(link.clone(), region, levels(), files, access).await?;
     let problem = shards.problem();
     process.health.watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,

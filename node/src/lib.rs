@@ -34,8 +34,10 @@ pub mod web;
 
 use tributary_proto::link::Levels;
 
-/// The format levels of this build.
-const LEVELS: Levels = Levels {
-    newest: Levels::SUPPORTED.newest - cfg!(feature = "previous-level") as u32,
-    ..Levels::SUPPORTED
-};
+/// The format levels of this build. In the build with injected bugs, `TRIBUTARY_PREVIOUS_LEVEL` hides
+/// the newest one, so that tests of rolling upgrades can begin with the level before it.
+fn levels() -> Levels {
+    let hides_newest =
+        cfg!(feature = "injected-bugs") && std::env::var_os("TRIBUTARY_PREVIOUS_LEVEL").is_some();
+    Levels { newest: Levels::SUPPORTED.newest - u32::from(hides_newest), ..Levels::SUPPORTED }
+}

@@ -93,7 +93,7 @@ pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
         peers: config.link.cores.clone(),
         shards: if config.store.shards == 0 { usual_shards } else { config.store.shards as u16 },
         settings: config.settings(),
-        levels: crate::LEVELS,
+        levels: crate::levels(),
         ..CoreOptions::default()
     }
 }

@@ -3,14 +3,15 @@
 import argparse
 import contextlib
 import importlib
+import os
 import signal
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
+from testing import builds
 from testing.benchmarks.common import print_header
-from testing.harness import ROOT, tools
 
 NAMES = (
     "accuracy",
@@ -25,7 +26,7 @@ NAMES = (
     "latencies",
     "noisy-neighbour",
 )
-# The benchmarks of the crate testing/bench.
+# The benchmarks of the crate testing/microbench.
 IN_RUST = {
     "hot-path": "Decoding and counting spans on one thread, without a network.",
     "store-bytes": "Bytes on disk of the store alone, by kind of file.",
@@ -34,9 +35,7 @@ IN_RUST = {
 
 def main():
     if sys.argv[1:] and sys.argv[1] in IN_RUST:
-        tools.run([ROOT / ".ci/setup"])
-        command = ["cargo", "bench", "--locked", "-p", "tributary-bench", "--bench", sys.argv[1].replace("-", "_")]
-        return subprocess.call([*command, "--", *sys.argv[2:]], cwd=ROOT)
+        return subprocess.call([builds.provide(sys.argv[1]), *sys.argv[2:]])
 
     parser = argparse.ArgumentParser(prog="python -m testing.benchmarks", description=__doc__)
     choices = parser.add_subparsers(dest="name", metavar="NAME")
@@ -52,9 +51,13 @@ def main():
         return parser.print_help()
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Also ends the processes of the benchmark.
+    os.environ.update(builds.variables(["optimised", "generator"]))
     print_header(" ".join(sys.argv[1:]))
     with tempfile.TemporaryDirectory(prefix="tributary-benchmark-") as directory, contextlib.ExitStack() as running:
         return modules[options.name].main(options, Path(directory), running)
 
 
-sys.exit(main())
+try:
+    sys.exit(main())
+except builds.BuildFailed as error:
+    sys.exit(str(error))

@@ -1,7 +1,6 @@
 """The load generator, its expected totals, and the output of the benchmarks."""
 
 import collections
-import functools
 import json
 import os
 import platform
@@ -9,14 +8,14 @@ import re
 import time
 from pathlib import Path
 
-from testing.harness import ROOT, oracle, processes, tools
+from testing import builds
+from testing.harness import ROOT, oracle, processes
 from testing.harness.client import CALLS, LATENCY, by_label
 from testing.harness.ports import OTLP_GRPC, OTLP_HTTP
 
 
-@functools.cache
 def generator():
-    return tools.workspace_program("TRIBUTARY_BENCH_BIN", "tributary-bench", "--release", "-p", "tributary-bench")
+    return builds.provide("generator")
 
 
 def load(client, seconds, *flags, fails=False):

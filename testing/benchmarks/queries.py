@@ -9,9 +9,10 @@ import urllib.parse
 from dataclasses import dataclass
 from pathlib import Path
 
+from testing import builds
 from testing.benchmarks import history
 from testing.benchmarks.common import print_comparison, print_comparison_head
-from testing.harness import otlp, processes, tools
+from testing.harness import otlp, processes
 from testing.harness.client import CALLS, LATENCY, http_request
 from testing.harness.peers import stores
 from testing.harness.ports import API
@@ -115,8 +116,8 @@ def fill(server, shape, end):
     spans = 0
     if shape.seconds > 28 * DAY:  # Sending this many spans would take hours, so they are written into the store.
         flags = f"--dir={server.directory}", f"--services={shape.services}", f"--groups={shape.groups}", f"--end={end}"
-        benchmark = "-q", "-p", "tributary-bench", "--bench", "long_history"
-        spans = int(tools.cargo("bench", *benchmark, "--", *flags, f"--days={shape.seconds // DAY}").stdout)
+        command = [builds.provide("long-history"), *flags, f"--days={shape.seconds // DAY}"]
+        spans = int(processes.run(command, timeout=None).stdout)
     server.start()
     for count, body in () if spans else history.requests(shape, end):
         eventually(lambda body=body: otlp.post(server, body, otlp.PROTOBUF).status == 200)

@@ -4,8 +4,9 @@ import json
 import subprocess
 import time
 
+from testing import builds
 from testing.benchmarks.common import expected_totals, generator, print_head, print_row, stored_totals
-from testing.harness import otlp, processes, tools
+from testing.harness import otlp, processes
 from testing.harness.peers import stores
 from testing.harness.ports import API
 from testing.harness.waiting import eventually
@@ -36,8 +37,8 @@ def main(options, directory, _):
 
 def ours(shape, directory):
     """The Rust benchmark reads every value back, and fails if one differs."""
-    benchmark = "-q", "-p", "tributary-bench", "--bench", "store_bytes"
-    output = tools.cargo("bench", *benchmark, "--", *shape, "--json", f"--dir={directory}", "--flush-windows=1").stdout
+    command = [builds.provide("store-bytes"), *shape, "--json", f"--dir={directory}", "--flush-windows=1"]
+    output = processes.run(command, timeout=None).stdout
     report = json.loads(output.splitlines()[-1])
     return report["stopped"]["taken"], report["load"]
 

@@ -109,9 +109,13 @@ class Azurite(Bucket):
         return self
 
 
+def fake_gcs_server():
+    return tools.go_program("fake-gcs-server", "github.com/fsouza/fake-gcs-server", "1.56.1")
+
+
 class FakeGcs(Bucket):
     def __enter__(self):
-        program = tools.go_program("fake-gcs-server", "github.com/fsouza/fake-gcs-server", "1.56.1")
+        program = fake_gcs_server()
         (self.directory / "seed" / BUCKET).mkdir(parents=True)
         flags = "-scheme=http", "-backend=memory", "-host=127.0.0.1", f"-port={self.port}"
         self.serve(program, *flags, f"-public-host=127.0.0.1:{self.port}", f"-data={self.directory}/seed")

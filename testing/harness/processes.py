@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import signal
 import subprocess
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from testing.harness.waiting import DEADLINE_SECONDS
 
 # The log files of the processes that were started, for the report of a failed test. Only the keys are used.
 logs = {}
+# The process groups of the programs that `succeeds` is waiting for, in any thread.
+_groups = set()
 
 
 def run(command, fails=False, input="", timeout=DEADLINE_SECONDS, **options):
@@ -24,6 +27,35 @@ def run(command, fails=False, input="", timeout=DEADLINE_SECONDS, **options):
         words = " ".join(map(str, command))
         raise AssertionError(f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done
+
+
+def succeeds(command, timeout, **options):
+    """Runs a program without capturing its output. A timeout or an interrupt also ends all that it has started."""
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, process_group=0, **options) as process:
+        _groups.add(process.pid)
+        try:
+            return process.wait(timeout) == 0
+        finally:
+            _groups.remove(process.pid)
+            if process.returncode is None:
+                _interrupt(process.pid)
+
+
+def end_all_on_interrupt():
+    """Lets SIGINT and SIGTERM also reach the programs that other threads are waiting for."""
+
+    def interrupt(number, frame):
+        for group in list(_groups):
+            _interrupt(group)
+        os._exit(128 + number)
+
+    signal.signal(signal.SIGINT, interrupt)
+    signal.signal(signal.SIGTERM, interrupt)
+
+
+def _interrupt(group):
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(group, signal.SIGTERM)
 
 
 @contextlib.contextmanager

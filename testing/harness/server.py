@@ -14,9 +14,8 @@ from testing.harness.waiting import DEADLINE_SECONDS
 
 
 def default_binary():
-    """The binary that TRIBUTARY_BIN names, or else the one that `make build` builds."""
-    named = os.environ.get("TRIBUTARY_BIN")
-    return os.path.abspath(named or os.path.join(os.environ["CARGO_TARGET_DIR"], "release", "tributary"))
+    """The binary under test, which `testing.builds` has built unless the user has named one."""
+    return os.path.abspath(os.environ["TRIBUTARY_BIN"])
 
 
 def tributary(*arguments, **options):

@@ -19,8 +19,8 @@ def folder():
     return path
 
 
-def run(command, timeout=None, **options):
-    """Runs a step of an installation, which may take any time."""
+def run(command, timeout=3600, **options):
+    """Runs a step of an installation, which may take many minutes."""
     return processes.run(command, timeout=timeout, **options)
 
 
@@ -82,35 +82,6 @@ def node_modules(name, packages):
         run(["npm", "install", "--prefix", home, "--ignore-scripts", "--no-audit", "--no-fund", *packages])
 
     return installed(f"{name}-{digest(packages)}", install) / "node_modules"
-
-
-def cargo(command, *arguments, **options):
-    """Runs cargo in the workspace, with the lock file as it is."""
-    run([ROOT / ".ci/setup"])
-    return run(["cargo", command, "--locked", *arguments], cwd=ROOT, **options)
-
-
-def workspace_program(variable, name, *arguments, feature=None):
-    """The program that an environment variable names, or else the result of `cargo build` with these arguments.
-
-    A build with a `feature` shares the libraries of the usual one. It gets another name, and the usual binary stays.
-    """
-    if variable in os.environ:
-        return os.path.abspath(os.environ[variable])
-    program = Path(os.environ["CARGO_TARGET_DIR"], "release" if "--release" in arguments else "debug", name)
-    if not feature:
-        cargo("build", *arguments)
-        return program
-    usual, variant = program.with_name(f"{name}-usual"), program.with_name(f"{name}-{feature}")
-    if program.exists():
-        program.rename(usual)
-    try:
-        cargo("build", *arguments, "--features", feature)
-        variant.unlink(missing_ok=True)
-        return program.rename(variant)
-    finally:
-        if usual.exists():
-            usual.rename(program)
 
 
 def debian_program(package, name):

@@ -15,6 +15,11 @@ def jaeger_binary():
     return tools.go_program("jaeger", "github.com/jaegertracing/jaeger", "1.75.0", "cmd/jaeger")
 
 
+def hotrod_binary():
+    module = "github.com/jaegertracing/jaeger"
+    return os.environ.get("HOTROD_BIN") or tools.go_program("hotrod", module, "1.75.0", "examples/hotrod")
+
+
 def victoria_logs_binary():
     return tools.go_program("victoria-logs", "github.com/VictoriaMetrics/VictoriaLogs", "1.52.2", "app/victoria-logs")
 

@@ -1,16 +1,19 @@
 """Slow, oversized, deeply nested and endless requests, beside one well-behaved client."""
 
 import json
+import os
 
 import pytest
 
-from testing.harness import processes, tools
+from testing.harness import processes
 from testing.harness.server import default_binary
+
+pytestmark = pytest.mark.needs("chaos")
 
 
 @pytest.fixture
 def chaos():
-    return tools.workspace_program("TRIBUTARY_CHAOS_BIN", "tributary-chaos", "--release", "-p", "tributary-chaos")
+    return os.environ["TRIBUTARY_CHAOS_BIN"]
 
 
 def test_memory_stays_below_the_limit_and_the_other_client_is_counted_exactly(tmp_path, chaos, seed, scale):

@@ -11,6 +11,8 @@ from testing.harness.cluster import Cluster
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("fake-gcs-server")
+
 KINDS = {
     "folder": Folder,
     "minio-with-object-lock": functools.partial(Minio, object_lock=True),

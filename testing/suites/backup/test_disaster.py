@@ -14,6 +14,8 @@ from testing.harness.peers import exporters as real
 from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector")
+
 # The alert has another label set in every period of 20 seconds, so each of these is a new notification.
 TICK = {"alert": "Tick", "expr": 'count_values("period", floor(vector(time() / 20)))'}
 

@@ -7,10 +7,13 @@ import time
 
 import pytest
 
-from testing.harness import ports, processes, tools
+from testing.harness import ports, processes
 from testing.harness.client import CALLS, LATENCY, Client
+from testing.harness.peers.backends import hotrod_binary
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
+
+pytestmark = pytest.mark.needs("hotrod")
 
 SLOW_QUERY_SECONDS = 3
 # A change of latency is reported only if it lasts for 30 seconds.
@@ -19,8 +22,7 @@ PHASE_SECONDS = 50
 
 @pytest.fixture
 def hotrod():
-    module = "github.com/jaegertracing/jaeger"
-    return os.environ.get("HOTROD_BIN") or tools.go_program("hotrod", module, "1.75.0", "examples/hotrod")
+    return hotrod_binary()
 
 
 def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, hotrod):

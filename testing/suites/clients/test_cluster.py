@@ -1,16 +1,19 @@
 """A cluster has faults, changes and is upgraded under load. Afterwards every core must have exactly what was sent."""
 
 import contextlib
+import os
 import random
 import time
 
 import pytest
 
-from testing.harness import faults, tools
+from testing.harness import faults
 from testing.harness.cluster import Cluster
 from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.peers.exporters import Exporters
 from testing.harness.server import default_binary
+
+pytestmark = pytest.mark.needs("collector")
 
 FAULT_SECONDS = 6  # Longer than an election.
 
@@ -73,12 +76,13 @@ def test_counts_are_exact_after_growing_shrinking_and_losing_a_disk_and_a_zone(t
 
 
 @pytest.fixture
-def previous():
-    """An unoptimised binary that lacks the newest format level."""
-    arguments = "-p", "tributary-node"
-    return tools.workspace_program("TRIBUTARY_PREVIOUS_BIN", "tributary", *arguments, feature="previous-level")
+def previous(monkeypatch):
+    """An unoptimised binary that lacks the newest format level. The binary under test ignores the variable."""
+    monkeypatch.setenv("TRIBUTARY_PREVIOUS_LEVEL", "1")
+    return os.environ["TRIBUTARY_INJECTED_BUGS_BIN"]
 
 
+@pytest.mark.needs("injected-bugs")
 def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(tmp_path, previous):
     with Cluster(tmp_path, "abcd", binary=previous, patience=600, store={"shards": 4}) as cluster, under_load(cluster):
         *cores, late = cluster.cores

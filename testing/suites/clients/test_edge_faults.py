@@ -14,6 +14,8 @@ from testing.harness.peers.exporters import Exporters
 from testing.harness.server import Server
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector")
+
 CONFIG = {"store": {"shards": 4}}
 DUPLICATES, REFUSED = "^tributary_edge_requests_duplicate_total", "^tributary_edge_requests_refused_total"
 

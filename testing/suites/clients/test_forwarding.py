@@ -13,6 +13,8 @@ from testing.harness.peers.exporters import Exporters
 from testing.harness.server import Server
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "jaeger", "victoria-logs")
+
 PYTHON = """
 import logging
 from opentelemetry.exporter.otlp.proto.grpc._log_exporter import OTLPLogExporter

@@ -18,6 +18,8 @@ from testing.harness.server import Server, quick
 from testing.harness.traffic import DAY, HOUR, MINUTE
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "prometheus", "victoria-metrics")
+
 INSTANCES = 50
 METRICS = "heap_bytes", "load", "requests_total", "work_seconds_total"
 

@@ -1,4 +1,4 @@
-"""Kafka as a source and as a destination. The binary needs the feature `kafka`."""
+"""Kafka as a source and as a destination. Of the binaries that are tested, only the release supports it."""
 
 import concurrent.futures
 import random
@@ -14,6 +14,8 @@ from testing.harness.peers.collector import collector
 from testing.harness.peers.kafka import PASSWORD, USER, kafka
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
+
+pytestmark = pytest.mark.needs("release", "collector")
 
 MESSAGES = "tributary_source_messages_total"
 

@@ -24,6 +24,8 @@ from testing.harness.prometheus import scrape_config
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "prometheus")
+
 METRIC = "prometheus_http_request_duration_seconds"
 MESSAGES = {"1.0": "prometheus.WriteRequest", "2.0": "io.prometheus.write.v2.Request"}
 # H stands for a selector of histograms.

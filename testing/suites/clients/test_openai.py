@@ -13,6 +13,8 @@ from testing.harness.client import CALLS, by_label
 from testing.harness.ports import OTLP_HTTP
 from testing.harness.server import Server, quick
 
+pytestmark = pytest.mark.needs("collector")
+
 PACKAGES = [
     "openai==3.76.1",
     "opentelemetry-instrumentation-genai-openai==1.3b0",

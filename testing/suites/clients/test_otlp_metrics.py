@@ -21,6 +21,8 @@ from testing.harness.peers.stores import prometheus_3
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "prometheus")
+
 RECEIVER = "/api/v1/otlp"
 SCRAPERS = "cpu", "disk", "filesystem", "load", "memory", "network", "paging", "processes"
 

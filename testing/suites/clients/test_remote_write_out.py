@@ -8,6 +8,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from testing.harness import answers, otlp, ports, write_file
 from testing.harness.alerts import rule_group
 from testing.harness.client import CALLS, LATENCY, NATIVE_LATENCY, Client
@@ -15,6 +17,8 @@ from testing.harness.cluster import Cluster
 from testing.harness.peers import stores
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
+
+pytestmark = pytest.mark.needs("collector", "prometheus", "victoria-metrics")
 
 WINDOW_SECONDS = 5
 FLOATS, HISTOGRAMS = [CALLS, LATENCY, "shop:calls:rate1m"], [NATIVE_LATENCY, "shop:latency:rate1m"]

@@ -16,6 +16,8 @@ from testing.harness.peers.collector import POLICIES, TAIL_SAMPLING, collector
 from testing.harness.sink import Sink
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "jaeger")
+
 TRACES, SPANS_PER_TRACE, ARRIVAL_SECONDS, LONG_SECONDS, KILL_SECONDS = 100_000, 6, 60, 240, (30, 250)
 
 

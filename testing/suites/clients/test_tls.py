@@ -3,6 +3,8 @@
 import os
 import time
 
+import pytest
+
 from testing.harness import ports, processes, tools, write_file
 from testing.harness.client import CALLS, total
 from testing.harness.cluster import EXPOSED, Cluster
@@ -10,6 +12,8 @@ from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.peers.exporters import Exporters
 from testing.harness.prometheus import prometheus, scrape_config
 from testing.harness.waiting import eventually
+
+pytestmark = pytest.mark.needs("collector")
 
 SCRAPES = 'count_over_time(up{job="written"}[1h])'
 

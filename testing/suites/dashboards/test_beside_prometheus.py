@@ -20,6 +20,8 @@ from testing.harness.peers.collector import collector, scrape
 from testing.harness.traffic import MINUTE
 from testing.harness.waiting import eventually
 
+pytestmark = pytest.mark.needs("collector", "prometheus")
+
 LINES = Path(__file__).with_name("queries.promql").read_text().splitlines()
 QUERIES = [line for line in LINES if line and not line.startswith("#")]
 DIMENSIONS = ["http.method", "http.route", "http.status_code"]

@@ -1,31 +1,20 @@
 """Each target runs under libFuzzer for a while. Its corpus is kept in the cache folder, and grows from run to run."""
 
 import os
-import re
 from pathlib import Path
 
 import pytest
 
-from testing.harness import ROOT, processes, tools
+from testing.harness import ROOT, processes
+
+pytestmark = pytest.mark.needs("fuzz")
 
 TARGETS = sorted(file.stem for file in (ROOT / "testing/fuzz/targets").glob("*.rs"))
-COVERAGE = "level=4", "inline-8bit-counters", "pc-table", "trace-compares"
-RUSTFLAGS = "-Ccodegen-units=1 -Cpasses=sancov-module", *(f"-Cllvm-args=-sanitizer-coverage-{one}" for one in COVERAGE)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def programs():
-    """Builds the targets with coverage counters in their Rust and C code, and returns their folder."""
-    tools.require("clang", "ccache")
-    environment = os.environ | {"RUSTFLAGS": " ".join(RUSTFLAGS), "CC": "ccache clang"}
-    environment["CFLAGS"] = "-fsanitize=fuzzer-no-link"
-    environment.pop("ZSTD_SYS_USE_PKG_CONFIG", None)  # The system's zstd has no counters.
-    # With an explicit target, the flags do not apply to build scripts.
-    host = re.search(r"^host: (.*)", processes.run(["rustc", "-vV"]).stdout, re.M)[1]
-    target = Path(os.environ["CARGO_TARGET_DIR"], "fuzz")
-    arguments = "--profile", "fuzz", "-p", "tributary-fuzz", "--target", host, "--target-dir", target
-    tools.cargo("build", *arguments, env=environment)
-    return target / host / "fuzz"
+    return Path(os.environ["TRIBUTARY_FUZZ_DIR"])
 
 
 @pytest.mark.parametrize("target", TARGETS)

@@ -8,6 +8,8 @@ from testing.harness.kubernetes import CHART
 from testing.harness.waiting import eventually
 from testing.suites.kubernetes.load import Load, timed
 
+pytestmark = pytest.mark.needs("collector")
+
 
 def test_edges_scale_without_losing_a_span(release):
     with Load(release, "Edges from 2 to 6 to 1") as load:

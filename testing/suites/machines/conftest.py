@@ -3,17 +3,14 @@ from pathlib import Path
 
 import pytest
 
-from testing.harness import ROOT, faults, tools
+from testing.harness import faults
 from testing.suites.machines import machine
 from testing.suites.machines.archives import Archives
 
 
 @pytest.fixture(scope="session")
 def archives(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("archives")
-    if not (dist := os.environ.get("TRIBUTARY_DIST")):
-        tools.run(["make", "dist", f"DIST={(dist := folder / 'dist')}"], cwd=ROOT)
-    return Archives(Path(dist).resolve(), folder)
+    return Archives(Path(os.environ["TRIBUTARY_DIST"]), tmp_path_factory.mktemp("archives"))
 
 
 @pytest.fixture(scope="session")

@@ -11,7 +11,7 @@ from testing.harness import ROOT, tools, write_file
 from testing.harness.waiting import eventually
 from testing.suites.machines.machine import Machine, run, send_and_await, tls_client
 
-pytestmark = pytest.mark.root("starts containers")
+pytestmark = [pytest.mark.root("starts containers"), pytest.mark.needs("dist", "release")]
 
 EXAMPLE = ROOT / "deploy/ansible"
 ADDRESSES = {"core-1": "198.18.0.1", "core-2": "198.18.0.2", "core-3": "198.18.0.3", "edge-1": "198.18.1.1"}

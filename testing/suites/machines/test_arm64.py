@@ -14,6 +14,8 @@ from testing.harness.server import Server, quick
 
 QEMU = "qemu-aarch64-static"
 
+pytestmark = pytest.mark.needs("dist")
+
 
 @pytest.fixture
 def emulated_binary(tmp_path):

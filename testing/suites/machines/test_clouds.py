@@ -29,7 +29,7 @@ AWS_ACCOUNT = "123456789012"
 # The region of each example's cores, and that of its edges.
 REGIONS = {"aws": ("eu-west-1", "eu-central-1"), "gcp": ("europe-west1", "us-central1")}
 
-pytestmark = pytest.mark.root("starts containers")
+pytestmark = [pytest.mark.root("starts containers"), pytest.mark.needs("dist", "release", "collector")]
 
 
 @pytest.fixture(scope="module", autouse=True)

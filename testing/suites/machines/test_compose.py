@@ -12,7 +12,7 @@ from testing.harness.client import CALLS, Client
 from testing.suites.machines.docker import Docker, Programs
 from testing.suites.machines.machine import GATEWAY, Machine, once_up, send_and_await
 
-pytestmark = pytest.mark.root("starts containers")
+pytestmark = [pytest.mark.root("starts containers"), pytest.mark.needs("dist", "release")]
 
 CORES, EDGES = ["core-1", "core-2", "core-3"], ["edge-eu", "edge-us"]
 

@@ -7,7 +7,7 @@ import pytest
 from testing.harness.waiting import eventually
 from testing.suites.machines.machine import Machine, run, send_and_await
 
-pytestmark = pytest.mark.root("starts containers")
+pytestmark = [pytest.mark.root("starts containers"), pytest.mark.needs("dist", "release")]
 
 CORE, ADMIN, LINK = "198.18.0.1", "tcp dport 7444", "udp dport 7443"
 INSTALL, CONFIG = "/opt/tributary/current/install.sh", "/etc/tributary/config.yaml"

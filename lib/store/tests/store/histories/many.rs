@@ -73,7 +73,7 @@ pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
         let (history, wrong) =
             shrink(history, wrong, 400, |shorter| one(shorter, scenario, kind, &names).err());
         panic!(
-            "{history}{wrong}\nto repeat the whole history: HISTORIES=1 SEED={seed} cargo test -p tributary-store --features rocksdb --test store histories"
+            "{history}{wrong}\nto repeat the whole history: HISTORIES=1 SEED={seed} make test ARGS=histories::"
         );
     }
     println!("{scenario:?} on {kind:?}: {tally}, {:.1?}", began.elapsed());

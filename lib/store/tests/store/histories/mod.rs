@@ -14,7 +14,7 @@
 //! - [`moves`]: exports, and stores and shards that go on from them.
 //! - [`pair`]: two stores that are fed alike. [`many`]: seeds, and the shortest history that fails.
 //!
-//! `make check SUITE=histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of them on RocksDB, where
+//! `.ci/full histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of them on RocksDB, where
 //! a crash is a restart and no disk fails: a process cannot lose what it has told RocksDB, and lives on.
 
 mod calendar;

@@ -1,4 +1,7 @@
-//! A store in a folder, and an edge's part in writing to it.
+//! What the programs in `bin` share: a store in a folder, and an edge's part in writing to it.
+//!
+//! These programs call the product's crates directly. They are ordinary binaries, so that they
+//! share the optimised build with the node.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,7 +22,7 @@ use tributary_raft::ReplicatedStore;
 use tributary_store::{Options, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 
-pub(crate) const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
+pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
 
 /// For how long nothing on disk changes before the engine counts as idle.
 const QUIET: Duration = Duration::from_secs(5);
@@ -27,16 +30,16 @@ const QUIET: Duration = Duration::from_secs(5);
 const AT_MOST: Duration = Duration::from_secs(600);
 
 /// A store as the node has it.
-pub(crate) struct Running {
-    pub(crate) disk: RealDisk,
-    pub(crate) handle: StoreHandle,
+pub struct Running {
+    pub disk: RealDisk,
+    pub handle: StoreHandle,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
     _home: DataDir,
 }
 
 impl Running {
-    pub(crate) async fn open(folder: &Path) -> anyhow::Result<Self> {
+    pub async fn open(folder: &Path) -> anyhow::Result<Self> {
         let disk = RealDisk::open(folder.join("data"), real::Options::default())?;
         let home = DataDir::take(&disk).await?;
         let (store, handle) = ReplicatedStore::open_alone(&disk, Options::default()).await?;
@@ -45,7 +48,7 @@ impl Running {
     }
 
     /// Stops the store once it is idle, and returns the size of the folder.
-    pub(crate) async fn stop(self, folder: &Path) -> anyhow::Result<Sizes> {
+    pub async fn stop(self, folder: &Path) -> anyhow::Result<Sizes> {
         let began = Instant::now();
         let mut last = Sizes::of(folder)?;
         let mut unchanged_since = Instant::now();
@@ -63,19 +66,19 @@ impl Running {
     }
 }
 
-pub(crate) struct BatchSender<'a> {
+pub struct BatchSender<'a> {
     store: &'a StoreHandle,
-    pub(crate) seqs: Vec<Seq>,
-    pub(crate) bytes: u64,
+    pub seqs: Vec<Seq>,
+    pub bytes: u64,
 }
 
 impl<'a> BatchSender<'a> {
-    pub(crate) fn new(store: &'a StoreHandle) -> Self {
+    pub fn new(store: &'a StoreHandle) -> Self {
         BatchSender { store, seqs: vec![Seq(0); store.shards().into()], bytes: 0 }
     }
 
     /// Sends each shard its part, and waits until all have acknowledged it.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &mut self,
         by_shard: impl IntoIterator<Item = (&u16, &DeltaSet)>,
         watermark_ms: i64,

@@ -1,8 +1,7 @@
 //! Measures the path of a request through an edge, in one thread: bytes → fingerprint → partial counts → encoded record
 //! → merge into the windows. The transport and the write to the journal are left out.
 //!
-//! `cargo bench -p tributary-bench --bench hot_path -- [--groups N] [--requests N] [--rounds N] [--shuffled BOOL]
-//! [--without-exemplars]`
+//! `make bench NAME=hot-path ARGS=--help` lists the options.
 
 use std::alloc::{GlobalAlloc, Layout as Memory};
 use std::sync::Arc;
@@ -68,9 +67,6 @@ struct Arguments {
     /// Keeps no exemplars
     #[arg(long)]
     without_exemplars: bool,
-    /// Ignored; `cargo bench` passes it to every benchmark
-    #[arg(long, hide = true)]
-    bench: bool,
 }
 
 const DIMENSIONS: [&str; 4] = [

@@ -8,12 +8,9 @@ use std::path::PathBuf;
 use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::rng::Rng;
+use tributary_microbench::{BatchSender, PRODUCER, Running};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::{ProducerMessage, ShardId};
-
-mod support;
-
-use support::{BatchSender, PRODUCER, Running};
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -34,9 +31,6 @@ struct Arguments {
     /// The end of the last window, in seconds since 1970
     #[arg(long, default_value_t = 0)]
     end: i64,
-    /// What `cargo bench` says to every benchmark
-    #[arg(long, hide = true)]
-    bench: bool,
 }
 
 #[tokio::main]

@@ -1,8 +1,7 @@
 //! What span metrics take in the store: fed in time order, a batch for each shard and flush, into RocksDB in a
 //! folder of its own. Then every value is read back; one that differs fails the run.
 //!
-//! `cargo bench -p tributary-bench --bench store_bytes -- [--groups N] [--hours N] [--seed N]
-//! [--variant usual|full|sparse] [--flush-windows N] [--dir DIR] [--json]`
+//! `make bench NAME=store-bytes ARGS=--help` lists the options.
 
 use std::path::Path;
 
@@ -12,17 +11,15 @@ use mimalloc::MiMalloc;
 use serde::Serialize;
 use tributary_bench::folder::Sizes;
 use tributary_bench::series::{Shape, Summary};
+use tributary_microbench::Running;
 use tributary_store::Projection;
 
 mod feeding;
 mod groups;
 mod reading;
 mod report;
-#[path = "../support/mod.rs"]
-mod support;
 
 use groups::Groups;
-use support::Running;
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
@@ -40,9 +37,6 @@ struct Arguments {
     /// One line of JSON in place of tables
     #[arg(long)]
     json: bool,
-    /// What `cargo bench` says to every benchmark
-    #[arg(long, hide = true)]
-    bench: bool,
 }
 
 #[derive(Serialize)]

@@ -1,1 +1,0 @@
-"""Runs many more of the store's random histories than `make test` does."""
