@@ -12,21 +12,50 @@ permissions:
   contents: read
 
 jobs:
-  check:
-    # Every change passes the gate. The full run starts each night, and on request.
-    name: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'gate' }}
+  gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
       - uses: actions/cache@v4
         with:
           path: |
             ~/.cache/tributary
             ~/.cargo/registry
-          key: ${{ github.event_name }}-${{ hashFiles('Cargo.lock', 'testing/requirements.txt') }}
-          restore-keys: ${{ github.event_name }}-
+          key: gate-${{ hashFiles('Cargo.lock', 'testing/requirements.txt') }}
+          restore-keys: gate-
       - run: .ci/run
-      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        # Several suites need root, for network namespaces and FUSE.
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full
+
+  # The full run starts each night, and on request. Each group of its steps is a job.
+  groups:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+      - id: list
+        run: echo "names=$(.ci/full --groups)" >>"$GITHUB_OUTPUT"
+
+  full:
+    needs: groups
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        group: ${{ fromJSON(needs.groups.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+      - uses: actions/cache/restore@v4
+        with:
+          path: |
+            ~/.cache/tributary
+            ~/.cargo/registry
+          key: gate-${{ hashFiles('Cargo.lock', 'testing/requirements.txt') }}
+          restore-keys: gate-
+      # Several suites need root, for network namespaces and FUSE.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full "${{ matrix.group }}"

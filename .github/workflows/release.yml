@@ -22,6 +22,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: ./.github/actions/prepare
       - uses: azure/setup-helm@v4
       - name: Check the version and the settings
         run: |

@@ -1,0 +1,218 @@
+"""All checks that are too slow for .ci/run. Several need root.
+
+Without arguments, all steps run. A name selects a step, and the steps below it: `clients` includes `clients/kafka`. The
+programs that the chosen steps need are built first, each once. .ci/record.tsv gets each step's commit, seed, duration
+and result: commit it.
+"""
+
+import argparse
+import itertools
+import json
+import re
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from testing import builds
+from testing.ci import rust
+from testing.ci.record import Entry, Record
+from testing.ci.run import CHECKOUT, PYTEST, Result, Run, Skipped, command, setup
+from testing.harness import ROOT, processes
+
+# The gate runs these suites whenever their inputs change.
+IN_THE_GATE = "web", "terraform", "ci"
+# These suites take so long that each of their files is a step.
+BY_FILE = "clients", "machines"
+# How long a step of a suite takes, until the record says it.
+MINUTES = {"chaos": 15, "kubernetes": 20, "backup": 8, "causes": 8, "fuzz": 5}
+USUAL_MINUTES = 4
+
+
+@dataclass(frozen=True)
+class Step:
+    name: str
+    needs: tuple[str, ...]
+    """The names of its builds."""
+    minutes: float
+    run: Callable[[], bool]
+
+
+def main():
+    options = parse_arguments()
+    steps = [*rust_steps(options), *suite_steps(options)]
+    record = Record(CHECKOUT / ".ci/record.tsv", [step.name for step in steps])
+    if options.groups:
+        return print(json.dumps(list(dict.fromkeys(step.name.split("/")[0] for step in steps))))
+    chosen = select(steps, options.names)
+    if options.list:
+        return print_record(longest_waiting_first(chosen, record), record)
+    if options.limit:
+        chosen = within(options.limit, chosen, record, builds.expected_seconds)
+
+    run = Run()
+    commit = describe_commit()
+    print(f"Commit {commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
+    if run.step("setup", lambda: setup() and rust.provide_conformance_data()).verdict != "PASS":
+        run.finish()
+    needed = builds.with_predecessors(need for step in chosen for need in step.needs)
+    built = {name: run.step(f"build {name}", lambda name=name: builds.provide(name)).verdict for name in needed}
+    has_started = False
+    for step in chosen:
+        # The builds may have taken longer than expected. One step still runs, or they would have been in vain.
+        if options.limit and has_started and run.seconds() + expected_seconds(step, record) > options.limit:
+            continue
+        has_started = True
+        if all(built[name] == "PASS" for name in step.needs):
+            result = run.step(step.name, step.run)
+        else:
+            result = run.add(Result(step.name, "FAIL", 0, "a build has failed"))
+        ended = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        record.put(step.name, Entry(result.verdict, ended, commit, str(options.seed), str(result.seconds)))
+    print_what_is_left(steps, record, options.limit)
+    run.finish()
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(".ci/full", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="STEP")
+    parser.add_argument(
+        "--for",
+        dest="limit",
+        type=duration_seconds,
+        metavar="TIME",
+        help="run the steps that have waited longest and are expected to end in this time, such as 30m or 2h",
+    )
+    parser.add_argument("--list", action="store_true", help="print the record, beginning with what has waited longest")
+    parser.add_argument("--groups", action="store_true", help="print names that select all steps, for a job matrix")
+    parser.add_argument("--seed", type=int, default=int(time.time()), help="repeat the seed of an earlier run")
+    parser.add_argument("--scale", type=int, default=2, help="how long randomised steps run: 10 is five times as long")
+    return parser.parse_args()
+
+
+def duration_seconds(text):
+    if not (match := re.fullmatch(r"([1-9]\d*)([mh])", text)):
+        raise argparse.ArgumentTypeError("give minutes or hours, such as 30m or 2h")
+    return int(match[1]) * {"m": 60, "h": 3600}[match[2]]
+
+
+def rust_steps(options):
+    def simulator(*arguments):
+        return lambda: command(builds.provide("sim"), *arguments)
+
+    def histories():
+        selection = "binary_id(=tributary-store::store) & test(histories::)"
+        return rust.run("--profile=full", "-E", selection, HISTORIES=str(400 * options.scale), SEED=str(options.seed))
+
+    minutes = 10 * options.scale
+    fresh_seeds = f"--time={minutes}m", "--scripts", f"--start={options.seed}"
+    return [
+        Step("lint", (), 8, lambda: command("make", "lint-all")),
+        Step("advisories", (), 0.5, advisories),
+        Step("test", ("tests",), 12, lambda: rust.run("--profile=full", TEST_SCALE=str(4 * options.scale))),
+        Step("histories", ("tests",), 8, histories),
+        # From 16 seeds on, the simulator also checks that they reach the rare paths.
+        Step("sim/rare-paths", ("sim",), 3, simulator("--start=1", "--seeds=16")),
+        Step("sim/seeds", ("sim",), minutes + 2, simulator(*fresh_seeds)),
+        Step("sim/bugs", ("sim",), 6, simulator("--time=10m", "--bugs", "--start=1")),
+    ]
+
+
+def advisories():
+    if not command("cargo", "deny", "fetch", "--config", ".ci/deny.toml", "db"):
+        raise Skipped("their database cannot be fetched")
+    return command("cargo", "deny", "--locked", "check", "--config", ".ci/deny.toml", "--disable-fetch", "advisories")
+
+
+def suite_steps(options):
+    """Steps for all tests that pytest finds, so that a new test cannot be forgotten."""
+    with tempfile.NamedTemporaryFile() as file:
+        processes.run([*PYTEST, "testing", "--collect-only", f"--describe={file.name}"], cwd=ROOT)
+        tests = [test for test in json.load(file) if test["suite"] not in IN_THE_GATE or test["long_minutes"]]
+    for name, group in itertools.groupby(sorted(tests, key=step_name), step_name):
+        yield suite_step(name, list(group), options)
+
+
+def step_name(test):
+    """A long test is a step of its own, unless its whole file is long, since such tests may share their nodes."""
+    words = [test["suite"]]
+    if test["long_minutes"]:
+        words = ["long", *words]
+    if test["long_minutes"] or test["suite"] in BY_FILE:
+        words.append(Path(test["id"].split("::")[0]).stem.removeprefix("test_"))
+    if test["long_minutes"] and not test["is_file_long"]:
+        words.append(test["id"].split("::")[1].removeprefix("test_"))
+    return "/".join(words)
+
+
+def suite_step(name, tests, options):
+    # The gate tests the unoptimised binary. Here the same tests get the one that users install.
+    needs = tuple(dict.fromkeys("release" if need == "debug" else need for test in tests for need in test["needs"]))
+    arguments = [f"--seed={options.seed}", f"--scale={options.scale}", *(f"testing/{test['id']}" for test in tests)]
+    if name == "e2e":
+        arguments.append("-n4")
+    minutes = tests[0]["long_minutes"] or MINUTES.get(name, USUAL_MINUTES)
+    return Step(name, needs, minutes, lambda: command(*PYTEST, *arguments, env=builds.variables(needs)))
+
+
+def select(steps, names):
+    def is_below(step, name):
+        return f"{step.name}/".startswith(f"{name}/")
+
+    for name in names:
+        if not any(is_below(step, name) for step in steps):
+            sys.exit(f"There is no step '{name}'. `.ci/full --list` prints them.")
+    return [step for step in steps if not names or any(is_below(step, name) for name in names)]
+
+
+def longest_waiting_first(steps, record):
+    return sorted(steps, key=lambda step: record.entries[step.name].ended)
+
+
+def within(limit, steps, record, build_seconds):
+    """The steps that have waited longest, and that fit into `limit` seconds together with their builds."""
+    chosen = []
+    built = set()
+    for step in longest_waiting_first(steps, record):
+        missing = set(builds.with_predecessors(step.needs)) - built
+        seconds = expected_seconds(step, record) + sum(map(build_seconds, missing))
+        if seconds <= limit:
+            limit -= seconds
+            built |= missing
+            chosen.append(step)
+    return chosen
+
+
+def expected_seconds(step, record):
+    """A step that failed may have ended early, so only the duration of a pass counts."""
+    entry = record.entries[step.name]
+    return int(entry.seconds) if entry.result == "PASS" else 60 * step.minutes
+
+
+def describe_commit():
+    def git(*arguments):
+        return processes.run(["git", *arguments], cwd=CHECKOUT, fails=None).stdout.strip()
+
+    changes = git("status", "--porcelain", "--", ".", ":!.ci/record.tsv")
+    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("+changes" if changes else "")
+
+
+def print_record(steps, record):
+    for step in steps:
+        entry = record.entries[step.name]
+        minutes = expected_seconds(step, record) / 60
+        print(f"{entry.result:4}  {entry.ended:20}  {entry.commit:16}  {minutes:3.0f} min  {step.name}")
+
+
+def print_what_is_left(steps, record, limit):
+    left = [step for step in steps if record.entries[step.name].result not in ("PASS", "SKIP")]
+    print(f"\n== {len(left)} of {len(steps)} steps have failed or never run")
+    print_record(left, record)
+    if limit and (large := [step.name for step in steps if not within(limit, [step], record, builds.expected_seconds)]):
+        print("\nWith their builds, these steps take longer than the limit. Run them by name:", *large, sep="\n  ")
+
+
+if __name__ == "__main__":
+    main()

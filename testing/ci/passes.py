@@ -1,0 +1,40 @@
+"""The gate's record of what has passed on this machine, and with which inputs."""
+
+import fnmatch
+import hashlib
+import json
+import os
+import threading
+
+
+class Passes:
+    def __init__(self, path):
+        self._path = path
+        self._lock = threading.Lock()
+        try:
+            self._inputs = json.loads(path.read_text())
+        except (FileNotFoundError, ValueError):
+            self._inputs = {}
+
+    def has_passed(self, name, inputs):
+        return self._inputs.get(name) == inputs
+
+    def record(self, inputs_by_name, passed):
+        """A failure also cancels an earlier pass with the same inputs."""
+        with self._lock:
+            self._inputs |= {name: inputs if passed else None for name, inputs in inputs_by_name.items()}
+            self._path.write_text(json.dumps(self._inputs, indent=1))
+
+
+def digest(files, only=("*",), without=(), programs=()):
+    """A hash of those `files` whose names match, and of these compiled programs.
+
+    Cargo writes a program again whenever one of its sources has changed, so its modification time stands for them all.
+    """
+
+    def matches(name, patterns):
+        return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
+
+    chosen = {name: content for name, content in files.items() if matches(name, only) and not matches(name, without)}
+    stamps = [(status.st_mtime_ns, status.st_size) for status in map(os.stat, programs)]
+    return hashlib.sha256(repr((sorted(chosen.items()), stamps)).encode()).hexdigest()

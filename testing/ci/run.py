@@ -1,0 +1,120 @@
+"""Runs steps, says how long each took, and checks that none wrote into the tree."""
+
+import hashlib
+import json
+import os
+import shutil
+import sys
+import time
+import traceback
+from dataclasses import dataclass
+from pathlib import Path
+
+from testing import skips
+from testing.harness import ROOT, processes
+
+CHECKOUT = Path(os.environ.get("TRIBUTARY_CHECKOUT", ROOT))
+PYTEST = sys.executable, "-m", "pytest"
+# Only a step that hangs takes this long.
+TIMEOUT_SECONDS = 4 * 3600
+MAX_BUILD_FOLDER_MIB = 20_000
+
+
+class Skipped(Exception):
+    """A step raises this if it cannot run on this machine."""
+
+
+@dataclass(frozen=True)
+class Result:
+    name: str
+    verdict: str
+    seconds: int
+    note: str = ""
+
+    def __str__(self):
+        return f"{self.verdict:4}  {self.seconds:4} s  {self.name}{self.note and ': '}{self.note}"
+
+
+class Run:
+    """A step that fails does not keep the later ones from running."""
+
+    def __init__(self):
+        processes.end_all_on_interrupt()
+        self.results = []
+        self.files = file_hashes()
+        self._began = time.monotonic()
+
+    def seconds(self):
+        return time.monotonic() - self._began
+
+    def step(self, name, action):
+        """Runs `action`, which returns whether the step has passed."""
+        print(f"\n== {name}")
+        began = self.seconds()
+        note = ""
+        try:
+            verdict = "PASS" if action() else "FAIL"
+        except Skipped as reason:
+            is_allowed = skips.is_allowed(name)
+            verdict = "SKIP" if is_allowed else "FAIL"
+            note = str(reason) if is_allowed else skips.complaint(name, reason)
+        except Exception:
+            traceback.print_exc()
+            verdict = "FAIL"
+        return self.add(Result(name, verdict, round(self.seconds() - began), note))
+
+    def add(self, result):
+        print(result)
+        self.results.append(result)
+        return result
+
+    def finish(self):
+        self.step("tree", self._is_tree_unchanged)
+        print("", *self.results, sep="\n")
+        verdicts = [result.verdict for result in self.results]
+        print("took {} min {} s".format(*divmod(round(self.seconds()), 60)))
+        print(f"{verdicts.count('PASS')} passed, {verdicts.count('FAIL')} failed, {verdicts.count('SKIP')} skipped")
+        sys.exit("FAIL" in verdicts)
+
+    def _is_tree_unchanged(self):
+        changed = {name for name, _ in self.files.items() ^ file_hashes().items()}
+        for name in sorted(changed):
+            print(f"The run has changed {name}.")
+        return not changed
+
+
+def command(*words, env=None, **options):
+    """Runs a program in the tree with further environment variables, and returns whether it has succeeded."""
+    return processes.succeeds(words, TIMEOUT_SECONDS, cwd=ROOT, env=os.environ | (env or {}), **options)
+
+
+def file_hashes(root=ROOT):
+    files = sorted(path for path in root.rglob("*") if path.is_file())
+    return {str(path.relative_to(root)): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
+
+
+def setup():
+    return command(".ci/setup", "lint") and command(".ci/setup", "nextest") and make_room()
+
+
+def make_room():
+    """Cargo never deletes what it has built for older commits. Each of its folders has a limit of its own."""
+    metadata = processes.run(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT).stdout
+    members = [f"--package={package['name']}" for package in json.loads(metadata)["packages"]]
+    home = Path(os.environ["CARGO_BUILD_BUILD_DIR"])
+    for folder in (home / "debug", home / "release", home / "sim/debug"):
+        if is_too_large(folder):
+            shutil.rmtree(folder / "incremental", ignore_errors=True)
+            profile = ["--release"] if folder.name == "release" else []
+            # The libraries of other projects stay.
+            command("cargo", "clean", *members, *profile, env={"CARGO_BUILD_BUILD_DIR": str(folder.parent)})
+    for folder in filter(is_too_large, (home / "fuzz", home / "dist")):
+        shutil.rmtree(folder)
+    return True
+
+
+def is_too_large(folder):
+    mib = int(processes.run(["du", "-sm", folder], fails=None).stdout.split()[0]) if folder.exists() else 0
+    if mib > MAX_BUILD_FOLDER_MIB:
+        print(f"Making room in {folder}, which has {mib} MiB.")
+    return mib > MAX_BUILD_FOLDER_MIB

@@ -1,0 +1,1 @@
+"""Tests of the programs that choose and run the other tests."""
