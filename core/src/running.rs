@@ -12,11 +12,12 @@ use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_journal::disk::{Disk, Files};
 use tributary_link::LinkServer;
 use tributary_link::quinn::Endpoint;
+use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::{Clock, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::{
-    Cluster, CoreLinks, CoreOptions, CoreService, EdgeMember, LinkedCore, MembershipError,
-    MetadataCommand, RaftNode, ReplicatedStore, ShardReads,
+    Cluster, CoreLinks, CoreOptions, CoreService, LinkedCore, MembershipError, RaftNode,
+    ReplicatedStore, ShardReads,
 };
 use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};

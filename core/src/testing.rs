@@ -1,12 +1,12 @@
 //! What the tests of this crate and the simulator's scripts send to cores.
 
 use bytes::Bytes;
+use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::link::Levels;
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_raft::{EdgeMember, MetadataCommand};
 use tributary_store::View;
 
 /// The number of shards for which the batches are made.

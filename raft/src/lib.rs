@@ -5,7 +5,7 @@
 //!           ◀─────────────── answers ────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each shard is a **Raft group** of its own, and so are the [`ClusterMetadata`] and the [`RuleStates`]. All Raft groups of a core share
+//! Each shard is a **Raft group** of its own, and so are the cluster metadata and the states of rules. All Raft groups of a core share
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member
 //! elects itself.
 //!
@@ -20,14 +20,12 @@
 //! replication    the Raft groups: proposals, heartbeats, elections, copies, moving replicas
 //! adapter        the traits of openraft
 //! node           this core's id, the membership, and its links to the others
-//! state          the cluster metadata and its commands
 //! ```
 
 mod adapter;
 mod cluster;
 mod node;
 mod replication;
-mod state;
 
 pub use cluster::core_service::CoreService;
 pub use cluster::edge_reports::{EdgeReport, EdgeReports};
@@ -43,17 +41,3 @@ pub use replication::applied_log::AppliedLog;
 pub use replication::parked_replica::ParkedReplica;
 pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
-pub use state::backup::{
-    BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
-};
-pub use state::cluster_metadata::{ClusterMetadata, EdgeMember};
-pub use state::membership::{Departure, Membership, Rebuild};
-pub use state::metadata_command::MetadataCommand;
-pub use state::refusal::Refusal;
-pub use state::registrations::{
-    Applicant, JoinRefusal, Registration, Registrations, Token, TokenFault,
-};
-pub use state::restored::RestoredState;
-pub use state::rollout::{Installation, LockRefusal, Rollout, RolloutChange, archive_of};
-pub use state::rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
-pub use state::settings::{RetentionPolicy, Settings};

@@ -6,9 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::{BackupChange, BackupGap};
 use tributary_proto::admin::{ListBackupsAnswer, RestorablePeriod};
 use tributary_proto::{Counter, Metric, MetricValue};
-use tributary_raft::{BackupChange, BackupGap, Cluster};
+use tributary_raft::Cluster;
 
 use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use tributary_link::pki::PeerName;
+use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::admin::{EdgeStatus, StatusAnswer};
-use tributary_raft::{Cluster, EdgeMember, MetadataCommand};
+use tributary_raft::Cluster;
 
 use crate::error::ControlError;
 

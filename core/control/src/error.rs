@@ -2,8 +2,9 @@
 
 use thiserror::Error;
 use tributary_link::pki::{PeerName, PkiError};
+use tributary_metadata::{LockRefusal, Refusal};
 use tributary_model::Tenant;
-use tributary_raft::{ChangeError, EdgeReports, LockRefusal, Refusal};
+use tributary_raft::{ChangeError, EdgeReports};
 use tributary_rules::RulesError;
 
 #[derive(Debug, Error)]

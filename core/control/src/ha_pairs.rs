@@ -10,8 +10,9 @@ use bytes::Bytes;
 use thiserror::Error;
 use tokio::time::timeout;
 use tracing::info;
+use tributary_metadata::{DocumentChanges, RuleChange};
 use tributary_model::{Limit, LimitExceeded, Tenant};
-use tributary_raft::{ChangeError, Cluster, DocumentChanges, RuleChange};
+use tributary_raft::{ChangeError, Cluster};
 
 /// How often the time of the elected replica is renewed, and how old it has to be for another one to take over.
 const RENEW_AFTER_MS: i64 = 15_000;

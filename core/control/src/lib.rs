@@ -1,7 +1,7 @@
 //! The control plane of a cluster: what operators and joining nodes can ask of any core.
 //!
 //! ```text
-//! gRPC handler, or the simulator ──▶ service: checks the request ──▶ command in the cluster metadata (crate `raft`)
+//! gRPC handler, or the simulator ──▶ service: checks the request ──▶ command in the cluster metadata
 //! ```
 //!
 //! A service checks what needs the clock, the cluster's status or a signature. A condition that two concurrent requests could

@@ -9,10 +9,11 @@ use tracing::{info, warn};
 use tributary_access::{Fingerprint, new_key};
 use tributary_identity::issue_credentials;
 use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
+use tributary_metadata::{Applicant, JoinRefusal, MetadataCommand, Refusal, Token};
 use tributary_proto::admin::{
     JoinRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
-use tributary_raft::{Applicant, Cluster, JoinRefusal, MetadataCommand, Refusal, Token};
+use tributary_raft::Cluster;
 
 use crate::api_keys::ApiKeys;
 use crate::edge_registry::EdgeRegistry;

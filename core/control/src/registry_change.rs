@@ -5,8 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tributary_access::RegistryChange;
 use tributary_link::pki::PeerName;
+use tributary_metadata::MetadataCommand;
 use tributary_proto::admin::RegistryChanged;
-use tributary_raft::{Cluster, MetadataCommand};
+use tributary_raft::Cluster;
 
 use crate::edge_registry::EdgeRegistry;
 use crate::error::ControlError;

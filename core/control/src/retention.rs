@@ -21,9 +21,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
+use tributary_metadata::{MetadataCommand, RetentionPolicy};
 use tributary_model::Tenant;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
-use tributary_raft::{Cluster, MetadataCommand, RaftGroups, RetentionPolicy};
+use tributary_raft::{Cluster, RaftGroups};
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);

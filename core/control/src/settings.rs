@@ -1,6 +1,7 @@
 //! The settings that all cores share.
 
-use tributary_raft::{Cluster, MetadataCommand, Settings};
+use tributary_metadata::{MetadataCommand, Settings};
+use tributary_raft::Cluster;
 
 use crate::error::ControlError;
 

@@ -3,8 +3,9 @@
 use tributary_access::Fingerprint;
 use tributary_identity::is_on_loopback;
 use tributary_link::pki::{PeerName, check_host};
+use tributary_metadata::{MetadataCommand, Token};
 use tributary_proto::admin::{CreateTokenRequest, TokenInfo};
-use tributary_raft::{Cluster, MetadataCommand, Token};
+use tributary_raft::Cluster;
 
 use crate::error::ControlError;
 

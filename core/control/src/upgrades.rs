@@ -2,11 +2,10 @@
 
 use tracing::{info, warn};
 use tributary_link::pki::PeerName;
+use tributary_metadata::{LockRefusal, MetadataCommand, Refusal, RolloutChange, archive_of};
 use tributary_proto::admin::json::is_healthy;
 use tributary_proto::admin::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusAnswer};
-use tributary_raft::{
-    ChangeError, Cluster, LockRefusal, MetadataCommand, Refusal, RolloutChange, archive_of,
-};
+use tributary_raft::{ChangeError, Cluster};
 
 use crate::error::ControlError;
 

@@ -13,10 +13,10 @@ use tributary_backup::{BackupError, Bucket, EncryptionKey, Restore, RestoreTarge
 use tributary_core::testing::{SHARDS, batch, watermark};
 use tributary_core::{Core, CoreHandle, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_metadata::ClusterMetadata;
 use tributary_proto::admin::VerificationStatus;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, Clock, DAY_MS, ShardId};
-use tributary_raft::ClusterMetadata;
 
 use crate::support::NoAlertmanager;
 

@@ -7,10 +7,10 @@ use tributary_control::ControlError;
 use tributary_core::Options;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::NodeKey;
+use tributary_metadata::{JoinRefusal, Refusal, TokenFault};
 use tributary_model::Duration;
 use tributary_proto::admin::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_proto::testing::ManualClock;
-use tributary_raft::{JoinRefusal, Refusal, TokenFault};
 
 use crate::support::start;
 

@@ -3,7 +3,7 @@
 //! A new cluster takes them from the file of its first core. From then on they are in the cluster metadata, so that a mistake in
 //! the file of one core cannot expire the data of all.
 
-use tributary_raft::{RetentionPolicy, Settings};
+use tributary_metadata::{RetentionPolicy, Settings};
 
 use crate::{Cluster, Config, InvalidValue, Retention};
 

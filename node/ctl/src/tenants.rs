@@ -6,11 +6,11 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use serde_json::json;
 use tributary_config::{Config, TenantFile};
+use tributary_metadata::Settings;
 use tributary_proto::admin::{
     ApplyTenantRequest, DeleteTenantRequest, GetTenantRequest, ListTenantsRequest, TenantStatus,
     TenantUse,
 };
-use tributary_raft::Settings;
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes};
 use crate::table::table;

@@ -9,8 +9,9 @@ use tributary_api::Workers;
 use tributary_config::Config;
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor, Stage};
 use tributary_memory::CountedQuery;
+use tributary_metadata::{Membership, Settings};
 use tributary_model::Labels;
-use tributary_raft::{Cluster, Membership, Settings};
+use tributary_raft::Cluster;
 
 use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tributary_journal::log::streams::StreamsHandle;
+use tributary_metadata::RaftGroupId;
 use tributary_proto::Timeline;
 use tributary_store::{Replica, ReplicaState};
 
 use crate::adapter::metadata_replica::MetadataReplica;
 use crate::adapter::types::{VOTE, decode_vote};
 use crate::node::raft_node::RaftNode;
-use crate::state::raft_group_id::RaftGroupId;
 
 #[derive(Clone)]
 pub(crate) enum LocalReplica {

@@ -11,13 +11,11 @@ use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
+use tributary_metadata::{Checkpoint, Content, RaftGroupId, Refusal};
 use tributary_store::{Leader, LogPosition, ReplicaState};
 
 use crate::adapter::types::{Entry, Proposal, leader_of};
 use crate::node::raft_node::RaftNode;
-use crate::state::checkpoint::{Checkpoint, Content};
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::refusal::Refusal;
 
 pub(crate) const METADATA_FILE: &str = "META";
 pub(crate) const RULE_STATES_FILE: &str = "RULES";
@@ -109,7 +107,7 @@ impl MetadataReplica {
                 > self.node.options.entries_kept.min(CHECKPOINT_ENTRIES)
         {
             match self.disk.replace(self.file, applied.encode()).await {
-                Ok(()) => checkpoint = applied.position(),
+                Ok(()) => checkpoint = position_of(&applied),
                 Err(error) => {
                     warn!(%error, "{} cannot be written to its file; will retry", self.id);
                 }
@@ -151,7 +149,7 @@ impl MetadataReplica {
     async fn begin_at(&self, checkpoint: Checkpoint) {
         let mut applied = self.applied.lock().await;
         *applied = checkpoint;
-        self.publish(&applied, applied.position());
+        self.publish(&applied, position_of(&applied));
     }
 
     fn publish(&self, applied: &Checkpoint, checkpoint: LogPosition) {
@@ -167,8 +165,13 @@ impl MetadataReplica {
         }
         self.state.send_replace(Some(ReplicaState {
             stream: StreamId(self.id.0),
-            applied: applied.position(),
+            applied: position_of(applied),
             checkpoint,
         }));
     }
+}
+
+pub(crate) fn position_of(checkpoint: &Checkpoint) -> LogPosition {
+    let leader = Leader { term: checkpoint.term, node: checkpoint.node };
+    LogPosition { entries: checkpoint.entries, leader }
 }

@@ -13,6 +13,7 @@ use openraft::raft::{
 };
 use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::sleep;
+use tributary_metadata::RaftGroupId;
 use tributary_proto::link::{
     self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, Empty, EntryId,
     Request, RequestVote, TransferLeadership, VoteAnswer,
@@ -24,7 +25,6 @@ use crate::adapter::machine::Raft;
 use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote, log_id};
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
-use crate::state::raft_group_id::RaftGroupId;
 
 /// The time between two questions whether a member has caught up.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);

@@ -8,6 +8,7 @@ use openraft::vote::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
 use tributary_journal::log::streams::MetadataKey;
+use tributary_metadata::is_majority;
 use tributary_store::{Answer, Leader, LogPosition};
 
 #[cfg(madsim)]
@@ -81,10 +82,6 @@ pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> S
 /// Whether the cores that meet a condition are a majority of the voters; during a change, of the old and of the new ones.
 pub(crate) fn is_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
     members.get_joint_config().iter().all(|voters| is_majority(voters, &is_met))
-}
-
-pub(crate) fn is_majority(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) -> bool {
-    2 * voters.iter().filter(|voter| is_met(**voter)).count() > voters.len()
 }
 
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {

@@ -1,11 +1,11 @@
 //! What an operator sees of the backup.
 
+use tributary_metadata::{BackupGap, Verification};
 use tributary_model::rfc3339;
 use tributary_proto::DAY_MS;
 use tributary_proto::admin::{BackupStatus, CoreStatus, VerificationStatus};
 
 use crate::cluster::handle::Cluster;
-use crate::state::backup::{BackupGap, Verification};
 
 /// The backup may lag by this many milliseconds without a warning.
 const MAX_LAG_MS: i64 = 120_000;

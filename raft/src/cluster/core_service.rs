@@ -7,6 +7,7 @@ use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_link::PeerIdentity;
 use tributary_link::pki::PeerName;
+use tributary_metadata::{MetadataCommand, Refusal};
 use tributary_proto::link::{
     AnswerKind, Empty, FollowerState, ForwardAnswer, HeartbeatAnswer, Join, ReadAnswer,
     ReadOutcome, ReadShards, RequestKind, ShardList,
@@ -19,8 +20,6 @@ use crate::cluster::membership_error::MembershipError;
 use crate::cluster::shard_reads::ShardReader;
 use crate::replication::exports::ReplicaExports;
 use crate::replication::raft_groups::ChangeError;
-use crate::state::metadata_command::MetadataCommand;
-use crate::state::refusal::Refusal;
 
 pub struct CoreService {
     cluster: Cluster,

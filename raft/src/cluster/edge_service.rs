@@ -12,6 +12,7 @@ use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
+use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::link::{
     AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, ShareDecisions,
     Watch, WatchAnswer, Watermarks, WatermarksAnswer,
@@ -23,8 +24,6 @@ use crate::cluster::edge_reports::EdgeReport;
 use crate::cluster::handle::Cluster;
 use crate::replication::proposals::NO_LEADER;
 use crate::replication::raft_groups::ChangeError;
-use crate::state::cluster_metadata::EdgeMember;
-use crate::state::metadata_command::MetadataCommand;
 
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.

@@ -6,22 +6,19 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_link::pki::PeerName;
+use tributary_metadata::{
+    ClusterMetadata, MetadataCommand, RaftGroupId, Refusal, SkippedEntry, id_text, is_majority,
+};
 use tributary_proto::admin::StatusAnswer;
 use tributary_proto::link::{CloseEdges, Identify, ShardProgress};
 use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_store::StoreHandle;
 
-use crate::adapter::types::is_majority;
 use crate::cluster::edge_reports::EdgeReports;
 use crate::cluster::relay::Relay;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
-use crate::state::cluster_metadata::ClusterMetadata;
-use crate::state::membership::{SkippedEntry, id_text};
-use crate::state::metadata_command::MetadataCommand;
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::refusal::Refusal;
 
 #[derive(Clone)]
 pub struct Cluster {

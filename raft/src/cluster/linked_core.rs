@@ -15,6 +15,7 @@ use tributary_journal::disk::{self, Disk, Files};
 use tributary_journal::message::inflated_bytes;
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
+use tributary_metadata::{Departure, Membership, RestoredState};
 use tributary_proto::Clock;
 use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
@@ -26,8 +27,7 @@ use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
 use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
-use crate::state::membership::{Departure, Membership};
-use crate::state::restored::RestoredState;
+use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
 
 const STARTING: &str = "this core is starting";
 /// The pause between two attempts to join, and between two lines about them in the log.
@@ -103,6 +103,11 @@ impl LinkedCore {
         Ok(files.read(NODE_FILE).await?.is_some())
     }
 
+    /// Prepares an empty data folder, so that the core that starts from it restores a cluster.
+    pub async fn prepare_restore(files: &dyn Files, state: &RestoredState) -> disk::Result<()> {
+        files.replace(RESTORE_FILE, state.encode()).await
+    }
+
     /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one. The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut membership = match self.file.record().membership {
@@ -141,7 +146,7 @@ impl LinkedCore {
                 ..NodeRecord::default()
             },
             None => {
-                let membership = match RestoredState::load(&*self.file.disk).await? {
+                let membership = match read_restore_file(&*self.file.disk).await? {
                     Some(restored) => restored.membership(id, options.member()),
                     None => {
                         Membership::first(id, options.member(), options.shards, options.settings)

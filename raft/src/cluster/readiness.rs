@@ -1,11 +1,10 @@
 //! Whether a core that has just started is of full use to its cluster, so that the next one may be restarted.
 
+use tributary_metadata::{RaftGroupId, id_text};
 use tributary_proto::admin::ShardStatus;
 
 use super::handle::Cluster;
 use super::rebuilds::has_majority;
-use crate::state::membership::id_text;
-use crate::state::raft_group_id::RaftGroupId;
 
 impl Cluster {
     /// Says what this core still waits for: that the running cores reach it, and that its replicas catch up.

@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand, Refusal, id_text};
 use tributary_proto::ShardId;
 use tributary_proto::admin::{ShardStatus, StatusAnswer};
 use tributary_ring::REPLICAS;
 
 use crate::cluster::handle::Cluster;
 use crate::replication::raft_groups::ChangeError;
-use crate::state::cluster_metadata::ClusterMetadata;
-use crate::state::membership::{Membership, id_text};
-use crate::state::metadata_command::MetadataCommand;
-use crate::state::refusal::Refusal;
 
 /// A shard has no leader for a moment at every election, so a majority of healthy replicas counts too.
 pub(super) fn has_majority(shard: &ShardStatus, membership: &Membership) -> bool {

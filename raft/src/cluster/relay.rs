@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
+use tributary_metadata::id_text;
 use tributary_model::{Limit, Tenant};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_proto::{Counter, DecisionRelay, Metric};
@@ -17,7 +18,6 @@ use tributary_proto::{Counter, DecisionRelay, Metric};
 use crate::cluster::handle::Cluster;
 
 use crate::node::peer::Traffic;
-use crate::state::membership::id_text;
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
 const LIMIT_BYTES: usize = 64 << 20;

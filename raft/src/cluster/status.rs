@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::timeout;
+use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
 use tributary_proto::admin::{
     CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus, StatusAnswer,
     StatusRequest,
@@ -16,8 +17,6 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::warnings::warnings;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::RaftGroup;
-use crate::state::membership::{Departure, id_text, newest_level};
-use crate::state::raft_group_id::RaftGroupId;
 
 /// How long another core may take to say how it is. A core that has been silent for this long is not asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,12 +5,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 use tributary_access::stored::Stored;
+use tributary_metadata::MetadataCommand;
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::linked_core::check_membership;
 use crate::cluster::membership_error::MembershipError;
-
-use crate::state::metadata_command::MetadataCommand;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::RegistryChange;
+use tributary_metadata::{MetadataCommand, id_text};
 use tributary_model::Tenant;
 use tributary_proto::admin::TenantUse;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
@@ -20,8 +21,6 @@ use tributary_proto::{Metric, MetricValue};
 use crate::cluster::handle::Cluster;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::peer::Traffic;
-use crate::state::membership::id_text;
-use crate::state::metadata_command::MetadataCommand;
 
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a count is at least this many times as long as the count, which reads the index of each tenant.

@@ -1,11 +1,10 @@
 //! What an operator should attend to. Each warning says what to do.
 
+use tributary_metadata::{Membership, Settings, id_text};
 use tributary_proto::admin::{CoreStatus, ShardStatus};
 
 use super::rebuilds::has_majority;
 use crate::node::raft_node::RaftNode;
-use crate::state::membership::{Membership, id_text};
-use crate::state::settings::Settings;
 
 /// A clock may differ from that of the core that answers by this many milliseconds without a warning.
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;

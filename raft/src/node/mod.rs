@@ -5,3 +5,4 @@ pub(crate) mod node_file;
 pub(crate) mod options;
 pub(crate) mod peer;
 pub(crate) mod raft_node;
+pub(crate) mod restore_file;

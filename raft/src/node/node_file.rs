@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
-
-use crate::state::membership::Membership;
+use tributary_metadata::Membership;
 
 pub(crate) const NODE_FILE: &str = "NODE";
 

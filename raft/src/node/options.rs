@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use tributary_access::Access;
+use tributary_metadata::Settings;
 use tributary_proto::link::{CoreMember, Levels};
-
-use crate::state::settings::Settings;
 
 #[derive(Clone)]
 pub struct CoreOptions {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Access;
+use tributary_metadata::{ClusterMetadata, Departure, Membership, RuleStates, Topology, id_text};
 use tributary_proto::link::Request;
 use tributary_proto::{Clock, ShardId, Timeline};
 
@@ -17,10 +18,6 @@ use crate::node::core_links::CoreLinks;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, PeerReport, Traffic};
-use crate::state::cluster_metadata::ClusterMetadata;
-use crate::state::membership::{Departure, Membership, id_text};
-use crate::state::rule_states::RuleStates;
-use crate::state::topology::Topology;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A heartbeat and its answer wait for a processor about this many times.

@@ -19,6 +19,7 @@ use tributary_access::stored::Stored;
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
+use tributary_metadata::Checkpoint;
 use tributary_proto::link::{Export, ExportAnswer, ReadFile, ReleaseExport};
 use tributary_proto::{Gauge, Shutdown, Timeline};
 use tributary_store::export::{Import, Manifest, ReadExported};
@@ -26,12 +27,12 @@ use tributary_store::{LogPosition, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
+use crate::adapter::metadata_replica::position_of;
 use crate::adapter::network::required_vote;
 use crate::adapter::types::{MEMBERS, VOTE, encode_vote, last_of};
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
-use crate::state::checkpoint::Checkpoint;
 
 /// How long a file is asked for again while the other core does not answer. The copies of other shards may wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,7 +62,7 @@ impl ReplicaCopy<'_> {
             LocalReplica::Meta(meta) => {
                 let checkpoint =
                     Checkpoint::decode(&export.content).ok_or("the export is damaged")?;
-                let metadata = self.metadata(&export, checkpoint.position())?;
+                let metadata = self.metadata(&export, position_of(&checkpoint))?;
                 meta.replace(checkpoint, metadata).await.map_err(|error| error.to_string())
             }
             LocalReplica::Shard(shard) => {

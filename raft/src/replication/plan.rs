@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use tributary_metadata::is_majority;
 use tributary_ring::REPLICAS;
 
-use crate::adapter::types::{Members, is_majority};
+use crate::adapter::types::Members;
 
 /// What a leader knows about its Raft group.
 pub(super) struct Situation<'a> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
+use tributary_metadata::RaftGroupId;
 use tributary_proto::link::{
     AppendAnswer, AppendEntries, CatchUp, CatchUpAnswer, CatchUpOutcome, Empty, FollowerState,
 };
@@ -16,7 +17,6 @@ use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, required_vote, vote_to_wire};
 use crate::adapter::types::Vote;
 use crate::node::raft_node::RaftNode;
-use crate::state::raft_group_id::RaftGroupId;
 
 pub(crate) struct RaftGroup {
     pub(crate) id: RaftGroupId,

@@ -11,22 +11,20 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_access::stored::Stored;
 use tributary_journal::log::MAX_RECORD_BYTES;
+use tributary_metadata::{
+    Membership, MetadataCommand, RaftGroupId, Refusal, RuleChange, SkippedEntry, is_majority,
+};
 use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{Metric, ProposeError, ShardId};
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::LogRetention;
-use crate::adapter::types::is_majority;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::{RaftGroup, Stage};
-use crate::state::metadata_command::MetadataCommand;
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::refusal::Refusal;
-use crate::state::rule_states::RuleChange;
 
 /// An upper bound for the bytes that an entry adds to its commands in the log.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -286,11 +284,11 @@ impl Consensus for RaftGroups {
     }
 
     fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool {
-        self.node.membership().has_skipped(shard, entry)
+        has_skipped(&self.node.membership(), shard, entry)
     }
 
     async fn await_skipped(&self, shard: ShardId, entry: EntryId) {
-        self.node.await_membership(|membership| membership.has_skipped(shard, entry)).await;
+        self.node.await_membership(|membership| has_skipped(membership, shard, entry)).await;
     }
 
     fn watermark_delay(&self) -> Duration {
@@ -298,4 +296,9 @@ impl Consensus for RaftGroups {
         Duration::from_secs(1) * watermarks.min(WATERMARKS_FOR_LONGEST_DELAY)
             / WATERMARKS_FOR_LONGEST_DELAY
     }
+}
+
+fn has_skipped(membership: &Membership, shard: ShardId, entry: EntryId) -> bool {
+    let entry = SkippedEntry { shard: shard.0, index: entry.index, hash: entry.hash };
+    membership.skipped_entries.contains(&entry)
 }

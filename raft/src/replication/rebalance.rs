@@ -6,6 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode, LogIdOptionExt};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
+use tributary_metadata::{MetadataCommand, Placement, RaftGroupId};
 use tributary_proto::link::FollowerState;
 
 use crate::adapter::instance::Instance;
@@ -14,9 +15,6 @@ use crate::replication::plan::{Situation, Step};
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
-use crate::state::cluster_metadata::Placement;
-use crate::state::metadata_command::MetadataCommand;
-use crate::state::raft_group_id::RaftGroupId;
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use tracing::warn;
 use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::streams::{StreamError, StreamsHandle};
+use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::{Clock, ShardId, Shutdown};
 use tributary_store::{Options, Store, StoreHandle};
 
@@ -16,14 +17,11 @@ use crate::adapter::metadata_replica::MetadataReplica;
 use crate::adapter::types::{MEMBERS, encode_members, first_members};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
+use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
 use crate::replication::exports::release_leftovers;
 use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
 use crate::replication::runner::{Runner, STOP_TIMEOUT};
-use crate::state::checkpoint::Content;
-use crate::state::cluster_metadata::{ClusterMetadata, Placement};
-use crate::state::membership::Membership;
-use crate::state::restored::{RESTORE_FILE, RestoredState};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -57,7 +55,7 @@ impl ReplicatedStore {
         let groups = RaftGroups::new(&options, node.clone());
         let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
         let first_membership = record.membership.filter(|_| record.lacks_first_replicas);
-        let restored = RestoredState::load(disk).await?;
+        let restored = read_restore_file(disk).await?;
         let first_state = first_membership.map(|membership| match &restored {
             Some(restored) => restored.first_metadata(membership),
             None => ClusterMetadata::first(membership),

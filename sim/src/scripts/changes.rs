@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tributary_journal::disk::Files;
+use tributary_metadata::Refusal;
 use tributary_proto::link::{Levels, RequestKind};
-use tributary_raft::{ChangeError, Refusal};
+use tributary_raft::ChangeError;
 use tributary_store::View;
 
 use super::steps::{raft_group_of, until};

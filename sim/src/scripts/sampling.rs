@@ -10,8 +10,8 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 use prost::Message;
 use tokio::time::sleep;
 use tributary_access::{RegistryChange, TenantSpec};
+use tributary_metadata::MetadataCommand;
 use tributary_model::{Encoding, Percentage, SamplingPolicy, TailSampling, Tenant};
-use tributary_raft::MetadataCommand;
 use tributary_receivers::{Consumer, ExportRequest, Signal};
 
 use super::steps::until;

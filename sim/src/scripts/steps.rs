@@ -7,9 +7,9 @@ use futures::future::join_all;
 use tokio::time::sleep;
 use tributary_core::testing::{SHARDS, batch, watermark};
 use tributary_journal::disk::Files;
+use tributary_metadata::MetadataCommand;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::MetadataCommand;
 use tributary_store::StoreHandle;
 
 use crate::cluster::{CoreNode, Cores, Exit, RequestFilter};

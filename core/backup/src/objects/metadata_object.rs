@@ -2,8 +2,8 @@
 
 use tributary_access::stored::Stored;
 use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::ClusterMetadata;
 use tributary_model::codec::{Reader, Writer};
-use tributary_raft::ClusterMetadata;
 
 /// `tributary dev` on loopback has no CA.
 pub(crate) fn encode(metadata: &ClusterMetadata, ca: Option<&CertificateAuthority>) -> Vec<u8> {

@@ -4,8 +4,9 @@ use tracing::{info, warn};
 use tributary_access::stored::Stored;
 use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::{ClusterMetadata, RestoredState};
 use tributary_model::rfc3339;
-use tributary_raft::{ClusterMetadata, LinkedCore, RestoredState};
+use tributary_raft::LinkedCore;
 
 use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;
@@ -61,7 +62,8 @@ impl Restore<'_> {
             );
         }
         let is_copy = matches!(target, RestoreTarget::Copy);
-        RestoredState { metadata, rule_states, generation, until_ms, is_copy }.save(files).await?;
+        let state = RestoredState { metadata, rule_states, generation, until_ms, is_copy };
+        LinkedCore::prepare_restore(files, &state).await?;
         Ok(ca)
     }
 

@@ -7,9 +7,10 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_journal::disk::ErrorKind;
+use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand};
 use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
-use tributary_raft::{Cluster, ClusterMetadata, Membership, MetadataCommand, ParkedReplica};
+use tributary_raft::{Cluster, ParkedReplica};
 
 use super::fill::{Target, fill};
 use crate::error::{BackupError, Result};

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tributary_metadata::{BackupChange, UploadedEntries};
 use tributary_proto::{ShardId, off_runtime_if_large};
-use tributary_raft::{AppliedLog, BackupChange, UploadedEntries};
+use tributary_raft::AppliedLog;
 
 use super::uploader::Uploader;
 use crate::error::Result;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::stored::Stored;
-use tributary_raft::{BackupChange, ClusterMetadata, RuleStates};
+use tributary_metadata::{BackupChange, ClusterMetadata, RuleStates};
 
 use super::uploader::Uploader;
 use crate::error::Result;

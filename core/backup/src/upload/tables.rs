@@ -9,8 +9,9 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
 use tracing::{debug, warn};
+use tributary_metadata::{BackupChange, ShardBackup};
 use tributary_proto::{ShardId, Timeline};
-use tributary_raft::{AppliedLog, BackupChange, ShardBackup};
+use tributary_raft::AppliedLog;
 use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::uploader::Uploader;

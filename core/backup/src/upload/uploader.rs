@@ -5,8 +5,9 @@ use std::sync::Mutex;
 
 use tracing::warn;
 use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::{BackupChange, MetadataCommand};
 use tributary_proto::ShardId;
-use tributary_raft::{BackupChange, Cluster, MetadataCommand};
+use tributary_raft::Cluster;
 
 use crate::error::{BackupError, Result};
 use crate::objects::bucket::Bucket;

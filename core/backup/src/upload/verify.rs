@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::StreamExt;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
+use tributary_metadata::{BackupChange, ClusterMetadata, Verification};
 use tributary_proto::{DAY_MS, ShardId};
-use tributary_raft::{BackupChange, ClusterMetadata, Verification};
 
 use super::uploader::Uploader;
 use crate::error::{BackupError, Result};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tributary_metadata::Documents;
 use tributary_model::Tenant;
-use tributary_raft::Documents;
 
 pub(crate) type Key = Arc<str>;
 

@@ -11,11 +11,10 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
+use tributary_metadata::{DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
-use tributary_raft::{
-    ChangeError, Cluster, DocumentChanges, Documents, MetadataCommand, RuleChange,
-};
+use tributary_raft::{ChangeError, Cluster};
 
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};

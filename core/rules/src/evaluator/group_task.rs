@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
-use tributary_raft::DocumentChanges;
+use tributary_metadata::DocumentChanges;
 
 use super::context::{Context, POLL_INTERVAL, Position};
 use super::metrics::GroupMetrics;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tributary_metadata::{DocumentChanges, Evaluator, MetadataCommand, RuleChange};
 use tributary_model::{Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant};
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::{Cluster, DocumentChanges, Evaluator, MetadataCommand, RuleChange};
+use tributary_raft::Cluster;
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -4,9 +4,9 @@ mod own_alerts;
 mod remote_write;
 mod world;
 
+use tributary_metadata::{MetadataCommand, RuleChange};
 use tributary_model::{DeltaSet, Naming, Tenant};
 use tributary_proto::{Ack, ShardId};
-use tributary_raft::{MetadataCommand, RuleChange};
 use tributary_rules::{RuleFilter, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 

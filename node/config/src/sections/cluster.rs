@@ -1,7 +1,7 @@
 //! The section `cluster`: the timers that all cores share.
 
+use tributary_metadata::Settings;
 use tributary_model::Duration;
-use tributary_raft::Settings;
 
 use crate::checks::Checks;
 use crate::yaml::section;

@@ -1,8 +1,8 @@
 //! The section `store.retention`, and the same in the file of a tenant: how long data is retained, by resolution.
 
 use serde::{Deserialize, Serialize};
+use tributary_metadata::Settings;
 use tributary_model::Duration;
-use tributary_raft::Settings;
 
 use crate::checks::Checks;
 use crate::yaml::section;

@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
-use tributary_proto::{EdgeId, ShardId, Timeline};
+use tributary_proto::{EdgeId, Timeline};
 use tributary_ring::REPLICAS;
-use tributary_store::EntryId;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::state::settings::Settings;
+use crate::settings::Settings;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
@@ -32,7 +31,7 @@ pub struct Membership {
     /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
     pub(crate) edges_of_cores: BTreeSet<String>,
     /// The entries that no replica could apply, and that an operator has skipped. A core needs them before it applies any log.
-    pub(crate) skipped_entries: BTreeSet<SkippedEntry>,
+    pub skipped_entries: BTreeSet<SkippedEntry>,
     /// The number of times that the cluster was restored from its backup.
     pub generation: u16,
     /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier timeline is deleted.
@@ -51,12 +50,12 @@ pub struct Rebuild {
     pub may_be_empty: bool,
 }
 
-/// An entry of a shard's log, by its [`EntryId`].
+/// An entry of a shard's log, by its index and a hash of its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SkippedEntry {
-    pub(crate) shard: u16,
-    pub(crate) index: u64,
-    pub(crate) hash: u64,
+    pub shard: u16,
+    pub index: u64,
+    pub hash: u64,
 }
 
 /// Why a core gives up its replicas.
@@ -87,7 +86,7 @@ pub enum ReplaceRefusal {
 
 impl Membership {
     /// The membership of a new cluster. The random id of its first core makes the cluster's id.
-    pub(crate) fn first(id: u64, first_core: CoreMember, shards: u16, settings: Settings) -> Self {
+    pub fn first(id: u64, first_core: CoreMember, shards: u16, settings: Settings) -> Self {
         Membership {
             cluster: format!("{:032x}", xxh3_128(&id.to_be_bytes())),
             version: 1,
@@ -119,14 +118,6 @@ impl Membership {
         !self.edges_of_cores.contains(&edge.to_string())
     }
 
-    pub(crate) fn has_skipped(
-        &self,
-        ShardId(shard): ShardId,
-        EntryId { index, hash }: EntryId,
-    ) -> bool {
-        self.skipped_entries.contains(&SkippedEntry { shard, index, hash })
-    }
-
     /// The cores that are not leaving.
     pub fn staying(&self) -> impl Iterator<Item = (u64, &CoreMember)> {
         let cores = self.cores.iter().map(|(id, core)| (*id, core));
@@ -148,18 +139,18 @@ impl Membership {
     }
 
     /// The id of the core that has this name, and is not lost.
-    pub(crate) fn id_of(&self, name: &str) -> Option<u64> {
+    pub fn id_of(&self, name: &str) -> Option<u64> {
         self.cores
             .iter()
             .find(|(id, core)| core.name == name && !self.is_lost(**id))
             .map(|(id, _)| *id)
     }
 
-    pub(crate) fn is_lost(&self, id: u64) -> bool {
+    pub fn is_lost(&self, id: u64) -> bool {
         self.departures.get(&id) == Some(&Departure::Lost)
     }
 
-    pub(crate) fn is_draining(&self, id: u64) -> bool {
+    pub fn is_draining(&self, id: u64) -> bool {
         self.departures.contains_key(&id) && !self.is_lost(id)
     }
 
@@ -170,7 +161,7 @@ impl Membership {
     }
 
     /// Whether the cores run different builds, or could use a newer format level.
-    pub(crate) fn is_upgrading(&self) -> bool {
+    pub fn is_upgrading(&self) -> bool {
         let releases: BTreeSet<_> = self.staying().map(|(_, core)| &core.release).collect();
         releases.len() > 1 || self.staying().any(|(_, core)| newest_level(core) > self.level)
     }
@@ -198,11 +189,11 @@ impl Membership {
     }
 }
 
-pub(crate) fn newest_level(core: &CoreMember) -> u32 {
+pub fn newest_level(core: &CoreMember) -> u32 {
     core.levels.unwrap_or_default().newest
 }
 
 /// The id of a core as operators see it.
-pub(crate) fn id_text(id: u64) -> String {
+pub fn id_text(id: u64) -> String {
     format!("{id:016x}")
 }

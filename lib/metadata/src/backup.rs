@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_proto::Timeline;
 
-use crate::state::membership::Membership;
+use crate::membership::Membership;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupState {

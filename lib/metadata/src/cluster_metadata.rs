@@ -8,13 +8,13 @@ use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
-use crate::state::backup::BackupState;
-use crate::state::membership::Membership;
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::registrations::{Registration, Registrations};
-use crate::state::rollout::Rollout;
-use crate::state::rule_states::Documents;
-use crate::state::topology::Topology;
+use crate::backup::BackupState;
+use crate::membership::Membership;
+use crate::raft_group_id::RaftGroupId;
+use crate::registrations::{Registration, Registrations};
+use crate::rollout::Rollout;
+use crate::rule_states::Documents;
+use crate::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {
@@ -26,7 +26,7 @@ pub struct ClusterMetadata {
     pub rule_files: Arc<Documents>,
     /// The edges by their ids, in hexadecimal digits.
     pub edges: BTreeMap<String, EdgeMember>,
-    pub(crate) placements: BTreeMap<RaftGroupId, Placement>,
+    pub placements: BTreeMap<RaftGroupId, Placement>,
     pub backup: Arc<BackupState>,
 }
 
@@ -34,10 +34,10 @@ pub struct ClusterMetadata {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// The timeline, and the length of the log with the entry of this membership. They put the reports in order.
-    pub(crate) timeline: Timeline,
-    pub(crate) entries: u64,
-    pub(crate) voters: BTreeSet<u64>,
-    pub(crate) learners: BTreeSet<u64>,
+    pub timeline: Timeline,
+    pub entries: u64,
+    pub voters: BTreeSet<u64>,
+    pub learners: BTreeSet<u64>,
 }
 
 /// What the cluster knows of an edge.
@@ -61,7 +61,7 @@ impl EdgeMember {
         !self.is_core() && self.signed_off_ms.is_none()
     }
 
-    pub(crate) fn has_expired(&self, now_ms: i64) -> bool {
+    pub fn has_expired(&self, now_ms: i64) -> bool {
         self.signed_off_ms.is_some_and(|at_ms| at_ms + Self::EXPIRES_AFTER_MS <= now_ms)
     }
 
@@ -73,7 +73,7 @@ impl EdgeMember {
 
 impl ClusterMetadata {
     /// The state of a new cluster, in which each replica is where it should be.
-    pub(crate) fn first(membership: Membership) -> Self {
+    pub fn first(membership: Membership) -> Self {
         let topology = Topology::new(Arc::new(membership.clone()));
         let place = |(id, voters): (&RaftGroupId, &Vec<u64>)| {
             let learners =

@@ -1,4 +1,4 @@
-//! Maps the types of this folder to the messages of `metadata.proto`.
+//! Maps the types of this crate to the messages of `metadata.proto`.
 
 use tributary_access::stored::messages;
 use tributary_access::{stored_enum, stored_field, stored_struct};

@@ -5,10 +5,10 @@ use tributary_access::RegistryRefusal;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::UnfitBuild;
 
-use crate::state::membership::ReplaceRefusal;
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::registrations::JoinRefusal;
-use crate::state::rollout::LockRefusal;
+use crate::membership::ReplaceRefusal;
+use crate::raft_group_id::RaftGroupId;
+use crate::registrations::JoinRefusal;
+use crate::rollout::LockRefusal;
 
 /// The reason why a change was refused. Nothing has changed then.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -38,7 +38,7 @@ pub struct Installation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpgradeLock {
     pub release: String,
-    pub(super) until_ms: i64,
+    pub(crate) until_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

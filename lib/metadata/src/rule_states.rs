@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::state::refusal::Refusal;
+use crate::refusal::Refusal;
 
 pub type Documents = BTreeMap<Arc<str>, Bytes>;
 /// New documents by their keys. `None` deletes one.
@@ -58,7 +58,7 @@ impl RuleStates {
     }
 }
 
-pub(super) fn put(documents: &mut Documents, changes: DocumentChanges) {
+pub(crate) fn put(documents: &mut Documents, changes: DocumentChanges) {
     for (key, document) in changes {
         match document {
             Some(document) => documents.insert(key, document),

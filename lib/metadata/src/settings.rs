@@ -66,12 +66,12 @@ impl Settings {
     }
 
     /// How long a leader may be silent before the others elect a new one. A lost packet costs about three round trips.
-    pub(crate) fn election_timeout(&self) -> std::time::Duration {
+    pub fn election_timeout(&self) -> std::time::Duration {
         BASE_ELECTION_TIMEOUT.get() + 3 * self.max_round_trip.get()
     }
 
     /// Returns `None` if silent cores are never replaced.
-    pub(crate) fn replace_after(&self) -> Option<std::time::Duration> {
+    pub fn replace_after(&self) -> Option<std::time::Duration> {
         Some(self.replace_after.get()).filter(|after| !after.is_zero())
     }
 

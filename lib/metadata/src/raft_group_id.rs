@@ -6,22 +6,22 @@ use tributary_proto::ShardId;
 
 /// The number of a Raft group: that of its shard, or one of [`ON_ALL_CORES`](Self::ON_ALL_CORES).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RaftGroupId(pub(crate) u32);
+pub struct RaftGroupId(pub u32);
 
 impl RaftGroupId {
     /// The Raft group of the cluster metadata. No shard has this number.
-    pub(crate) const METADATA: Self = RaftGroupId(0xffff);
+    pub const METADATA: Self = RaftGroupId(0xffff);
     /// The Raft group of the states of rules.
-    pub(crate) const RULE_STATES: Self = RaftGroupId(0xfffe);
+    pub const RULE_STATES: Self = RaftGroupId(0xfffe);
     /// The Raft groups of which every core has a replica.
-    pub(crate) const ON_ALL_CORES: [Self; 2] = [Self::RULE_STATES, Self::METADATA];
+    pub const ON_ALL_CORES: [Self; 2] = [Self::RULE_STATES, Self::METADATA];
 
     /// The number as the membership has it. No shard has those of the other Raft groups.
-    pub(crate) fn number(self) -> u16 {
+    pub fn number(self) -> u16 {
         self.0 as u16
     }
 
-    pub(crate) fn is_shard(self) -> bool {
+    pub fn is_shard(self) -> bool {
         !Self::ON_ALL_CORES.contains(&self)
     }
 }

@@ -19,7 +19,7 @@ pub struct Registrations {
 
     pub nodes: BTreeMap<PeerName, Registration>,
     /// The public keys of removed edges, whose certificates may still be valid, each with the time of the removal.
-    pub(crate) ended: BTreeMap<String, i64>,
+    pub ended: BTreeMap<String, i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

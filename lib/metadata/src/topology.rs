@@ -1,22 +1,22 @@
 //! Where the replicas should be, according to the membership.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tributary_proto::ShardId;
 use tributary_ring::Ring;
 
-use crate::state::membership::Membership;
-use crate::state::raft_group_id::RaftGroupId;
+use crate::membership::Membership;
+use crate::raft_group_id::RaftGroupId;
 
-pub(crate) struct Topology {
-    pub(crate) membership: Arc<Membership>,
+pub struct Topology {
+    pub membership: Arc<Membership>,
     /// The cores that should vote in each Raft group, in the order in which they should lead it.
-    pub(crate) voters: BTreeMap<RaftGroupId, Vec<u64>>,
+    pub voters: BTreeMap<RaftGroupId, Vec<u64>>,
 }
 
 impl Topology {
-    pub(crate) fn new(membership: Arc<Membership>) -> Self {
+    pub fn new(membership: Arc<Membership>) -> Self {
         let staying = membership.staying().map(|(id, core)| (id, core.clone())).collect();
         let ring = Ring::new(&staying);
         let mut voters: BTreeMap<_, _> =
@@ -26,11 +26,16 @@ impl Topology {
     }
 
     /// The cores that should have a replica. Every core needs a replica of the cluster metadata, even while it leaves.
-    pub(crate) fn holders(&self, id: RaftGroupId) -> Vec<u64> {
+    pub fn holders(&self, id: RaftGroupId) -> Vec<u64> {
         if id.is_shard() {
             self.voters[&id].clone()
         } else {
             self.membership.cores.keys().copied().collect()
         }
     }
+}
+
+/// Whether more than half of the voters meet a condition.
+pub fn is_majority(voters: &BTreeSet<u64>, is_met: impl Fn(u64) -> bool) -> bool {
+    2 * voters.iter().filter(|voter| is_met(**voter)).count() > voters.len()
 }

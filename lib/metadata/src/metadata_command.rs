@@ -9,16 +9,16 @@ use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
 
-use crate::state::backup::BackupChange;
-use crate::state::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
-use crate::state::membership::{Departure, Rebuild, ReplaceRefusal, SkippedEntry, newest_level};
-use crate::state::raft_group_id::RaftGroupId;
-use crate::state::refusal::Refusal;
-use crate::state::registrations::{Applicant, JoinRefusal, Token};
-use crate::state::rollout::RolloutChange;
-use crate::state::rule_states::{DocumentChanges, Documents, put};
-use crate::state::settings::Settings;
-use crate::state::topology::Topology;
+use crate::backup::BackupChange;
+use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use crate::membership::{Departure, Rebuild, ReplaceRefusal, SkippedEntry, newest_level};
+use crate::raft_group_id::RaftGroupId;
+use crate::refusal::Refusal;
+use crate::registrations::{Applicant, JoinRefusal, Token};
+use crate::rollout::RolloutChange;
+use crate::rule_states::{DocumentChanges, Documents, put};
+use crate::settings::Settings;
+use crate::topology::Topology;
 
 /// These limits keep one edge from filling the cluster metadata.
 const MAX_REGION_BYTES: usize = 1024;
@@ -282,7 +282,7 @@ impl ClusterMetadata {
     }
 
     /// Checks that an edge may send under this id, and that its build fits the cluster.
-    pub(crate) fn check_edge(
+    pub fn check_edge(
         &self,
         id: &str,
         EdgeMember { name, region, levels, .. }: &EdgeMember,
@@ -323,7 +323,7 @@ impl ClusterMetadata {
     }
 
     /// Checks whether the cluster may replace a dead core without an operator. The error says why it may not.
-    pub(crate) fn may_replace(
+    pub fn may_replace(
         &self,
         dead: u64,
         is_up: impl Fn(u64) -> bool,

@@ -2,16 +2,12 @@
 
 use std::sync::Arc;
 
-use tributary_access::stored::Stored;
-use tributary_journal::disk::{self, DiskError, ErrorKind, Files};
 use tributary_link::pki::PeerName;
 use tributary_proto::link::CoreMember;
 
-use crate::state::cluster_metadata::ClusterMetadata;
-use crate::state::membership::{Departure, Membership, Rebuild};
-use crate::state::rule_states::RuleStates;
-
-pub(crate) const RESTORE_FILE: &str = "RESTORE";
+use crate::cluster_metadata::ClusterMetadata;
+use crate::membership::{Departure, Membership, Rebuild};
+use crate::rule_states::RuleStates;
 
 /// What a backup holds besides the shards. A core that finds it in its data folder bootstraps the old cluster anew, with itself
 /// as the only core, and with all shards still to be rebuilt.
@@ -27,28 +23,8 @@ pub struct RestoredState {
 }
 
 impl RestoredState {
-    pub async fn save(&self, files: &dyn Files) -> disk::Result<()> {
-        files.replace(RESTORE_FILE, self.encode()).await
-    }
-
-    pub(crate) async fn load(files: &dyn Files) -> disk::Result<Option<Self>> {
-        let damaged = || {
-            DiskError::new(
-                ErrorKind::Corrupt,
-                RESTORE_FILE,
-                "read",
-                "it is damaged: restore into an empty folder",
-            )
-        };
-        files
-            .read(RESTORE_FILE)
-            .await?
-            .map(|stored| Self::decode(&stored).ok_or_else(damaged))
-            .transpose()
-    }
-
     /// The membership with the core `id` in place of all old cores, which are refused from now on.
-    pub(crate) fn membership(&self, id: u64, member: CoreMember) -> Membership {
+    pub fn membership(&self, id: u64, member: CoreMember) -> Membership {
         let mut old = self.metadata.membership.clone();
         let new = Membership::first(id, member, old.shards, old.settings);
         old.departures.extend(old.cores.keys().map(|core| (*core, Departure::Lost)));
@@ -73,7 +49,7 @@ impl RestoredState {
         }
     }
 
-    pub(crate) fn first_metadata(&self, membership: Membership) -> ClusterMetadata {
+    pub fn first_metadata(&self, membership: Membership) -> ClusterMetadata {
         let (mut old, first) = (self.metadata.clone(), ClusterMetadata::first(membership));
         let stays = |name: &PeerName| !name.is_core() && !self.is_copy;
         let registrations = Arc::make_mut(&mut old.registrations);

@@ -1,0 +1,42 @@
+//! The cluster metadata and the states of rules, the commands that change them, and their encoding.
+//!
+//! These are the state machines of the two Raft groups that every core has. This crate does no IO
+//! and reads no clock, so all replicas that apply the same commands reach the same state. The crate
+//! `raft` replicates the commands.
+
+mod backup;
+mod checkpoint;
+mod cluster_metadata;
+mod encoding;
+#[cfg(test)]
+mod encoding_test;
+mod membership;
+mod metadata_command;
+#[cfg(test)]
+mod metadata_command_test;
+mod raft_group_id;
+mod refusal;
+mod registrations;
+mod restored;
+mod rollout;
+mod rule_states;
+mod settings;
+mod topology;
+
+pub use backup::{
+    BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
+};
+pub use checkpoint::{Checkpoint, Content};
+pub use cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+pub use membership::{
+    Departure, Membership, Rebuild, ReplaceRefusal, SkippedEntry, id_text, newest_level,
+};
+pub use metadata_command::MetadataCommand;
+pub use raft_group_id::RaftGroupId;
+pub use refusal::Refusal;
+pub use registrations::{Applicant, JoinRefusal, Registration, Registrations, Token, TokenFault};
+pub use restored::RestoredState;
+pub use rollout::{Installation, LockRefusal, Rollout, RolloutChange, UpgradeLock, archive_of};
+pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
+pub use settings::{RetentionPolicy, Settings};
+pub use topology::{Topology, is_majority};
