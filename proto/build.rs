@@ -6,6 +6,7 @@ const FILES: &[&str] = &[
     "tributary/admin/v1/admin.proto",
     "tributary/link/v1/link.proto",
     "tributary/metadata/v1/metadata.proto",
+    "tributary/node/v1/node.proto",
     "tributary/query/v1/query.proto",
 ];
 

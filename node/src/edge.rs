@@ -30,7 +30,7 @@ use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
 use tributary_proto::SystemClock;
-use tributary_proto::admin::CoreAddress;
+use tributary_proto::node::CoreAddress;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::health::{ComponentHealth, Health};

@@ -20,3 +20,9 @@ pub(crate) mod metadata {
         include!(concat!(env!("OUT_DIR"), "/tributary.metadata.v1.rs"));
     }
 }
+
+pub(crate) mod node {
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/tributary.node.v1.rs"));
+    }
+}

@@ -38,6 +38,7 @@ mod timeline;
 pub use clock::{Clock, DAY_MS, SystemClock};
 pub use decision_relay::DecisionRelay;
 pub use generated::metadata::v1 as metadata;
+pub use generated::node::v1 as node;
 pub use histogram::Histogram;
 pub use ids::{BootId, Digest, EdgeId, InvalidEdgeId, ProducerId, Seq, ShardId};
 pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};

@@ -11,8 +11,9 @@ use tributary_identity::issue_credentials;
 use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
 use tributary_metadata::{Applicant, JoinRefusal, MetadataCommand, Refusal, Token};
 use tributary_proto::admin::{
-    JoinRequest, KeyProof, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
+    JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
+use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 
 use crate::api_keys::ApiKeys;

@@ -16,11 +16,11 @@ use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
-use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{
     CommandAnswer, Hello, LINK_VERSION, Levels, Propose, ShardProgress, ShareDecisions,
     SharedDecisions, Watch, Welcome,
 };
+use tributary_proto::node::CoreAddress;
 use tributary_proto::{Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
 
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};

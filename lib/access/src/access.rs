@@ -7,7 +7,7 @@ use std::sync::{Arc, RwLock};
 use http::HeaderMap;
 use tokio::sync::watch;
 use tributary_model::Tenant;
-use tributary_proto::admin::TenantUse;
+use tributary_proto::node::TenantUse;
 use tributary_proto::{Metric, MetricValue};
 
 use crate::account::Account;

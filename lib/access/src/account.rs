@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
-use tributary_proto::admin::TenantUse;
+use tributary_proto::node::TenantUse;
 use tributary_proto::{Counter, Gauge, Metric, MetricValue};
 
 use crate::active_series::ActiveSeries;

@@ -7,7 +7,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use tributary_link::quinn::Endpoint;
-use tributary_proto::admin::{CoreAddress, NodeCredentials, RenewRequest};
+use tributary_proto::admin::{NodeCredentials, RenewRequest};
+use tributary_proto::node::CoreAddress;
 
 use crate::error::{CredentialsError, Result};
 use crate::node_identity::{NodeIdentity, issue_credentials};

@@ -18,7 +18,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use thiserror::Error;
 use time::OffsetDateTime;
 use tributary_access::{Fingerprint, new_secret};
-use tributary_proto::admin::KeyProof;
+use tributary_proto::node::KeyProof;
 
 /// The DNS name that only the certificates of cores have. Nodes and `tributary ctl` check it instead of a host name.
 pub const CORE_DNS_NAME: &str = "core.tributary";

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::{CoreMember, Cores};
+use tributary_proto::node::CoreAddress;
 use tributary_proto::{EdgeId, Timeline};
 use tributary_ring::REPLICAS;
 use xxhash_rust::xxh3::xxh3_128;

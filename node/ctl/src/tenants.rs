@@ -9,8 +9,8 @@ use tributary_config::{Config, TenantFile};
 use tributary_metadata::Settings;
 use tributary_proto::admin::{
     ApplyTenantRequest, DeleteTenantRequest, GetTenantRequest, ListTenantsRequest, TenantStatus,
-    TenantUse,
 };
+use tributary_proto::node::TenantUse;
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes};
 use crate::table::table;

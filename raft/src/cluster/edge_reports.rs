@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tributary_proto::admin::{EdgeStatus, TenantUse};
+use tributary_proto::admin::EdgeStatus;
 use tributary_proto::link::NodeUsage;
+use tributary_proto::node::TenantUse;
 use tributary_proto::{Clock, EdgeId};
 
 #[derive(Clone, Debug, Default)]

@@ -14,8 +14,8 @@ use tracing::{debug, warn};
 use tributary_access::RegistryChange;
 use tributary_metadata::{MetadataCommand, id_text};
 use tributary_model::Tenant;
-use tributary_proto::admin::TenantUse;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
+use tributary_proto::node::TenantUse;
 use tributary_proto::{Metric, MetricValue};
 
 use crate::cluster::handle::Cluster;

@@ -15,8 +15,8 @@ use tributary_journal::DataDir;
 use tributary_link::Link;
 use tributary_model::Labels;
 use tributary_otlp::Config;
-use tributary_proto::admin::CoreAddress;
 use tributary_proto::link::Levels;
+use tributary_proto::node::CoreAddress;
 use tributary_proto::{Clock, ProducerId, Shutdown};
 
 use super::admin_ports::AdminPorts;
