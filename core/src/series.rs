@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tributary_proto::{Clock, ShardId};
 use tributary_query::span_series::{Options, SpanSeries};
-use tributary_raft::{Cluster, ShardReader};
+use tributary_raft::{Cluster, ReplicationError, ShardReader};
 
 use crate::environment::Executor;
 
@@ -38,10 +38,11 @@ pub(crate) struct Reader {
 
 #[async_trait]
 impl ShardReader for Reader {
-    async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, String> {
+    async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError> {
         let (series, (answer, answered)) = (self.series.clone(), oneshot::channel());
         let read = async move { drop(answer.send(series.answer_node(&shards, &request).await)) };
         (self.executor)(Box::pin(read)).await;
-        answered.await.map_err(|_| "the core is stopping")?.map(Bytes::from)
+        let response = answered.await.map_err(|_| ReplicationError::Stopping)?;
+        response.map(Bytes::from).map_err(ReplicationError::Read)
     }
 }

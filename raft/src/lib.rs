@@ -24,6 +24,7 @@
 
 mod adapter;
 mod cluster;
+mod error;
 mod node;
 mod replication;
 
@@ -34,6 +35,7 @@ pub use cluster::linked_core::LinkedCore;
 pub use cluster::membership_error::MembershipError;
 pub use cluster::shard_reads::{ShardReader, ShardReads};
 pub use cluster::usage::ClusterUsage;
+pub use error::ReplicationError;
 pub use node::core_links::CoreLinks;
 pub use node::options::CoreOptions;
 pub use node::raft_node::RaftNode;

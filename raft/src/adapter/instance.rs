@@ -23,6 +23,7 @@ use crate::adapter::log::RaftLog;
 use crate::adapter::machine::{Machine, Raft};
 use crate::adapter::network::Network;
 use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
+use crate::error::ReplicationError;
 use crate::node::raft_node::RaftNode;
 
 /// How long an entry waits for the leader's lease. Then it is refused, and proposed again.
@@ -45,7 +46,7 @@ impl Instance {
         replica: LocalReplica,
         opened: ReplicaState,
         activity: Arc<Activity>,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, ReplicationError> {
         let read = async {
             let log = RaftLog::open(node, replica.clone(), opened, activity.clone()).await?;
             Ok::<_, StreamError>((log.members()?, log))
@@ -58,7 +59,7 @@ impl Instance {
                 {
                     replica.log_is_damaged(error.to_string()).await;
                 }
-                return Err(error.to_string());
+                return Err(error.into());
             }
         };
         let config = Arc::new(config(log.has_sole_leader));
@@ -67,7 +68,7 @@ impl Instance {
         let machine =
             Machine { replica: replica.clone(), log: log.clone(), members, activity, shutdown };
         let raft = Raft::new(node.id, config, network, log.clone(), machine).await;
-        let raft = raft.map_err(|error| error.to_string())?;
+        let raft = raft.map_err(ReplicationError::raft)?;
         Ok(Arc::new(Instance {
             server: raft.server_metrics(),
             raft,

@@ -23,6 +23,7 @@ use crate::adapter::activity::Activity;
 use crate::adapter::log::{decode_entry, encode_entry};
 use crate::adapter::machine::Raft;
 use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote, log_id};
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 
@@ -117,7 +118,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         if !self.node.is_up(self.member) {
-            return Err(unreachable("the core does not answer heartbeats".into()).into());
+            return Err(unreachable("the core does not answer heartbeats").into());
         }
         let heard = self.activity.leader.at();
         let mut response = self.request_vote(request, true).await?;
@@ -205,8 +206,8 @@ impl MemberClient {
     }
 }
 
-fn unreachable(reason: String) -> Unreachable<TypeConfig> {
-    Unreachable::new(&io::Error::other(reason))
+fn unreachable(reason: impl ToString) -> Unreachable<TypeConfig> {
+    Unreachable::new(&io::Error::other(reason.to_string()))
 }
 
 /// Hands the entries of a leader to openraft.
@@ -215,9 +216,9 @@ pub(crate) async fn answer_append(
     activity: &Activity,
     append: AppendEntries,
     bulk: Bytes,
-) -> Result<AppendAnswer, String> {
-    let request = read_append(&append, bulk).ok_or("the entries are malformed")?;
-    let outcome = match raft.append_entries(request).await.map_err(|error| error.to_string())? {
+) -> Result<AppendAnswer, ReplicationError> {
+    let request = read_append(&append, bulk).ok_or(ReplicationError::MalformedEntries)?;
+    let outcome = match raft.append_entries(request).await.map_err(ReplicationError::raft)? {
         Ok(_) => {
             if !append.lengths.is_empty() {
                 activity.leader.record();
@@ -231,7 +232,10 @@ pub(crate) async fn answer_append(
 }
 
 /// Hands the request of a candidate to openraft.
-pub(crate) async fn answer_vote(raft: &Raft, request: RequestVote) -> Result<VoteAnswer, String> {
+pub(crate) async fn answer_vote(
+    raft: &Raft,
+    request: RequestVote,
+) -> Result<VoteAnswer, ReplicationError> {
     let asked = VoteRequest::new(required_vote(request.vote)?, request.last.map(id_from_wire));
     let voted = if request.is_pre_vote {
         raft.pre_vote(asked).await
@@ -241,7 +245,7 @@ pub(crate) async fn answer_vote(raft: &Raft, request: RequestVote) -> Result<Vot
         let leadership_transfer_from = raft.with_raft_state(|state| *state.vote_ref()).await.ok();
         raft.vote(VoteRequest { leadership_transfer_from, ..asked }).await
     };
-    let voted = voted.map_err(|error| error.to_string())?;
+    let voted = voted.map_err(ReplicationError::raft)?;
     Ok(VoteAnswer {
         vote: Some(vote_to_wire(&voted.vote)),
         is_granted: voted.vote_granted,
@@ -276,8 +280,8 @@ fn read_append(
     })
 }
 
-pub(crate) fn required_vote(vote: Option<link::Vote>) -> Result<Vote, &'static str> {
-    vote.map(vote_from_wire).ok_or("the request lacks the sender's vote")
+pub(crate) fn required_vote(vote: Option<link::Vote>) -> Result<Vote, ReplicationError> {
+    vote.map(vote_from_wire).ok_or(ReplicationError::MissingVote)
 }
 
 pub(crate) fn vote_to_wire(vote: &Vote) -> link::Vote {

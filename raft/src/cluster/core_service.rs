@@ -18,6 +18,7 @@ use crate::cluster::edge_service::EdgeService;
 use crate::cluster::handle::{Cluster, is_heard};
 use crate::cluster::membership_error::MembershipError;
 use crate::cluster::shard_reads::ShardReader;
+use crate::error::ReplicationError;
 use crate::replication::exports::ReplicaExports;
 use crate::replication::raft_groups::ChangeError;
 
@@ -33,8 +34,7 @@ impl CoreService {
     }
 
     pub(super) fn has_removed_edge(&self, peer: &PeerIdentity) -> bool {
-        !peer.name.is_core()
-            && EdgeService { cluster: &self.cluster, peer }.check_registered().is_err()
+        !peer.name.is_core() && EdgeService { cluster: &self.cluster, peer }.is_removed()
     }
 
     pub(super) async fn answer(
@@ -44,16 +44,16 @@ impl CoreService {
         bulk: Bytes,
     ) -> AnswerKind {
         self.cluster.groups.metrics.count_request(request.name());
-        self.dispatch(peer, request, bulk).await.unwrap_or_else(AnswerKind::Unavailable)
+        self.dispatch(peer, request, bulk).await.unwrap_or_else(unavailable)
     }
 
-    /// Hands a request to the part that answers it. An error is the reason why that part is unavailable.
+    /// Hands a request to the part that answers it.
     async fn dispatch(
         &self,
         peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
-    ) -> Result<AnswerKind, String> {
+    ) -> Result<AnswerKind, ReplicationError> {
         let cluster @ Cluster { store, groups, .. } = &self.cluster;
         let edges = EdgeService { cluster, peer };
         Ok(match request {
@@ -76,27 +76,30 @@ impl CoreService {
             RequestKind::Join(request) => match Box::pin(self.join(peer, request)).await {
                 Ok(()) => AnswerKind::Join(cluster.node.membership().encode()),
                 Err(ChangeError::Refused(reason)) => AnswerKind::Rejected(reason.to_string()),
-                Err(error) => return Err(error.to_string()),
+                Err(error) => unavailable(error),
             },
             RequestKind::Heartbeat(request) => {
                 AnswerKind::Heartbeat(groups.answer_heartbeat(&request)?)
             }
             RequestKind::ShareDecisions(request) => {
-                AnswerKind::ShareDecisions(cluster.share_here(request)?)
+                cluster.share_here(request).map_or_else(unavailable, AnswerKind::ShareDecisions)
             }
             RequestKind::Status(_) => AnswerKind::Status(cluster.own_status().await),
             RequestKind::Usage(request) => AnswerKind::Usage(cluster.own_usage(&request).await?),
             RequestKind::ReadShards(request) => AnswerKind::ReadShards(ReadAnswer {
                 outcome: Some(self.read(&request, bulk).await?),
             }),
-            RequestKind::CloseEdges(request) => AnswerKind::CloseEdges(ShardList {
-                shards: cluster.close_edges_here(&request.ids).await?,
-            }),
+            RequestKind::CloseEdges(request) => {
+                match cluster.close_edges_here(&request.ids).await {
+                    Ok(shards) => AnswerKind::CloseEdges(ShardList { shards }),
+                    Err(error) => unavailable(error),
+                }
+            }
             RequestKind::Delete(request) => {
                 let shard = cluster.shard(request.shard)?;
                 // Without a running replica, the store would pass the delete on once more.
                 groups.of(shard).instance()?;
-                let delete = DeleteRequest::decode(&bulk).map_err(|error| error.to_string())?;
+                let delete = DeleteRequest::decode(&bulk)?;
                 AnswerKind::Delete(store.delete_in(shard, delete).await.into())
             }
             RequestKind::AppendEntries(request) => {
@@ -120,15 +123,20 @@ impl CoreService {
             RequestKind::ReplicaSize(request) => {
                 let shard = cluster.shard(request.shard)?;
                 let view = store.views().into_iter().find(|view| view.shard() == shard);
-                let bytes = view.ok_or("this core has no replica")?.total_bytes().await;
-                AnswerKind::ReplicaSize(bytes.map_err(|error| error.to_string())?)
+                let bytes =
+                    view.ok_or(ReplicationError::NoReplica(shard.into()))?.total_bytes().await;
+                AnswerKind::ReplicaSize(bytes?)
             }
-            RequestKind::Export(request) => AnswerKind::Export(
-                self.exports.export(groups.by_number(request.raft_group)?, request).await?,
-            ),
+            RequestKind::Export(request) => {
+                let export = self.exports.export(groups.by_number(request.raft_group)?, request);
+                export.await.map_or_else(unavailable, AnswerKind::Export)
+            }
             RequestKind::ReadFile(request) => {
                 let content = self.exports.read(cluster.shard(request.shard)?, request).await;
-                content.map_or_else(AnswerKind::Rejected, AnswerKind::ReadFile)
+                content.map_or_else(
+                    |error| AnswerKind::Rejected(error.to_string()),
+                    AnswerKind::ReadFile,
+                )
             }
             RequestKind::ReleaseExport(request) => {
                 self.exports.release(&request.export).await;
@@ -174,16 +182,21 @@ impl CoreService {
                 return Err(Refusal::CoreNameInUse(member.name).into());
             }
             if is_heard(&self.cluster.status().await, earlier) {
-                return Err(ChangeError::Unavailable(
+                return Err(ReplicationError::Read(
                     "the earlier core of this name was still reachable a moment ago".into(),
-                ));
+                )
+                .into());
             }
         }
         info!(core = member.name, address = member.address, "a core asks to join the cluster");
         groups.change_state(&MetadataCommand::PutCore { id, member }).await
     }
 
-    async fn read(&self, request: &ReadShards, query: Bytes) -> Result<ReadOutcome, String> {
+    async fn read(
+        &self,
+        request: &ReadShards,
+        query: Bytes,
+    ) -> Result<ReadOutcome, ReplicationError> {
         let shards = request.shards.iter().map(|shard| self.cluster.shard(*shard));
         let shards = shards.collect::<Result<Vec<_>, _>>()?;
         let lagging = shards.iter().filter(|shard| !self.cluster.groups.is_current(**shard));
@@ -193,4 +206,8 @@ impl CoreService {
         }
         self.reader.read(shards, query).await.map(ReadOutcome::Data)
     }
+}
+
+fn unavailable(reason: impl ToString) -> AnswerKind {
+    AnswerKind::Unavailable(reason.to_string())
 }

@@ -22,7 +22,7 @@ use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
 
 use crate::cluster::edge_reports::EdgeReport;
 use crate::cluster::handle::Cluster;
-use crate::replication::proposals::NO_LEADER;
+use crate::error::ReplicationError;
 use crate::replication::raft_groups::ChangeError;
 
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
@@ -79,7 +79,7 @@ impl EdgeService<'_> {
         }
         self.check_serving()?;
         self.check_majority()?;
-        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRefusal::Unavailable)?;
         let id = edge[..]
             .try_into()
             .map(EdgeId)
@@ -106,7 +106,7 @@ impl EdgeService<'_> {
         let mut registries = node.access.subscribe();
         loop {
             self.check_cluster(&request.cluster)?;
-            self.check_registered().map_err(EdgeRefusal::Rejected)?;
+            self.check_registered(EdgeRefusal::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
             let (tenant_registry, membership) =
@@ -153,19 +153,22 @@ impl EdgeService<'_> {
     pub(super) async fn share_decisions(&self, request: ShareDecisions) -> Answered<AnswerKind> {
         self.check_serving()?;
         self.check_majority()?;
-        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRefusal::Unavailable)?;
         let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
         let shared = self.cluster.share_at_leader(request).await;
-        shared.map(AnswerKind::ShareDecisions).map_err(EdgeRefusal::Unavailable)
+        shared
+            .map(AnswerKind::ShareDecisions)
+            .map_err(|error| EdgeRefusal::Unavailable(error.to_string()))
     }
 
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandAnswer> {
-        let shard = self.cluster.shard(shard).map_err(EdgeRefusal::Rejected)?;
+        let shard =
+            self.cluster.shard(shard).map_err(|error| EdgeRefusal::Rejected(error.to_string()))?;
         tokio::select! {
             biased;
             () = self.cluster.groups.of(shard).unavailable() => {
                 self.check_majority()?;
-                Ok(Err(ProposeError::Unavailable { shard, reason: NO_LEADER.into() }).into())
+                Ok(Err(ProposeError::Unavailable { shard, reason: ReplicationError::NoLeader.to_string() }).into())
             }
             answer = self.cluster.store.propose(shard, message) => {
                 let progress = answer.is_ok().then(|| self.cluster.groups.progress(shard));
@@ -178,7 +181,7 @@ impl EdgeService<'_> {
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.
-        self.check_registered().map_err(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRefusal::Unavailable)?;
         let (node, name) = (&self.cluster.node, self.peer.name.clone());
         if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
             return Ok(());
@@ -217,14 +220,15 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(super) fn check_registered(&self) -> Result<(), String> {
-        let (node, key) = (&self.cluster.node, self.peer.key.to_string());
-        if node.state().registrations.ended.contains_key(&key)
-            || node.membership().has_revoked(&key)
-        {
-            return Err(REMOVED.into());
-        }
-        Ok(())
+    pub(super) fn is_removed(&self) -> bool {
+        let key = self.peer.key.to_string();
+        self.cluster.node.state().registrations.ended.contains_key(&key)
+            || self.cluster.node.membership().has_revoked(&key)
+    }
+
+    /// An edge that was removed from the cluster gets this kind of `refusal`.
+    fn check_registered(&self, refusal: fn(String) -> EdgeRefusal) -> Answered<()> {
+        if self.is_removed() { Err(refusal(REMOVED.into())) } else { Ok(()) }
     }
 
     /// Checks that this core serves the edges of the cluster with this id.

@@ -140,7 +140,7 @@ impl Cluster {
     /// Has all replicas of a shard discard the data of the entry at which one of them has stopped. No replica may have applied it,
     /// or they would differ from then on.
     pub async fn skip_entry(&self, shard: u32, index: u64) -> Result<(), ChangeError> {
-        let ShardId(shard) = self.shard(shard).map_err(|_| Refusal::UnknownShard(shard))?;
+        let ShardId(shard) = self.shard(shard)?;
         let status = self.status().await;
         let replicas = &status.shards[usize::from(shard)].replicas;
         if replicas.iter().any(|replica| replica.entries > index) {
@@ -190,13 +190,13 @@ impl Cluster {
     }
 
     /// The shard that a request of another node names.
-    pub(super) fn shard(&self, number: u32) -> Result<ShardId, String> {
+    pub(super) fn shard(&self, number: u32) -> Result<ShardId, Refusal> {
         let shard = u16::try_from(number).ok().filter(|shard| *shard < self.store.shards());
-        shard.map(ShardId).ok_or_else(|| format!("there is no shard {number}"))
+        shard.map(ShardId).ok_or(Refusal::UnknownShard(number))
     }
 
     /// Closes the producers of edges in the shards of which this core has a replica. Returns these shards.
-    pub(crate) async fn close_edges_here(&self, ids: &[String]) -> Result<Vec<u32>, String> {
+    pub(crate) async fn close_edges_here(&self, ids: &[String]) -> Result<Vec<u32>, ProposeError> {
         let edges: Vec<EdgeId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
         let mut done = Vec::new();
         for view in self.store.views() {
@@ -207,8 +207,7 @@ impl Cluster {
             }
             for close in view.close_messages() {
                 if edges.contains(&close.producer().edge) {
-                    let closed = self.store.propose(shard, close).await;
-                    closed.map_err(|error| error.to_string())?;
+                    self.store.propose(shard, close).await?;
                 }
             }
             done.push(shard.0.into());
@@ -218,7 +217,7 @@ impl Cluster {
 
     /// Closes the producers of edges in all shards.
     pub async fn close_edges(&self, ids: &[String]) -> Result<(), String> {
-        let mut done = self.close_edges_here(ids).await?;
+        let mut done = self.close_edges_here(ids).await.map_err(|error| error.to_string())?;
         let mut problem = "no core has a healthy replica".to_owned();
         let mut others = self.node.peers().into_iter();
         while let Some(missing) = (0..u32::from(self.store.shards())).find(|id| !done.contains(id))
@@ -234,7 +233,7 @@ impl Cluster {
                 .await
             {
                 Ok(shards) => done.extend(shards),
-                Err(error) => problem = error,
+                Err(error) => problem = error.to_string(),
             }
         }
         Ok(())

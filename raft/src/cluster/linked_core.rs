@@ -174,7 +174,7 @@ impl LinkedCore {
                 join_all(Vec::from_iter(peers.iter().map(|address| links.identify(address)))).await;
             for (address, core) in peers.iter().zip(found) {
                 if let Err(problem) = core {
-                    problems.push(problem);
+                    problems.push(problem.to_string());
                     continue;
                 }
                 let join = Join { node: self.id, member: Some(self.options.member()) };

@@ -30,7 +30,7 @@ impl Cluster {
         let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };
         let mut orders = BTreeMap::new();
         for number in shards {
-            let shard = self.shard(number).map_err(|_| Refusal::UnknownShard(number))?;
+            let shard = self.shard(number)?;
             let timeline = state
                 .membership
                 .timeline_of(shard.0)

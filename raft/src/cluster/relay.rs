@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use thiserror::Error;
 use tokio::time::{Instant, timeout};
 use tributary_metadata::id_text;
-use tributary_model::{Limit, Tenant};
+use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_proto::{Counter, DecisionRelay, Metric};
 
 use crate::cluster::handle::Cluster;
+use crate::error::ReplicationError;
 
 use crate::node::peer::Traffic;
 
@@ -31,6 +33,20 @@ const KEEP_LONGER: Duration = Duration::from_secs(600);
 const RATE_VALID: Duration = Duration::from_secs(30);
 /// How long the leader may take. An edge that waits too long for an answer leaves its core.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Error)]
+pub(crate) enum RelayError {
+    #[error(transparent)]
+    Limit(#[from] LimitExceeded),
+    #[error("the cores do not know the tenant")]
+    UnknownTenant,
+    #[error("the cores have no leader")]
+    NoLeader,
+    #[error("the leader of the cores does not answer")]
+    Timeout,
+    #[error(transparent)]
+    Leader(#[from] ReplicationError),
+}
 
 pub(crate) struct Relay {
     id: u64,
@@ -56,7 +72,8 @@ struct Publication {
 #[async_trait]
 impl DecisionRelay for Cluster {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
-        self.share_at_leader(ShareDecisions { sender: id_text(self.node.id), ..request }).await
+        let request = ShareDecisions { sender: id_text(self.node.id), ..request };
+        self.share_at_leader(request).await.map_err(|error| error.to_string())
     }
 }
 
@@ -73,22 +90,23 @@ impl Cluster {
     pub(super) async fn share_at_leader(
         &self,
         request: ShareDecisions,
-    ) -> Result<SharedDecisions, String> {
-        let leader = self.relay_core().ok_or("the cores have no leader")?;
+    ) -> Result<SharedDecisions, RelayError> {
+        let leader = self.relay_core().ok_or(RelayError::NoLeader)?;
         if leader == self.node.id {
             return self.share_here(request);
         }
         let asked = self.node.ask(leader, Traffic::Bulk, request, Bytes::new());
-        timeout(LEADER_TIMEOUT, asked)
-            .await
-            .map_err(|_| "the leader of the cores does not answer")?
+        Ok(timeout(LEADER_TIMEOUT, asked).await.map_err(|_| RelayError::Timeout)??)
     }
 
-    pub(super) fn share_here(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
-        Limit::DECISION_BYTES.check(request.decisions.len()).map_err(|error| error.to_string())?;
+    pub(super) fn share_here(
+        &self,
+        request: ShareDecisions,
+    ) -> Result<SharedDecisions, RelayError> {
+        Limit::DECISION_BYTES.check(request.decisions.len())?;
         let registry = self.node.access.tenant_registry();
         let tenant = Tenant::new(&request.tenant).ok().filter(|tenant| registry.has_tenant(tenant));
-        let tenant = tenant.ok_or("the cores do not know the tenant")?;
+        let tenant = tenant.ok_or(RelayError::UnknownTenant)?;
         let wait =
             registry.sampling(&tenant).map_or(Duration::ZERO, |sampling| sampling.wait.get());
         Ok(self.relay().share(tenant, request, wait))

@@ -12,12 +12,13 @@ use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 
 use crate::cluster::handle::Cluster;
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 
 /// Answers other cores' requests for the data of this one's shards.
 #[async_trait]
 pub trait ShardReader: Send + Sync + 'static {
-    async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, String>;
+    async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError>;
 }
 
 /// The way to the shards that this core cannot read itself.
@@ -165,7 +166,7 @@ impl ShardReads {
             Ok(ReadOutcome::LagsIn(ShardList { shards })) => {
                 Err(Refusal::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))
             }
-            Err(error) => Err(Refusal::Failed(error)),
+            Err(error) => Err(Refusal::Failed(error.to_string())),
         }
     }
 }

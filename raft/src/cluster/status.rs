@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use thiserror::Error;
 use tokio::time::timeout;
 use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
 use tributary_proto::admin::{
@@ -15,6 +16,7 @@ use tributary_store::{EntryId, ShardFailure};
 
 use crate::cluster::handle::Cluster;
 use crate::cluster::warnings::warnings;
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::RaftGroup;
 
@@ -22,7 +24,17 @@ use crate::replication::raft_group::RaftGroup;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The report of each core, or the reason why there is none.
-type Reports = BTreeMap<u64, Result<StatusAnswer, String>>;
+type Reports = BTreeMap<u64, Result<StatusAnswer, ReportError>>;
+
+#[derive(Debug, Error)]
+enum ReportError {
+    #[error("no answer for {} s", .0.as_secs())]
+    Silent(Duration),
+    #[error("no answer")]
+    Timeout,
+    #[error(transparent)]
+    Failed(ReplicationError),
+}
 
 impl Cluster {
     /// The report of this core. Its list of shards includes the other Raft groups.
@@ -111,7 +123,7 @@ impl Cluster {
                     as u32,
                 leaderships: shards.iter().filter(|shard| shard.leader == node).count() as u32,
                 leads_metadata: state.as_ref().is_some_and(|state| state.leader == node),
-                problem: reports[id].as_ref().err().cloned().unwrap_or_default(),
+                problem: reports[id].as_ref().err().map(ToString::to_string).unwrap_or_default(),
                 is_up: reports[id].is_ok(),
                 phase: phase(membership.departures.get(id)).into(),
                 round_trips_us: reported
@@ -145,15 +157,18 @@ impl Cluster {
         }
     }
 
-    async fn report_of(&self, core: u64) -> (u64, Result<StatusAnswer, String>) {
+    async fn report_of(&self, core: u64) -> (u64, Result<StatusAnswer, ReportError>) {
         let silence = self.node.peer(core).map(|peer| peer.silence()).unwrap_or_default();
         let report = if core == self.node.id {
             Ok(self.own_status().await)
         } else if silence > STATUS_TIMEOUT {
-            Err(format!("no answer for {} s", silence.as_secs()))
+            Err(ReportError::Silent(silence))
         } else {
             let asked = self.node.ask(core, Traffic::Bulk, StatusRequest {}, Bytes::new());
-            timeout(STATUS_TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer".into()))
+            match timeout(STATUS_TIMEOUT, asked).await {
+                Ok(report) => report.map_err(ReportError::Failed),
+                Err(_) => Err(ReportError::Timeout),
+            }
         };
         (core, report)
     }

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::RegistryChange;
+use tributary_journal::disk::DiskError;
 use tributary_metadata::{MetadataCommand, id_text};
 use tributary_model::Tenant;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
@@ -65,7 +66,7 @@ impl Cluster {
         usage
     }
 
-    pub(super) async fn own_usage(&self, request: &Usage) -> Result<UsageAnswer, String> {
+    pub(super) async fn own_usage(&self, request: &Usage) -> Result<UsageAnswer, DiskError> {
         let mut answer = UsageAnswer { nodes: self.reports.usage(), ..UsageAnswer::default() };
         answer
             .nodes
@@ -78,8 +79,7 @@ impl Cluster {
                 continue;
             }
             for tenant in &tenants {
-                let groups =
-                    view.groups_today(tenant, now_ms).await.map_err(|error| error.to_string())?;
+                let groups = view.groups_today(tenant, now_ms).await?;
                 *answer.groups.entry(tenant.to_string()).or_default() += groups;
             }
             answer.shards.push(view.shard().0.into());

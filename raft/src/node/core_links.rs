@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tributary_link::quinn::Endpoint;
-use tributary_link::{Identity, Link, ProtocolErrors};
+use tributary_link::{Identity, Link, LinkError, ProtocolErrors};
 use tributary_proto::link::{CoreIdentity, Identify};
 
 #[derive(Clone)]
@@ -25,8 +25,7 @@ impl CoreLinks {
     }
 
     /// Asks which core has an address.
-    pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, String> {
-        let answer = self.to(address, ANSWER_TIMEOUT).ask(Identify {}, Bytes::new()).await;
-        answer.map_err(|error| error.to_string())
+    pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, LinkError> {
+        self.to(address, ANSWER_TIMEOUT).ask(Identify {}, Bytes::new()).await
     }
 }

@@ -10,10 +10,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Access;
-use tributary_metadata::{ClusterMetadata, Departure, Membership, RuleStates, Topology, id_text};
+use tributary_metadata::{ClusterMetadata, Departure, Membership, RuleStates, Topology};
 use tributary_proto::link::Request;
 use tributary_proto::{Clock, ShardId, Timeline};
 
+use crate::error::ReplicationError;
 use crate::node::core_links::CoreLinks;
 use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
@@ -215,9 +216,9 @@ impl RaftNode {
         self.lock_peers().values().cloned().collect()
     }
 
-    pub(crate) fn peer(&self, core: u64) -> Result<Arc<Peer>, String> {
+    pub(crate) fn peer(&self, core: u64) -> Result<Arc<Peer>, ReplicationError> {
         let peer = self.lock_peers().get(&core).cloned();
-        peer.ok_or_else(|| format!("the core {} is unknown", id_text(core)))
+        peer.ok_or(ReplicationError::UnknownCore(core))
     }
 
     pub(crate) async fn ask<R: Request>(
@@ -226,8 +227,8 @@ impl RaftNode {
         traffic: Traffic,
         request: R,
         bulk: Bytes,
-    ) -> Result<R::Answer, String> {
-        self.peer(core)?.ask(traffic, request, bulk).await.map_err(|error| error.to_string())
+    ) -> Result<R::Answer, ReplicationError> {
+        Ok(self.peer(core)?.ask(traffic, request, bulk).await?)
     }
 
     /// What another core has said about itself, if it has answered within the election timeout.

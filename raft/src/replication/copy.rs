@@ -30,8 +30,10 @@ use crate::adapter::log::RaftLog;
 use crate::adapter::metadata_replica::position_of;
 use crate::adapter::network::required_vote;
 use crate::adapter::types::{MEMBERS, VOTE, encode_vote, last_of};
+use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
+use crate::replication::copy_error::CopyError;
 use crate::replication::metrics::ReplicationMetrics;
 
 /// How long a file is asked for again while the other core does not answer. The copies of other shards may wait meanwhile.
@@ -51,7 +53,7 @@ pub(crate) struct ReplicaCopy<'a> {
 }
 
 impl ReplicaCopy<'_> {
-    pub(crate) async fn run(&self) -> Result<(), String> {
+    pub(crate) async fn run(&self) -> Result<(), CopyError> {
         let request = Export {
             raft_group: self.replica.id().0,
             node: self.node.id,
@@ -61,9 +63,9 @@ impl ReplicaCopy<'_> {
         match self.replica {
             LocalReplica::Meta(meta) => {
                 let checkpoint =
-                    Checkpoint::decode(&export.content).ok_or("the export is damaged")?;
+                    Checkpoint::decode(&export.content).ok_or(CopyError::DamagedCheckpoint)?;
                 let metadata = self.metadata(&export, position_of(&checkpoint))?;
-                meta.replace(checkpoint, metadata).await.map_err(|error| error.to_string())
+                Ok(meta.replace(checkpoint, metadata).await?)
             }
             LocalReplica::Shard(shard) => {
                 let imported = self.import(shard, &export).await;
@@ -83,35 +85,35 @@ impl ReplicaCopy<'_> {
         &self,
         export: &ExportAnswer,
         position: LogPosition,
-    ) -> Result<Vec<(MetadataKey, Bytes)>, String> {
+    ) -> Result<Vec<(MetadataKey, Bytes)>, CopyError> {
         let mut vote = required_vote(export.vote)?;
         if Timeline::of_term(vote.leader_id.term)
             < self.node.membership().timeline_of(self.replica.id().number())
         {
-            return Err("the export is from before a rebuild".into());
+            return Err(CopyError::EarlierTimeline);
         }
         if let Some(log) = &self.log {
             if last_of(position) < log.last() {
-                return Err("the export has fewer entries than this replica".into());
+                return Err(CopyError::FewerEntries);
             }
-            let own = log.vote().map_err(|error| error.to_string())?;
+            let own = log.vote()?;
             vote = own.filter(|own| *own > vote).unwrap_or(vote);
         }
         Ok(vec![(VOTE, encode_vote(&vote)), (MEMBERS, export.members.clone())])
     }
 
-    async fn import(&self, replica: &Replica, export: &ExportAnswer) -> Result<(), String> {
+    async fn import(&self, replica: &Replica, export: &ExportAnswer) -> Result<(), CopyError> {
         let began = Instant::now();
-        let manifest = Manifest::parse(&export.content)?;
+        let manifest = Manifest::parse(&export.content).map_err(CopyError::DamagedManifest)?;
         let part = manifest.parts.into_iter().find(|part| part.shard == replica.shard);
-        let part = part.ok_or("the export has another shard")?;
+        let part = part.ok_or(CopyError::OtherShard)?;
         let (entries, bytes) = (part.entries, part.bytes());
         let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
         self.bytes_to_copy.set(bytes);
         let import = Import { part, read: self.file_reader(export.name.clone()) };
         let replaced = replica.replace(Some(import), metadata).await;
         self.bytes_to_copy.set(0);
-        replaced.map_err(|error| error.to_string())?;
+        replaced?;
         self.metrics.copies.add(1);
         let (from, seconds) =
             (self.node.membership().name(self.from.id), began.elapsed().as_secs_f64());
@@ -135,7 +137,7 @@ impl ReplicaCopy<'_> {
                 if is_low_on_space {
                     return Err(failed("the disk is nearly full".to_owned()));
                 }
-                let content = read.await.map_err(failed)?;
+                let content = read.await.map_err(|error| failed(error.to_string()))?;
                 metrics.copied_bytes.add(content.len() as u64);
                 bytes_to_copy.sub(content.len() as u64);
                 Ok(Some(content))
@@ -149,17 +151,17 @@ async fn read_file(
     from: Arc<Peer>,
     request: ReadFile,
     shutdown: Shutdown,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, CopyError> {
     let began = Instant::now();
     loop {
         let answer = tokio::select! {
             answer = from.ask(Traffic::Bulk, request.clone(), Bytes::new()) => answer,
-            () = shutdown.requested() => return Err("the core is stopping".into()),
+            () = shutdown.requested() => return Err(ReplicationError::Stopping.into()),
         };
         match answer {
             Ok(content) => return Ok(content),
-            Err(LinkError::Rejected(reason)) => return Err(reason),
-            Err(error) if began.elapsed() >= FILE_TIMEOUT => return Err(error.to_string()),
+            Err(error @ LinkError::Rejected(_)) => return Err(error.into()),
+            Err(error) if began.elapsed() >= FILE_TIMEOUT => return Err(error.into()),
             Err(error) => debug!(%error, "a file of an export cannot be read yet"),
         }
         sleep(RETRY_PAUSE).await;

@@ -12,6 +12,7 @@ use tributary_proto::link::{FollowerState, RequestVote, TransferLeadership, Vote
 
 use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, id_from_wire, required_vote};
+use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::raft_group::RaftGroup;
 
@@ -86,7 +87,7 @@ impl RaftGroup {
         if let Some(successor) = successor
             && let Err(reason) = self.transfer_leadership(&leadership, successor).await
         {
-            debug!(reason, "the leadership of {} cannot be transferred", self.id);
+            debug!(%reason, "the leadership of {} cannot be transferred", self.id);
         }
     }
 
@@ -95,7 +96,7 @@ impl RaftGroup {
         &self,
         Leadership { instance, vote, .. }: &Leadership,
         successor: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReplicationError> {
         let limit = self.node.election_timeout();
         // openraft cannot cancel a transfer, so it is asked only once the successor has all entries.
         let ready = async {
@@ -110,7 +111,7 @@ impl RaftGroup {
             has_all.await.ok().map(|_| permit)
         };
         let permit =
-            timeout(limit, ready).await.ok().flatten().ok_or("the successor is too slow")?;
+            timeout(limit, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
         let (instance, vote) = (instance.clone(), *vote);
         if instance.leading_vote() != Some(vote) {
             return Ok(());
@@ -130,13 +131,16 @@ impl RaftGroup {
         });
         matches!(transferred.await, Ok(true))
             .then_some(())
-            .ok_or_else(|| "the successor was not elected".into())
+            .ok_or(ReplicationError::SuccessorNotElected)
     }
 }
 
 /// The answers to the requests of other cores.
 impl RaftGroup {
-    pub(crate) async fn answer_vote(&self, request: RequestVote) -> Result<VoteAnswer, String> {
+    pub(crate) async fn answer_vote(
+        &self,
+        request: RequestVote,
+    ) -> Result<VoteAnswer, ReplicationError> {
         let instance = self.instance_for(required_vote(request.vote)?)?;
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different times.
@@ -152,11 +156,14 @@ impl RaftGroup {
         network::answer_vote(&instance.raft, request).await
     }
 
-    pub(crate) async fn answer_transfer(&self, request: TransferLeadership) -> Result<(), String> {
+    pub(crate) async fn answer_transfer(
+        &self,
+        request: TransferLeadership,
+    ) -> Result<(), ReplicationError> {
         let vote = required_vote(request.vote)?;
         let transfer =
             TransferLeaderRequest::new(vote, self.node.id, request.last.map(id_from_wire));
         let taken = self.instance_for(vote)?.raft.handle_transfer_leader(transfer).await;
-        taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        taken.map_err(ReplicationError::raft)?.map_err(ReplicationError::raft)
     }
 }

@@ -11,11 +11,14 @@ use tracing::warn;
 use tributary_proto::ShardId;
 use tributary_proto::link::{Export, ExportAnswer, ForwardOutcome, ReadFile};
 use tributary_store::StoreHandle;
+use tributary_store::export::ExportError;
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::network::vote_to_wire;
 use crate::adapter::types::encode_members;
-use crate::replication::proposals::{NO_LEADER, PROPOSE_TIMEOUT};
+use crate::error::ReplicationError;
+use crate::replication::copy_error::CopyError;
+use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::RaftGroup;
 
 /// The beginning of the names of the exports that a process needs only while it runs.
@@ -44,10 +47,9 @@ impl ReplicaExports {
         &self,
         group: &RaftGroup,
         request: Export,
-    ) -> Result<ExportAnswer, String> {
-        const DEPOSED: &str = "the core does not lead any more";
+    ) -> Result<ExportAnswer, CopyError> {
         let instance = group.instance()?;
-        let vote = instance.leading_vote().ok_or(DEPOSED)?;
+        let vote = instance.leading_vote().ok_or(CopyError::Deposed)?;
         // From now on, the log keeps the entries that the member needs after its copy.
         group.activity.copy.record();
         if request.has_no_log {
@@ -55,24 +57,23 @@ impl ReplicaExports {
             // and no candidate for which it may have voted can still win.
             let written = timeout(PROPOSE_TIMEOUT, group.write(Bytes::new()))
                 .await
-                .map_err(|_| NO_LEADER)??;
+                .map_err(|_| ReplicationError::NoLeader)??;
             if !matches!(written, ForwardOutcome::Applied(_)) {
-                return Err(DEPOSED.into());
+                return Err(CopyError::Deposed);
             }
         }
-        let applied_members = || instance.log.members().map_err(|error| error.to_string());
-        let members = applied_members()?;
+        let members = instance.log.members()?;
         let name = format!("{PREFIX}{:05}-{:016x}", group.id.0, request.node);
         let (entries, content) = match &instance.replica {
             LocalReplica::Meta(meta) => meta.export().await,
             LocalReplica::Shard(replica) => self.export_shard(replica.shard, name.clone()).await?,
         };
         if instance.vote() != vote
-            || applied_members()? != members
+            || instance.log.members()? != members
             || members.log_id().next_index() > entries
         {
             self.release(&name).await;
-            return Err("the leader or the members have changed during the export".into());
+            return Err(CopyError::MembersChanged);
         }
         Ok(ExportAnswer {
             name,
@@ -83,7 +84,7 @@ impl ReplicaExports {
     }
 
     /// Returns the number of entries in the export, and its manifest. An earlier export of this name is deleted.
-    async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), String> {
+    async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), CopyError> {
         let (store, exports) = (self.store.clone(), self.exports.clone());
         let turn = self.exporting.clone().lock_owned().await;
         // The task goes on if the member gives up, so that no half of an export is left.
@@ -92,25 +93,23 @@ impl ReplicaExports {
             if lock(&exports).remove(&name).is_some() {
                 release(&store, &name).await;
             }
-            let manifest =
-                store.export(&name, &[shard]).await.map_err(|error| error.to_string())?;
+            let manifest = store.export(&name, &[shard]).await?;
             lock(&exports).insert(name.clone(), Instant::now());
             tokio::spawn(release_unused(store, exports, name));
             Ok((manifest.parts[0].entries, manifest.text().into()))
         });
-        exported.await.map_err(|error| error.to_string())?
+        exported.await.map_err(ReplicationError::Task)?
     }
 
     pub(crate) async fn read(
         &self,
         shard: ShardId,
         ReadFile { export, file, .. }: ReadFile,
-    ) -> Result<Bytes, String> {
-        *lock(&self.exports).get_mut(&export).ok_or("the export is gone")? = Instant::now();
-        let read =
-            self.store.read_export(&export, shard).await.map_err(|error| error.to_string())?;
-        let content = read(file).await.map_err(|error| error.to_string())?;
-        content.ok_or_else(|| "the export has no such file".into())
+    ) -> Result<Bytes, CopyError> {
+        *lock(&self.exports).get_mut(&export).ok_or(CopyError::ExportGone)? = Instant::now();
+        let read = self.store.read_export(&export, shard).await?;
+        let content = read(file).await.map_err(ExportError::Disk)?;
+        content.ok_or(CopyError::UnknownFile)
     }
 
     pub(crate) async fn release(&self, name: &str) {

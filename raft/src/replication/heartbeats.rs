@@ -13,6 +13,7 @@ use tributary_access::stored::Stored;
 use tributary_link::LinkError;
 use tributary_proto::link::{Heartbeat, HeartbeatAnswer, LedGroup};
 
+use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::replication::raft_groups::RaftGroups;
 
@@ -85,10 +86,10 @@ impl RaftGroups {
     pub(crate) fn answer_heartbeat(
         &self,
         heartbeat: &Heartbeat,
-    ) -> Result<HeartbeatAnswer, String> {
+    ) -> Result<HeartbeatAnswer, ReplicationError> {
         let (node, membership) = (&self.node, self.node.membership());
         if heartbeat.cluster != membership.cluster {
-            return Err(format!("it belongs to another cluster, {}", membership.cluster));
+            return Err(ReplicationError::OtherCluster(membership.cluster.clone()));
         }
         node.suggest_address(heartbeat.node, &heartbeat.address);
         let follow = |lead: &LedGroup| {
@@ -100,7 +101,7 @@ impl RaftGroups {
                 .leaderships
                 .iter()
                 .map(follow)
-                .collect::<Result<Vec<i32>, String>>()?,
+                .collect::<Result<Vec<i32>, ReplicationError>>()?,
             membership: if is_newer { membership.encode() } else { Bytes::new() },
             now_ms: node.clock.now_ms(),
             is_low_on_space: node.is_low_on_space(node.id),

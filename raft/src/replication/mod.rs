@@ -9,6 +9,7 @@
 
 pub(crate) mod applied_log;
 pub(crate) mod copy;
+pub(crate) mod copy_error;
 pub(crate) mod election;
 pub(crate) mod exports;
 pub(crate) mod heartbeats;

@@ -10,6 +10,7 @@ use tracing::debug;
 use tributary_proto::Timeline;
 use tributary_proto::link::{AppliedEntry, Empty, Forward, ForwardOutcome};
 
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::{RaftGroup, Stage};
 
@@ -18,20 +19,21 @@ pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of election timeouts without a working leader after which a Raft group counts as unavailable.
 const UNAVAILABLE_AFTER: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-pub(crate) const NO_LEADER: &str =
-    "it has no leader that a majority follows: see 'tributary ctl status'";
 
 impl RaftGroup {
     /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may or may not be applied.
-    pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, String> {
+    pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, ReplicationError> {
         let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
         if let Ok(Ok(entry)) = &proposed {
             let mut latest = self.proposed.lock().expect("nothing panics while it is held");
             *latest = (*latest).max((Timeline::of_term(entry.term), entry.index + 1));
         }
         proposed.unwrap_or_else(|_| {
-            let disk = "the entry cannot be written to the disk in time: see the log";
-            Err(if self.node.is_alone() { disk } else { NO_LEADER }.into())
+            if self.node.is_alone() {
+                Err(ReplicationError::SlowDisk)
+            } else {
+                Err(ReplicationError::NoLeader)
+            }
         })
     }
 
@@ -59,12 +61,15 @@ impl RaftGroup {
         permit.is_ok()
     }
 
-    async fn propose_until_applied(&self, content: Bytes) -> Result<AppliedEntry, String> {
+    async fn propose_until_applied(
+        &self,
+        content: Bytes,
+    ) -> Result<AppliedEntry, ReplicationError> {
         let mut leaders = self.leaders_vote.subscribe();
         loop {
             if self.node.is_alone() {
                 if let Stage::Closed = self.started().await {
-                    return Err(format!("{} has failed, or is being rebuilt", self.id));
+                    return Err(ReplicationError::Closed(self.id));
                 }
                 if let ForwardOutcome::Applied(entry) = self.write(content.clone()).await? {
                     return Ok(entry);
@@ -75,7 +80,7 @@ impl RaftGroup {
                     Ok(ForwardOutcome::Applied(entry)) => return Some(entry),
                     Ok(ForwardOutcome::NotLeader(_)) => {}
                     Err(reason) => {
-                        debug!(reason, "an entry for {} will be proposed again", self.id);
+                        debug!(%reason, "an entry for {} will be proposed again", self.id);
                     }
                 }
                 sleep(RETRY_PAUSE).await;
@@ -90,8 +95,8 @@ impl RaftGroup {
         }
     }
 
-    async fn send_to_leader(&self, content: Bytes) -> Result<ForwardOutcome, String> {
-        let leader = self.leader().ok_or("no leader is known")?;
+    async fn send_to_leader(&self, content: Bytes) -> Result<ForwardOutcome, ReplicationError> {
+        let leader = self.leader().ok_or(ReplicationError::UnknownLeader)?;
         if leader == self.node.id {
             return self.write(content).await;
         }
@@ -99,9 +104,9 @@ impl RaftGroup {
     }
 
     /// Hands an entry to the local replica, which takes it only as the leader.
-    pub(crate) async fn write(&self, content: Bytes) -> Result<ForwardOutcome, String> {
+    pub(crate) async fn write(&self, content: Bytes) -> Result<ForwardOutcome, ReplicationError> {
         let permit = self.proposing.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| "the core is stopping")?;
+        let permit = permit.map_err(|_| ReplicationError::Stopping)?;
         let instance = self.instance()?;
         let mut leaders = self.leaders_vote.subscribe();
         // The task keeps the permit if the caller stops waiting, since the entry is still in openraft's queue.
@@ -115,13 +120,15 @@ impl RaftGroup {
                 written = instance.write(content) => Some(written),
             }
         });
-        match written.await.map_err(|error| error.to_string())? {
+        match written.await.map_err(ReplicationError::Task)? {
             Some(Ok(written)) => Ok(ForwardOutcome::Applied(AppliedEntry {
                 index: written.log_id.index,
                 term: written.log_id.leader_id.term,
                 commands: written.data.into_iter().map(Into::into).collect(),
             })),
-            Some(Err(error)) if error.forward_to_leader().is_none() => Err(error.to_string()),
+            Some(Err(error)) if error.forward_to_leader().is_none() => {
+                Err(ReplicationError::raft(error))
+            }
             Some(Err(_)) | None => Ok(ForwardOutcome::NotLeader(Empty {})),
         }
     }

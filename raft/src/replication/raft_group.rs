@@ -16,6 +16,7 @@ use crate::adapter::activity::Activity;
 use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, required_vote, vote_to_wire};
 use crate::adapter::types::Vote;
+use crate::error::ReplicationError;
 use crate::node::raft_node::RaftNode;
 
 pub(crate) struct RaftGroup {
@@ -100,16 +101,16 @@ impl RaftGroup {
     }
 
     /// The running replica, for a request that needs one.
-    pub(crate) fn instance(&self) -> Result<Arc<Instance>, String> {
-        self.running().ok_or_else(|| format!("no replica of {} runs on this core", self.id))
+    pub(crate) fn instance(&self) -> Result<Arc<Instance>, ReplicationError> {
+        self.running().ok_or(ReplicationError::NoReplica(self.id))
     }
 
     /// The running replica, for a request of a member with this vote. Replicas of different timelines must not talk to each other:
     /// the same index may stand for different entries in them.
-    pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, String> {
+    pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, ReplicationError> {
         let is_related =
             |instance: &Arc<Instance>| instance.timeline == Timeline::of_term(vote.leader_id.term);
-        Some(self.instance()?).filter(is_related).ok_or_else(|| format!("{} was rebuilt", self.id))
+        Some(self.instance()?).filter(is_related).ok_or(ReplicationError::Rebuilt(self.id))
     }
 
     /// Waits while the local replica is starting, and returns its next stage.
@@ -162,7 +163,7 @@ impl RaftGroup {
         &self,
         request: AppendEntries,
         bulk: Bytes,
-    ) -> Result<AppendAnswer, String> {
+    ) -> Result<AppendAnswer, ReplicationError> {
         let permit = self.appending.clone().acquire_owned().await;
         let (instance, activity) =
             (self.instance_for(required_vote(request.vote)?)?, self.activity.clone());
@@ -171,13 +172,13 @@ impl RaftGroup {
             let _permit = permit;
             network::answer_append(&instance.raft, &activity, request, bulk).await
         });
-        answered.await.map_err(|error| error.to_string())?
+        answered.await.map_err(ReplicationError::Task)?
     }
 
     pub(crate) fn answer_catch_up(
         &self,
         CatchUp { vote, entries, .. }: CatchUp,
-    ) -> Result<CatchUpAnswer, String> {
+    ) -> Result<CatchUpAnswer, ReplicationError> {
         let vote = required_vote(vote)?;
         let outcome = match self.instance_for(vote).ok() {
             Some(instance) if instance.vote() > vote => {

@@ -20,6 +20,7 @@ use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replic
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log_index::LogRetention;
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 use crate::replication::metrics::ReplicationMetrics;
@@ -43,9 +44,15 @@ pub(super) const COPY_BUDGET_MIB: u64 = 64;
 pub enum ChangeError {
     /// The change may or may not take effect, and can be repeated.
     #[error("the cluster metadata is not available: {0}")]
-    Unavailable(String),
+    Unavailable(Arc<ReplicationError>),
     #[error(transparent)]
     Refused(#[from] Refusal),
+}
+
+impl From<ReplicationError> for ChangeError {
+    fn from(error: ReplicationError) -> Self {
+        ChangeError::Unavailable(Arc::new(error))
+    }
 }
 
 pub struct RaftGroups {
@@ -133,11 +140,11 @@ impl RaftGroups {
     }
 
     /// The Raft group that a request of another core names.
-    pub(crate) fn by_number(&self, number: u32) -> Result<&RaftGroup, String> {
+    pub(crate) fn by_number(&self, number: u32) -> Result<&RaftGroup, ReplicationError> {
         match RaftGroupId(number) {
             RaftGroupId::METADATA => Ok(&self.meta),
             RaftGroupId::RULE_STATES => Ok(&self.rule_states),
-            id => self.by_shard.get(number as usize).ok_or_else(|| format!("there is no {id}")),
+            id => self.by_shard.get(number as usize).ok_or(ReplicationError::UnknownRaftGroup(id)),
         }
     }
 
@@ -188,7 +195,7 @@ impl RaftGroups {
 }
 
 async fn change(group: &RaftGroup, command: Bytes) -> Result<(), ChangeError> {
-    let entry = Box::pin(group.propose(command)).await.map_err(ChangeError::Unavailable)?;
+    let entry = Box::pin(group.propose(command)).await?;
     let is_applied = group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
     match group.running().map(|instance| instance.replica.clone()) {
         Some(LocalReplica::Meta(replica)) if is_applied => {
@@ -199,7 +206,7 @@ async fn change(group: &RaftGroup, command: Bytes) -> Result<(), ChangeError> {
 }
 
 fn lags() -> ChangeError {
-    ChangeError::Unavailable("this core is lagging behind the others".into())
+    ReplicationError::Lagging.into()
 }
 
 async fn eventually<F: Future<Output = Result<(), ChangeError>>>(
@@ -224,7 +231,7 @@ impl Consensus for RaftGroups {
             return Err(ProposeError::Malformed { shard, reason });
         }
         let entry = self.of(shard).propose(commands).await;
-        let entry = entry.map_err(|reason| ProposeError::Unavailable { shard, reason })?;
+        let entry = entry.map_err(|error| unavailable(shard, error))?;
         if self.is_current(shard) {
             self.of(shard).await_applied(entry.index, APPLY_TIMEOUT).await;
         }
@@ -236,26 +243,26 @@ impl Consensus for RaftGroups {
         let raft_group = self.of(shard);
         let caught_up = async {
             match raft_group.started().await {
-                Stage::Closed if self.node.is_alone() => Err("the shard has failed".to_owned()),
+                Stage::Closed if self.node.is_alone() => {
+                    Err(unavailable(shard, "the shard has failed"))
+                }
                 Stage::Closed | Stage::Starting | Stage::Copying => Ok(false),
                 Stage::Running(_) if self.node.is_alone() => Ok(true),
                 // A replica that has applied a new, empty entry has all that was acknowledged before.
                 Stage::Running(_) => {
-                    let entry = raft_group.propose(Bytes::new()).await?;
+                    let entry = raft_group.propose(Bytes::new()).await;
+                    let entry = entry.map_err(|error| unavailable(shard, error))?;
                     let is_applied = raft_group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
-                    if is_applied { Ok(true) } else { Err(LAGS.into()) }
+                    if is_applied { Ok(true) } else { Err(unavailable(shard, LAGS)) }
                 }
             }
         };
-        let caught_up =
-            timeout(PROPOSE_TIMEOUT, caught_up).await.unwrap_or_else(|_| Err(LAGS.into()));
-        caught_up.map_err(|reason| ProposeError::Unavailable { shard, reason })
+        timeout(PROPOSE_TIMEOUT, caught_up).await.unwrap_or_else(|_| Err(unavailable(shard, LAGS)))
     }
 
     async fn delete_elsewhere(&self, shard: ShardId, request: &DeleteRequest) -> Answer {
-        let unavailable = |reason| ProposeError::Unavailable { shard, reason };
         let encoded = Bytes::from(request.encode());
-        let mut answer = Err(unavailable("no other core has a replica".to_owned()));
+        let mut answer = Err(unavailable(shard, "no other core has a replica"));
         for core in self.of(shard).other_holders() {
             let deleted = self.node.ask(
                 core,
@@ -263,7 +270,10 @@ impl Consensus for RaftGroups {
                 Delete { shard: shard.0.into() },
                 encoded.clone(),
             );
-            answer = deleted.await.map_err(unavailable).and_then(|answer| answer.into_ack(shard));
+            answer = deleted
+                .await
+                .map_err(|error| unavailable(shard, error))
+                .and_then(|answer| answer.into_ack(shard));
             if answer.is_ok() {
                 break;
             }
@@ -296,6 +306,10 @@ impl Consensus for RaftGroups {
         Duration::from_secs(1) * watermarks.min(WATERMARKS_FOR_LONGEST_DELAY)
             / WATERMARKS_FOR_LONGEST_DELAY
     }
+}
+
+fn unavailable(shard: ShardId, reason: impl ToString) -> ProposeError {
+    ProposeError::Unavailable { shard, reason: reason.to_string() }
 }
 
 fn has_skipped(membership: &Membership, shard: ShardId, entry: EntryId) -> bool {

@@ -10,11 +10,12 @@ use tributary_metadata::{MetadataCommand, Placement, RaftGroupId};
 use tributary_proto::link::FollowerState;
 
 use crate::adapter::instance::Instance;
+use crate::error::ReplicationError;
 use crate::replication::leaderships::Leadership;
 use crate::replication::plan::{Situation, Step};
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::RaftGroup;
-use crate::replication::raft_groups::RaftGroups;
+use crate::replication::raft_groups::{ChangeError, RaftGroups};
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ impl RaftGroups {
                 Ok(Ok(true)) | Err(_) => {}
                 Ok(Ok(false)) => drop(timeout(LOOK_EVERY, group.follower_changed.notified()).await),
                 Ok(Err(reason)) => {
-                    debug!(reason, "{} cannot be rebalanced now", group.id);
+                    debug!(%reason, "{} cannot be rebalanced now", group.id);
                     sleep(RETRY_PAUSE).await;
                 }
             }
@@ -41,7 +42,7 @@ impl RaftGroups {
     }
 
     /// Returns whether there was a step to take.
-    async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, String> {
+    async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, ChangeError> {
         let leadership = group
             .leadership()
             .filter(|leadership| leadership.is_settled() && !self.node.is_stopping());
@@ -65,7 +66,8 @@ impl RaftGroups {
         debug!(?step, "rebalancing {}", group.id);
         let change = match step {
             Step::TransferLeadership(core) => {
-                return group.transfer_leadership(&leadership, core).await.map(|()| true);
+                group.transfer_leadership(&leadership, core).await?;
+                return Ok(true);
             }
             Step::AddLearner(core) => ChangeMembers::AddNodes([(core, EmptyNode {})].into()),
             Step::RemoveLearner(core) => ChangeMembers::RemoveNodes([core].into()),
@@ -78,7 +80,8 @@ impl RaftGroups {
             // The leader's lease may have run out while the Raft group was idle.
             let _ = leadership.instance.raft.trigger().heartbeat().await;
         }
-        changed.map(|_| true).map_err(|error| error.to_string())
+        changed.map_err(ReplicationError::raft)?;
+        Ok(true)
     }
 
     /// Records the Raft group's members in the cluster metadata. This comes before each step, so that the cluster's membership
@@ -87,7 +90,7 @@ impl RaftGroups {
         &self,
         group: &RaftGroup,
         leadership: &Leadership,
-    ) -> Result<(), String> {
+    ) -> Result<(), ChangeError> {
         if self.unreported(group, leadership).is_none() {
             return Ok(());
         }
@@ -98,7 +101,7 @@ impl RaftGroups {
             self.unreported(other, &other.leadership().filter(Leadership::is_settled)?)
         });
         let placed = MetadataCommand::Placed { placements: others.chain([own]).collect() };
-        self.change_state(&placed).await.map_err(|error| error.to_string())
+        self.change_state(&placed).await
     }
 
     /// The members of a Raft group, unless the cluster metadata has them.

@@ -25,8 +25,10 @@ use tributary_store::{LogPosition, Replica, ReplicaState};
 use crate::adapter::instance::Instance;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::copy::ReplicaCopy;
+use crate::replication::copy_error::CopyError;
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
 
@@ -96,7 +98,7 @@ impl Runner {
                         (self.stop(&instance, job).await, Some(instance.log.clone()))
                     }
                     Some(Err(reason)) => {
-                        warn!(reason, "the Raft group of {id} cannot start");
+                        warn!(%reason, "the Raft group of {id} cannot start");
                         // Other cores stand in, so nothing has to wait for this replica.
                         if !self.groups.node.is_alone() {
                             self.enter(Stage::Closed);
@@ -109,7 +111,7 @@ impl Runner {
                 Some(Job::Copy { .. }) => match self.copy(log).await {
                     Ok(()) => copy_pause = FIRST_COPY_PAUSE,
                     Err(reason) => {
-                        warn!(reason, "{id} cannot be copied from its leader; will retry");
+                        warn!(%reason, "{id} cannot be copied from its leader; will retry");
                         copy_at = Instant::now() + copy_pause;
                         copy_pause = (2 * copy_pause).min(LONGEST_COPY_PAUSE);
                     }
@@ -171,7 +173,7 @@ impl Runner {
 
     /// Starts openraft, which first applies the committed entries. Returns `None` if the core stops
     /// meanwhile.
-    async fn start(&self, opened: ReplicaState) -> Option<Result<Arc<Instance>, String>> {
+    async fn start(&self, opened: ReplicaState) -> Option<Result<Arc<Instance>, ReplicationError>> {
         self.enter(Stage::Starting);
         let activity = self.group().activity.clone();
         let start = Instance::start(&self.groups.node, self.replica.clone(), opened, activity);
@@ -328,13 +330,16 @@ impl Runner {
         None
     }
 
-    async fn copy(&self, log: Option<RaftLog>) -> Result<(), String> {
+    async fn copy(&self, log: Option<RaftLog>) -> Result<(), CopyError> {
         self.enter(Stage::Copying);
         let copy = ReplicaCopy {
             replica: &self.replica,
             log,
             node: &self.groups.node,
-            from: self.groups.node.peer(self.group().leader().ok_or("no leader is known")?)?,
+            from: self
+                .groups
+                .node
+                .peer(self.group().leader().ok_or(ReplicationError::UnknownLeader)?)?,
             metrics: &self.groups.metrics,
             bytes_to_copy: &self.group().bytes_to_copy,
             shutdown: &self.shutdown,
