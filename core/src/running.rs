@@ -106,8 +106,7 @@ impl Core {
         let node = linked.join(clock.clone()).await?;
 
         let cluster =
-            open_store(&disk, options.store, node.clone(), clock.clone(), &mut stages.store)
-                .await?;
+            open_store(&disk, options.store, node, clock.clone(), &mut stages.store).await?;
         let ca = identity.as_deref().map(NodeIdentity::issuer);
         let backups = Backups::new(cluster.clone(), backup, options.backup, ca.clone());
         match Box::pin(backups.finish_restore(restore_from.as_ref())).await {
@@ -115,8 +114,12 @@ impl Core {
             Err(BackupError::NoTables { .. }) => {}
             restored => restored?,
         }
-        let (scrubber, scrub) =
-            Scrubber::new(cluster.store.clone(), files.clone(), options.scrub_every, clock.clone());
+        let (scrubber, scrub) = Scrubber::new(
+            cluster.store().clone(),
+            files.clone(),
+            options.scrub_every,
+            clock.clone(),
+        );
         stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
 
         let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
@@ -133,7 +136,8 @@ impl Core {
             );
         }
 
-        let edge_options = tributary_edge::Options { access: node.access.clone(), ..options.edge };
+        let edge_options =
+            tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
         let (own_edge, edge) = Edge::open(
             edge_options.clone(),
             BootIdentity::random(),
@@ -276,8 +280,8 @@ impl Core {
         .await?;
         let (_stop, shutdown) = Shutdown::channel();
         Box::pin(edge.run(shutdown)).await;
-        let sent = MetadataCommand::JournalSent { id: cluster.node.id };
-        Ok(cluster.groups.change_state_eventually(&sent).await.map_err(ControlError::from)?)
+        let sent = MetadataCommand::JournalSent { id: cluster.id() };
+        Ok(cluster.change_eventually(sent).await.map_err(ControlError::from)?)
     }
 }
 
@@ -303,8 +307,8 @@ async fn open_store(
     let (store, shards) = ReplicatedStore::open(disk, options, node).await?;
     let cluster = Cluster::new(shards.with_clock(clock), store.groups().clone());
     stage.spawn("the store", |shutdown| store.run(shutdown));
-    cluster.groups.ready().await;
-    if cluster.node.is_alone() && !cluster.groups.has_state() {
+    cluster.ready().await;
+    if cluster.is_alone() && !cluster.has_state() {
         return Err(CoreError::DamagedMetadata);
     }
     Ok(cluster)
@@ -360,10 +364,8 @@ async fn renew_certificates(
 
 /// Registers the built-in edge, so that queries on other cores do not wait for it while this core is down.
 async fn register_edge(cluster: Cluster, id: String, member: EdgeMember) {
-    cluster.node.await_membership(|membership| membership.cores.len() > 1).await;
-    if let Err(reason) =
-        cluster.groups.change_state_eventually(&MetadataCommand::JoinEdge { id, member }).await
-    {
+    cluster.await_membership(|membership| membership.cores.len() > 1).await;
+    if let Err(reason) = cluster.change_eventually(MetadataCommand::JoinEdge { id, member }).await {
         error!("the cluster refuses the core's own edge: {reason}");
     }
 }

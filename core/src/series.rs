@@ -17,17 +17,18 @@ pub(crate) fn local_series(
     mut options: Options,
     clock: Arc<dyn Clock>,
 ) -> SpanSeries {
-    let (node, usual_bounds) = (cluster.node.clone(), options.bounds_ns);
+    let usual_bounds = options.bounds_ns;
+    let for_bounds = cluster.clone();
     options.bounds_ns = Arc::new(move |tenant| {
-        let state = node.state();
-        let spec = state.tenant_registry.tenants.get(tenant);
+        let metadata = for_bounds.metadata();
+        let spec = metadata.tenant_registry.tenants.get(tenant);
         spec.and_then(|spec| spec.metrics.bounds_ns.clone()).or_else(|| usual_bounds(tenant))
     });
-    let node = cluster.node.clone();
-    options.is_awaited = Arc::new(move |edge| node.membership().is_awaited(edge));
-    let node = cluster.node.clone();
-    options.edge_name = Arc::new(move |edge| node.state().edge_name(edge));
-    SpanSeries::new(cluster.store.clone(), options, clock)
+    let for_awaited = cluster.clone();
+    options.is_awaited = Arc::new(move |edge| for_awaited.membership().is_awaited(edge));
+    let for_names = cluster.clone();
+    options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
+    SpanSeries::new(cluster.store().clone(), options, clock)
 }
 
 /// Reads shards of this core for others. The core that asks has admitted the query.

@@ -592,7 +592,7 @@ async fn nothing_is_parsed_or_deleted_without_a_queue_slot() {
 #[tokio::test]
 async fn a_tenant_is_told_what_was_rejected_of_its_own_data() {
     let world = World::start().await;
-    let account = |name| world.rig.cluster.node.access.account(&Tenant::new(name).unwrap());
+    let account = |name| world.rig.cluster.access().account(&Tenant::new(name).unwrap());
     account("default").reject("otlp_logs", 7, "");
     account("other").reject("otlp_profiles", 1, "");
     assert_eq!(world.data("/api/v1/status/rejections").await, json!({ "otlp_logs": 7 }));

@@ -67,7 +67,7 @@ impl Backups {
 
     /// Restores all shards, if this core was prepared for a restore and has not finished it. The default source is its own bucket.
     pub async fn finish_restore(&self, source: Option<&Bucket>) -> Result<()> {
-        if !self.cluster.node.membership().is_being_restored() {
+        if !self.cluster.membership().is_being_restored() {
             return Ok(());
         }
         rebuild(&self.cluster, Some(source.or(self.bucket()).ok_or(BackupError::Interrupted)?))
@@ -121,7 +121,7 @@ impl Backups {
                 if self.uploader.is_some() {
                     repairs.order(cluster).await?;
                 }
-                if !orders_of(cluster.node.id, &cluster.node.membership()).is_empty() {
+                if !orders_of(cluster.id(), &cluster.membership()).is_empty() {
                     rebuild(cluster, self.bucket()).await?;
                 }
                 Ok(LOOK_EVERY)
@@ -158,7 +158,7 @@ impl Backups {
 
     pub async fn list(&self) -> Result<ListBackupsAnswer> {
         let ((Uploader { bucket, options, .. }, _), state) =
-            (self.connect().await?, self.cluster.node.state());
+            (self.connect().await?, self.cluster.metadata());
         let (manifests, (objects, bytes)) = (bucket.names(MANIFESTS).await?, bucket.size().await?);
         let retention = Retention::new(options, self.cluster.now_ms());
         let from_ms = earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
@@ -188,7 +188,7 @@ impl Backups {
 
     /// A cluster without a backup has no such metrics.
     pub fn collect(&self) -> Vec<Metric> {
-        let (Some(bucket), state) = (self.bucket(), self.cluster.node.state()) else {
+        let (Some(bucket), state) = (self.bucket(), self.cluster.metadata()) else {
             return Vec::new();
         };
         let backup = &state.backup;

@@ -29,7 +29,7 @@ impl ApiKeys {
         &self,
         fingerprint: Fingerprint,
     ) -> Result<RegistryChanged, ControlError> {
-        let name = match self.cluster.node.membership().generation {
+        let name = match self.cluster.membership().generation {
             0 => OPERATOR.into(),
             generation => format!("{OPERATOR}-restore-{generation}"),
         };
@@ -62,7 +62,7 @@ impl ApiKeys {
             }
         };
         let mut keys: Vec<_> =
-            self.cluster.node.access.tenant_registry().keys.values().cloned().map(info).collect();
+            self.cluster.access().tenant_registry().keys.values().cloned().map(info).collect();
         keys.sort_by(|a, b| a.name.cmp(&b.name));
         keys
     }
@@ -78,7 +78,7 @@ impl ApiKeys {
     /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as it is.
     pub async fn put(&self, fingerprint: Fingerprint, info: KeyInfo) -> Result<(), ControlError> {
         let key = read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)?;
-        let known = self.cluster.node.access.tenant_registry().keys.get(&fingerprint).cloned();
+        let known = self.cluster.access().tenant_registry().keys.get(&fingerprint).cloned();
         if known.is_none_or(|known| (&known.name, &known.role) != (&key.name, &key.role)) {
             let change = RegistryChange::PutKey { fingerprint, key, replace: true };
             change_registry(&self.cluster, change).await?;

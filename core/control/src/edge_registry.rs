@@ -42,7 +42,7 @@ impl EdgeRegistry {
             return Err(ControlError::CoreDown { core: down.name, problem: down.problem });
         }
         // An id may stand for an earlier data folder of an edge that stays.
-        if let Some(registration) = cluster.node.state().registrations.nodes.get(&name.parse()?)
+        if let Some(registration) = cluster.metadata().registrations.nodes.get(&name.parse()?)
             && others.iter().all(|other| other.name != *name)
         {
             cluster
@@ -74,9 +74,9 @@ impl EdgeRegistry {
 
     /// `status` has the latest report of each edge.
     pub fn list_from(&self, status: &StatusAnswer) -> Vec<EdgeStatus> {
-        let (reports, state) = (&status.edges, self.cluster.node.state());
+        let (reports, state) = (&status.edges, self.cluster.metadata());
         let mut complete_to_ms = HashMap::<String, i64>::new();
-        for view in self.cluster.store.views() {
+        for view in self.cluster.store().views() {
             for (producer, watermark_ms) in &*view.completeness().live {
                 let lowest = complete_to_ms.entry(producer.edge.to_string()).or_insert(i64::MAX);
                 *lowest = (*lowest).min(*watermark_ms);

@@ -46,16 +46,13 @@ impl HaPairs {
     ) -> Result<bool, ElectionError> {
         Limit::LABEL_VALUE_LENGTH.check(pair.len().max(replica.len()))?;
         let prefix = format!("ha/{tenant}/");
-        let (key, known) = (Arc::<str>::from(format!("{prefix}{pair}")), self.0.node.rule_states());
+        let (key, known) = (Arc::<str>::from(format!("{prefix}{pair}")), self.0.rule_states());
         let mut states = DocumentChanges::from([(
             key.clone(),
             Some(Bytes::from(format!("{now_ms} {replica}"))),
         )]);
         let put = async |states| {
-            self.0
-                .groups
-                .change_rule_states(&RuleChange::PutStates { evaluator: None, states })
-                .await
+            self.0.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await
         };
         match known.states.get(&key).and_then(elected) {
             Some((seen_ms, elected)) if elected == replica => {
@@ -83,7 +80,6 @@ impl HaPairs {
         // Another core may have elected the other replica at the same time, and the later election holds.
         Ok(self
             .0
-            .node
             .rule_states()
             .states
             .get(&key)

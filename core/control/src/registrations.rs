@@ -127,7 +127,7 @@ impl Registrations {
         let key = PublicKey::proven(&proof.unwrap_or_default(), "RecoverKey", &sha256)?
             .fingerprint()
             .to_string();
-        let membership = self.cluster.node.membership();
+        let membership = self.cluster.membership();
         let core =
             membership.staying().find(|(_, core)| core.key == key && !membership.has_revoked(&key));
         let (_, core) = core.ok_or(ControlError::NotACore)?;
@@ -153,7 +153,7 @@ impl Registrations {
     async fn name_of(&self, key: &PublicKey) -> Result<PeerName, ControlError> {
         let key = key.fingerprint().to_string();
         let find =
-            || self.cluster.node.state().registrations.of_key(&key).map(|(name, _)| name.clone());
+            || self.cluster.metadata().registrations.of_key(&key).map(|(name, _)| name.clone());
         if find().is_none() {
             self.catch_up().await?;
         }
@@ -162,10 +162,10 @@ impl Registrations {
 
     /// Registers a joining node in the cluster metadata, unless it is already there.
     async fn enter(&self, applicant: Applicant) -> Result<(), ControlError> {
-        if !self.cluster.node.state().registrations.tokens.contains_key(&applicant.token) {
+        if !self.cluster.metadata().registrations.tokens.contains_key(&applicant.token) {
             self.catch_up().await?;
         }
-        let registrations = self.cluster.node.state().registrations.clone();
+        let registrations = self.cluster.metadata().registrations.clone();
         if registrations.of_key(&applicant.key).is_some() {
             return Ok(());
         }
@@ -189,10 +189,10 @@ impl Registrations {
             );
         }
         check_location_and_hosts(region, hosts)?;
-        let state = self.cluster.node.state();
+        let state = self.cluster.metadata();
         let cores = state.registrations.nodes.iter().filter(|(name, _)| name.is_core());
         let tokens = state.registrations.tokens.values().filter(|token| token.is_for_cores);
-        let addresses = self.cluster.node.membership().addresses();
+        let addresses = self.cluster.membership().addresses();
         let reserved: Vec<_> = cores
             .flat_map(|(_, core)| &core.hosts)
             .chain(tokens.flat_map(|token| &token.hosts))
@@ -228,7 +228,7 @@ impl Registrations {
 
     /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the CA's private key.
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
-        let (state, membership) = (self.cluster.node.state(), self.cluster.node.membership());
+        let (state, membership) = (self.cluster.metadata(), self.cluster.membership());
         let registered = state.registrations.of_key(&key.fingerprint().to_string());
         let Some((name, registration)) = registered.filter(|(name, _)| name.is_core() == is_core)
         else {

@@ -22,7 +22,7 @@ pub(crate) async fn change_registry(
     wanted: RegistryChange,
 ) -> Result<RegistryChanged, ControlError> {
     cluster.change(MetadataCommand::ChangeRegistry(wanted)).await?;
-    let (version, began) = (cluster.node.state().tenant_registry.version, Instant::now());
+    let (version, began) = (cluster.metadata().tenant_registry.version, Instant::now());
     loop {
         let status = cluster.status().await;
         let edges = EdgeRegistry::of(cluster.clone()).list_from(&status).into_iter();

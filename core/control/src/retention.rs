@@ -15,7 +15,6 @@
 //! waits, and the operator has time to correct the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -24,8 +23,8 @@ use tracing::{info, warn};
 use tributary_metadata::{MetadataCommand, RetentionPolicy};
 use tributary_model::Tenant;
 use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
-use tributary_raft::{Cluster, RaftGroups};
-use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, StoreHandle, View};
+use tributary_raft::Cluster;
+use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The pause before the next round if a shard did not answer.
@@ -44,8 +43,7 @@ const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
 const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
 
 pub struct RetentionTask {
-    store: StoreHandle,
-    groups: Arc<RaftGroups>,
+    cluster: Cluster,
 }
 
 /// The effective policies of all tenants.
@@ -56,8 +54,8 @@ struct Policies {
 }
 
 impl RetentionTask {
-    pub fn new(Cluster { store, groups, .. }: Cluster) -> Self {
-        RetentionTask { store, groups }
+    pub fn new(cluster: Cluster) -> Self {
+        RetentionTask { cluster }
     }
 
     /// Runs a round at once, at every interval, and after each change of a policy, until shutdown.
@@ -92,11 +90,10 @@ impl RetentionTask {
 
     /// Waits until the core knows the latest settings and the time of most cores. A core that was down may have old settings.
     async fn agreed(&self) -> (Policies, i64) {
-        let node = &self.groups.node;
         loop {
-            let is_current = node.is_alone()
-                || self.groups.change_state(&MetadataCommand::Barrier).await.is_ok();
-            if let Some(now_ms) = node.agreed_now_ms().filter(|_| is_current) {
+            let is_current = self.cluster.is_alone()
+                || self.cluster.change(MetadataCommand::Barrier).await.is_ok();
+            if let Some(now_ms) = self.cluster.agreed_now_ms().filter(|_| is_current) {
                 return (self.policies(), now_ms);
             }
             sleep(AGREEMENT_PAUSE).await;
@@ -104,8 +101,8 @@ impl RetentionTask {
     }
 
     fn policies(&self) -> Policies {
-        let node = &self.groups.node;
-        let (usual, state) = (node.membership().settings.retention, node.state());
+        let (usual, state) =
+            (self.cluster.membership().settings.retention, self.cluster.metadata());
         let own = state
             .tenant_registry
             .tenants
@@ -115,10 +112,9 @@ impl RetentionTask {
     }
 
     async fn await_other_policies(&self, known: &Policies) {
-        let node = &self.groups.node;
-        let mut registries = node.access.subscribe();
+        let mut registries = self.cluster.access().subscribe();
         loop {
-            let settings = node.membership().settings;
+            let settings = self.cluster.membership().settings;
             let Policies { policy, mut tenants } = self.policies();
             // A new tenant with the usual policy needs no round.
             tenants.retain(|tenant, own| own != known.tenants.get(tenant).unwrap_or(&known.policy));
@@ -126,7 +122,7 @@ impl RetentionTask {
                 return;
             }
             tokio::select! {
-                () = node.await_membership(|membership| membership.settings != settings) => {}
+                () = self.cluster.await_membership(|membership| membership.settings != settings) => {}
                 _ = registries.changed() => {}
             }
         }
@@ -134,13 +130,14 @@ impl RetentionTask {
 
     /// Ignores data of the current day: the node's own samples always have the time of the clock.
     fn is_far_ahead(&self, now_ms: i64) -> bool {
-        let latest = self.store.views().iter().filter_map(|view| view.latest_before(now_ms)).max();
+        let latest =
+            self.cluster.store().views().iter().filter_map(|view| view.latest_before(now_ms)).max();
         latest.is_some_and(|latest_ms| now_ms - latest_ms > MAX_CLOCK_LEAD_MS)
     }
 
     /// Sends the cutoffs of all tenants. Returns whether all shards answered.
     async fn run_round(&self, policies: &Policies, now_ms: i64) -> bool {
-        let views = self.store.views();
+        let views = self.cluster.store().views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();
         // Failed shards get the cutoffs in a later round, once they are open again.
         let shards: Vec<_> = views.iter().map(View::shard).collect();
@@ -149,16 +146,16 @@ impl RetentionTask {
         for tenant in tenants {
             let policy = policies.tenants.get(&tenant).unwrap_or(&policies.policy);
             all_answered &= self.set_retention(&shards, &tenant, cutoffs(policy, now_ms)).await;
-            if let Err(error) = self.store.expire_series(&tenant).await {
+            if let Err(error) = self.cluster.store().expire_series(&tenant).await {
                 warn!(%tenant, %error, "cannot remove series without data now; trying again later");
                 all_answered = false;
             }
         }
         // Whole days, so that this has an effect only once a day.
         let until_ms = (now_ms - PRODUCER_RETENTION_MS).div_euclid(DAY_MS) * DAY_MS;
-        let proposals = shards
-            .iter()
-            .map(|shard| self.store.propose(*shard, ShardCommand::ExpireProducers { until_ms }));
+        let proposals = shards.iter().map(|shard| {
+            self.cluster.store().propose(*shard, ShardCommand::ExpireProducers { until_ms })
+        });
         let results = join_all(proposals).await;
         all_answered && results.iter().all(Result::is_ok)
     }
@@ -172,7 +169,7 @@ impl RetentionTask {
     ) -> bool {
         let proposals = shards.iter().map(|shard| {
             let tenant = tenant.as_str().to_owned();
-            self.store.propose(*shard, SetRetention { tenant, cutoffs })
+            self.cluster.store().propose(*shard, SetRetention { tenant, cutoffs })
         });
         let results = join_all(proposals).await;
         if results.contains(&Ok(Ack::Applied)) {

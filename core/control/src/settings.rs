@@ -12,7 +12,7 @@ pub struct ClusterSettings {
 impl ClusterSettings {
     /// The settings as this core knows them.
     pub fn get(&self) -> Settings {
-        self.cluster.node.membership().settings
+        self.cluster.membership().settings
     }
 
     /// Replaces the settings, if they are still `from`. A shorter retention for any tenant needs `force`.

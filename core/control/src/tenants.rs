@@ -23,7 +23,7 @@ pub struct Tenants {
 
 impl Tenants {
     pub async fn list(&self) -> Vec<TenantStatus> {
-        let tenant_registry = self.cluster.node.access.tenant_registry();
+        let tenant_registry = self.cluster.access().tenant_registry();
         let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
         names.extend(tenant_registry.tenants.keys().cloned());
         let usage = self.cluster.usage(names.iter().map(ToString::to_string).collect()).await;
@@ -50,8 +50,7 @@ impl Tenants {
 
     /// Returns the configuration of a tenant, as this core knows it.
     pub fn get(&self, name: &str) -> Result<(Tenant, TenantSpec), ControlError> {
-        let (tenant, tenant_registry) =
-            (self.find(name)?, self.cluster.node.access.tenant_registry());
+        let (tenant, tenant_registry) = (self.find(name)?, self.cluster.access().tenant_registry());
         let spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
         Ok((tenant, spec))
     }
@@ -67,7 +66,7 @@ impl Tenants {
         let tenant_registry = self.cluster.latest_metadata().await?.tenant_registry.clone();
         let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_default();
         let (spec, usual) =
-            (Box::new(spec(known.revision)), self.cluster.node.membership().settings.retention);
+            (Box::new(spec(known.revision)), self.cluster.membership().settings.retention);
         let is_shorter =
             usual.effective(spec.retention).is_shorter_than(usual.effective(known.retention));
         if is_shorter && !force && self.find_in_use(name.as_str()).is_ok() {
@@ -94,7 +93,7 @@ impl Tenants {
             range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
         };
         self.cluster
-            .store
+            .store()
             .delete(everything)
             .await
             .map_err(|error| ControlError::Unavailable(error.to_string()))?;
@@ -105,7 +104,7 @@ impl Tenants {
     pub fn find_in_use(&self, name: &str) -> Result<Tenant, ControlError> {
         let with_data = self
             .cluster
-            .store
+            .store()
             .views()
             .iter()
             .flat_map(View::tenants)
@@ -116,7 +115,7 @@ impl Tenants {
     fn find(&self, name: &str) -> Result<Tenant, ControlError> {
         let known = Tenant::new(name)
             .ok()
-            .filter(|tenant| self.cluster.node.access.tenant_registry().has_tenant(tenant));
+            .filter(|tenant| self.cluster.access().tenant_registry().has_tenant(tenant));
         known.ok_or_else(|| ControlError::UnknownTenant(name.into()))
     }
 }

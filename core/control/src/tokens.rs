@@ -17,7 +17,7 @@ pub struct Tokens {
 
 impl Tokens {
     pub fn list(&self) -> Vec<TokenInfo> {
-        let (state, now_ms) = (self.cluster.node.state(), self.cluster.now_ms());
+        let (state, now_ms) = (self.cluster.metadata(), self.cluster.now_ms());
         let usable = state
             .registrations
             .tokens
@@ -44,7 +44,7 @@ impl Tokens {
         let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
         let token = read_token(request.token.unwrap_or_default()).map_err(ControlError::invalid)?;
         let cores: Vec<_> =
-            self.cluster.node.membership().addresses().into_iter().map(|core| core.admin).collect();
+            self.cluster.membership().addresses().into_iter().map(|core| core.admin).collect();
         if token.is_for_cores
             && token.hosts.is_empty()
             && !cores.iter().all(|core| is_on_loopback(core))

@@ -34,7 +34,7 @@ pub struct Upgrades {
 
 impl Upgrades {
     pub fn status(&self) -> RolloutStatus {
-        let (state, now_ms) = (self.cluster.node.state(), self.cluster.now_ms());
+        let (state, now_ms) = (self.cluster.metadata(), self.cluster.now_ms());
         let node = |name: &PeerName| {
             let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
             NodeRelease {
@@ -65,7 +65,7 @@ impl Upgrades {
     /// Raises the format level to that of the new release, and returns it.
     pub async fn finish(&self) -> Result<u32, ControlError> {
         self.cluster.change(MetadataCommand::FinishUpgrade).await?;
-        Ok(self.cluster.node.membership().level)
+        Ok(self.cluster.membership().level)
     }
 
     /// Returns `None` if the node now holds the upgrade lock.
@@ -79,7 +79,7 @@ impl Upgrades {
     ) -> Result<Option<UpgradeWait>, ControlError> {
         check_name(&release)?;
         if let Err(refusal) =
-            self.cluster.node.state().rollout.check_lock(&node, &release, self.cluster.now_ms())
+            self.cluster.metadata().rollout.check_lock(&node, &release, self.cluster.now_ms())
         {
             return wait_or_fail(refusal);
         }
@@ -97,7 +97,7 @@ impl Upgrades {
             release: release.clone(),
             now_ms: self.cluster.now_ms(),
         };
-        match self.cluster.groups.change_state(&MetadataCommand::ChangeRollout(lock)).await {
+        match self.cluster.change(MetadataCommand::ChangeRollout(lock)).await {
             Ok(()) => {
                 info!(%node, release, "a node has acquired the upgrade lock");
                 Ok(None)
@@ -117,7 +117,7 @@ impl Upgrades {
     ) -> Result<Option<UpgradeWait>, ControlError> {
         let ReportReleaseRequest { release, failure, is_automatic, .. } = request;
         check_name(&release)?;
-        let rollout = self.cluster.node.state().rollout.clone();
+        let rollout = self.cluster.metadata().rollout.clone();
         let known = rollout.nodes.get(&node).cloned().unwrap_or_default();
         let is_latest = !node.is_core() || archive_of(&rollout.latest) == archive_of(&release);
         let reported = if !failure.is_empty() {

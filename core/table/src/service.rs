@@ -32,10 +32,10 @@ impl TableService {
 
     async fn update_forever(&self) {
         let TableService { cluster, options, metrics } = self;
-        let mut due = vec![Instant::now(); cluster.store.shards().into()];
+        let mut due = vec![Instant::now(); cluster.store().shards().into()];
         loop {
             let mut failures = Vec::new();
-            for (shard, due) in (0..cluster.store.shards()).map(ShardId).zip(&mut due) {
+            for (shard, due) in (0..cluster.store().shards()).map(ShardId).zip(&mut due) {
                 let began = Instant::now();
                 if began < *due {
                     continue;

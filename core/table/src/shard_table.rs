@@ -105,13 +105,14 @@ impl ShardTable<'_> {
 
     fn view(&self) -> Result<View, TableError> {
         self.check_leadership()?;
-        let mut views = self.cluster.store.views().into_iter();
+        let mut views = self.cluster.store().views().into_iter();
         views.find(|view| view.shard() == self.shard).ok_or(TableError::NotLeader)
     }
 
     fn check_leadership(&self) -> Result<(), TableError> {
-        let Cluster { groups, node, .. } = self.cluster;
-        let leads = groups.leader(self.shard) == Some(node.id) && groups.is_current(self.shard);
+        let cluster = self.cluster;
+        let leads =
+            cluster.leader(self.shard) == Some(cluster.id()) && cluster.is_current(self.shard);
         leads.then_some(()).ok_or(TableError::NotLeader)
     }
 }

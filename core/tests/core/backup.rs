@@ -96,7 +96,7 @@ impl Node {
     }
 
     fn state(&self) -> Arc<ClusterMetadata> {
-        self.handle().cluster.node.state()
+        self.handle().cluster.metadata()
     }
 
     async fn send(&self, seqs: impl IntoIterator<Item = u64>) {
@@ -104,7 +104,7 @@ impl Node {
             seqs.into_iter().flat_map(|seq| (0..SHARDS).map(move |shard| (seq, shard)))
         {
             assert_eq!(
-                self.handle().cluster.store.propose(ShardId(shard), batch(shard, seq)).await,
+                self.handle().cluster.store().propose(ShardId(shard), batch(shard, seq)).await,
                 Ok(Ack::Applied)
             );
         }
@@ -126,7 +126,7 @@ impl Node {
     /// The number of batches in each shard, each of which has one span.
     async fn spans(&self) -> Vec<u64> {
         let mut spans = Vec::new();
-        for view in self.handle().cluster.store.views() {
+        for view in self.handle().cluster.store().views() {
             let content = view.content().await.expect("the shard is readable");
             let groups = content
                 .tenants
@@ -179,7 +179,7 @@ async fn any_earlier_time_can_be_restored_and_the_restored_cluster_has_a_backup_
     let node = site.restore(node, Some(third_ms)).await;
     assert_eq!((node.spans().await, &node.state().membership.cluster), (vec![3; 4], &cluster));
     assert_eq!(
-        watermark(&node.handle().cluster.store.views()[0]),
+        watermark(&node.handle().cluster.store().views()[0]),
         None,
         "queries do not wait for a producer that may have ended"
     );
@@ -233,9 +233,9 @@ async fn a_single_core_repairs_a_damaged_shard_by_itself() {
     node.send(1..=3).await;
     node.await_backup().await;
     let cluster = &node.handle().cluster;
-    cluster.groups.replica(ShardId(2)).log_is_damaged("a test says so".into()).await;
-    until(|| !cluster.store.failed_shards().is_empty()).await;
-    until(|| cluster.groups.is_current(ShardId(2))).await;
+    cluster.replica(ShardId(2)).log_is_damaged("a test says so".into()).await;
+    until(|| !cluster.store().failed_shards().is_empty()).await;
+    until(|| cluster.is_current(ShardId(2))).await;
     node.send(4..=4).await;
     assert_eq!(node.spans().await, [4; 4]);
 }
@@ -299,7 +299,8 @@ async fn nothing_is_lost_after_a_clock_that_was_ahead_is_set_back() {
     for (seq, days) in [(1, 0), (2, 1), (3, 0), (4, 0)] {
         site.clock.set_ahead(Duration::from_millis(days * DAY_MS as u64));
         node.send([seq]).await;
-        let applied = || node.handle().cluster.store.views().into_iter().map(|view| view.entries());
+        let applied =
+            || node.handle().cluster.store().views().into_iter().map(|view| view.entries());
         until(|| applied().eq(node.state().backup.shards.values().map(|shard| shard.entries)))
             .await;
     }
@@ -322,6 +323,6 @@ async fn a_shard_without_tables_waits_for_the_operator_and_the_others_are_restor
     until(|| cluster.backup_problem().is_some_and(|text| text.contains("tables of shard 1"))).await;
     assert!(node.state().membership.rebuilds.keys().eq([&1]));
     cluster.rebuild(&[1], true).await.unwrap();
-    until(|| cluster.groups.is_current(ShardId(1))).await;
+    until(|| cluster.is_current(ShardId(1))).await;
     assert_eq!(node.spans().await, [2, 0, 2, 2]);
 }

@@ -8,15 +8,13 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_metadata::MetadataCommand;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
-use tributary_raft::{Cluster, RaftGroups};
-use tributary_store::StoreHandle;
+use tributary_raft::Cluster;
 
 use crate::support::start;
 
 struct Node {
     disk: MemoryDisk,
-    store: StoreHandle,
-    groups: Arc<RaftGroups>,
+    cluster: Cluster,
     core: Core,
 }
 
@@ -30,8 +28,8 @@ impl Node {
             Options { store, ..Options::default() },
         )
         .await;
-        let Cluster { store, groups, .. } = core.handle().cluster.clone();
-        Node { disk, store, groups, core }
+        let cluster = core.handle().cluster.clone();
+        Node { disk, cluster, core }
     }
 
     async fn stop(self) -> MemoryDisk {
@@ -46,11 +44,11 @@ impl Node {
     }
 
     async fn propose(&self, shard: u16, message: ProducerMessage) -> Ack {
-        self.store.propose(ShardId(shard), message).await.expect("the shard answers")
+        self.cluster.store().propose(ShardId(shard), message).await.expect("the shard answers")
     }
 
     fn watermark(&self, shard: u16) -> Option<i64> {
-        watermark(&self.store.views()[usize::from(shard)])
+        watermark(&self.cluster.store().views()[usize::from(shard)])
     }
 }
 
@@ -76,20 +74,20 @@ async fn the_clusters_state_survives_and_an_edge_id_belongs_to_one_name() {
     let mut disk = MemoryDisk::new();
     for life in 0..3 {
         let node = Node::start(disk).await;
-        assert_eq!(node.groups.node.state().edges.len(), 600 * life);
+        assert_eq!(node.cluster.metadata().edges.len(), 600 * life);
         // More than stay in the log.
         for id in 600 * life..600 * (life + 1) {
-            node.groups.change_state(&join_edge(id, &format!("edge/{id}"))).await.expect("answers");
+            node.cluster.change(join_edge(id, &format!("edge/{id}"))).await.expect("answers");
         }
         let refusal =
-            node.groups.change_state(&join_edge(7, "edge/b")).await.expect_err("the id is taken");
+            node.cluster.change(join_edge(7, "edge/b")).await.expect_err("the id is taken");
         assert!(refusal.to_string().contains("a copy of that of edge/7"), "{refusal}");
         disk = node.crash(life as u64);
     }
     let node = Node::start(disk).await;
-    node.groups
-        .change_state(&MetadataCommand::RemoveEdges { ids: vec!["7".into()] })
+    node.cluster
+        .change(MetadataCommand::RemoveEdges { ids: vec!["7".into()] })
         .await
         .expect("answers");
-    assert_eq!(node.groups.node.state().edges.len(), 1799);
+    assert_eq!(node.cluster.metadata().edges.len(), 1799);
 }

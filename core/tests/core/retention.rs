@@ -36,7 +36,7 @@ impl World {
         let (mut options, clock) = (Options::default(), Arc::new(ManualClock::at_ms(10 * DAY_MS)));
         options.member.settings.retention.raw = tributary_model::Duration::days(4);
         let core = start(MemoryDisk::new(), clock.clone(), options).await;
-        let handle = core.handle().cluster.store.clone();
+        let handle = core.handle().cluster.store().clone();
         let mut content = DeltaSet::default();
         let layout = Layout::default();
         for tenant in tenants.iter().map(|name| Tenant::new(name).expect("valid")) {
@@ -79,7 +79,7 @@ impl World {
     /// The counter's value at noon of each day that has data.
     async fn values_at_noon(&self, tenant: &str) -> Vec<(i64, f64)> {
         let source = SpanSeries::new(
-            self.core.handle().cluster.store.clone(),
+            self.core.handle().cluster.store().clone(),
             Default::default(),
             Arc::new(ManualClock::at_ms(10 * DAY_MS)),
         );

@@ -55,7 +55,7 @@ impl Archive {
         let hashes =
             self.hashes.get_or_try_init(|| async { tokio::task::spawn_blocking(hash).await? });
         let [script_sha256, archive_sha256] = hashes.await.ok()?.map(|hash| hash.to_string());
-        let address = cluster.node.membership().cores.get(&cluster.node.id)?.admin_address.clone();
+        let address = cluster.membership().cores.get(&cluster.id())?.admin_address.clone();
         Some(ServedArchive { address, script_sha256, archive_sha256 })
     }
 

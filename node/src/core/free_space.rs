@@ -12,25 +12,26 @@ const NEARLY_FULL: &str = "the disk is nearly full. If that is true for most rep
     enlarge the disk, add cores, delete data or shorten the retention";
 
 pub(super) fn watch_free_space(process: &mut Process, cluster: &Cluster) {
-    let node = cluster.node.clone();
+    let observed = cluster.clone();
     process.health.watch("disk", move || {
-        if node.is_low_on_space(node.id) {
+        if observed.is_low_on_space(observed.id()) {
             ComponentHealth::degraded(NEARLY_FULL)
         } else {
             ComponentHealth::Ok
         }
     });
-    let (node, mut space) = (cluster.node.clone(), process.disk_space.clone());
+    let cluster = cluster.clone();
+    let mut space = process.disk_space.clone();
     process.input_stage.spawn_finite("the free space monitor", async move {
         loop {
             let DiskSpace { free_bytes, size_bytes } = *space.borrow_and_update();
             let is_low = free_bytes < MAX_RESERVE_BYTES.min(size_bytes / 20);
-            match (node.is_low_on_space(node.id), is_low) {
+            match (cluster.is_low_on_space(cluster.id()), is_low) {
                 (false, true) => warn!(free_bytes, "{NEARLY_FULL}"),
                 (true, false) => info!("the disk has free space again"),
                 _ => {}
             }
-            node.set_low_on_space(is_low);
+            cluster.set_low_on_space(is_low);
             if space.changed().await.is_err() {
                 return;
             }

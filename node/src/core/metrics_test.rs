@@ -52,7 +52,7 @@ async fn documented_metrics_are_those_of_a_running_node() {
     let mut core = CoreProcess::open_for_test(dir.path()).await;
     // No listeners are needed: metrics exist before they are requested.
     core.serve(ServerListeners::default()).await.expect("serves");
-    core.cluster().node.access.account(&Tenant::default());
+    core.cluster().access().account(&Tenant::default());
     let mut exported = Labelled::new();
     for metric in core.process.registry.collect() {
         let labels = exported.entry(metric.name.to_owned()).or_default();

@@ -65,7 +65,7 @@ impl CoreProcess {
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
             .context("cannot start the threads for queries")?;
         let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
-        log_membership(&process.options.config, &core.handle().cluster.node.membership());
+        log_membership(&process.options.config, &core.handle().cluster.membership());
         observe(&mut process, core.handle());
         Ok(CoreProcess {
             profile,
@@ -185,8 +185,8 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         [
             cluster.collect_limits(),
             cluster.collect(),
-            cluster.store.collect(),
-            cluster.groups.collect(),
+            cluster.store().collect(),
+            cluster.collect_replication(),
             backups.collect(),
             rule_metrics.collect(clock.now_ms()),
         ]
@@ -194,7 +194,7 @@ fn observe(process: &mut Process, core: &CoreHandle) {
     });
     let table_metrics = core.table_metrics.clone();
     process.registry.add(&[], move || table_metrics.collect());
-    let store = core.cluster.store.clone();
+    let store = core.cluster.store().clone();
     process.health.watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);
     watch_free_space(process, &core.cluster);

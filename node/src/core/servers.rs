@@ -148,7 +148,7 @@ impl CoreProcess {
             cluster: self.cluster().clone(),
             edges,
         };
-        let node = self.cluster().node.clone();
+        let cluster = self.cluster().clone();
         let ports = &self.process.ports;
         let options = api::Options {
             workers: self.query_workers.clone(),
@@ -166,7 +166,13 @@ impl CoreProcess {
                 .collect(),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
-                node.membership().settings.retention.effective(Default::default()).hours.to_string()
+                cluster
+                    .membership()
+                    .settings
+                    .retention
+                    .effective(Default::default())
+                    .hours
+                    .to_string()
             }),
             ..api::Options::default()
         };
@@ -182,7 +188,7 @@ impl CoreProcess {
             engine,
             Arc::new(source),
             storage,
-            self.cluster().node.access.clone(),
+            self.cluster().access().clone(),
             clock,
         );
         let metrics = api.metrics().clone();
@@ -204,13 +210,14 @@ impl CoreProcess {
     /// The routes of the query API, and of what shares its port.
     fn api_routes(&self, api: Api, own_edge: EdgeHandle) -> Routes {
         let process = &self.process;
-        let node = self.cluster().node.clone();
+        let cluster = self.cluster().clone();
         let retention = move |tenant: &Tenant| {
-            let usual = node.membership().settings.retention;
-            let own = node.access.tenant_registry().tenants.get(tenant).map(|spec| spec.retention);
+            let usual = cluster.membership().settings.retention;
+            let own =
+                cluster.access().tenant_registry().tenants.get(tenant).map(|spec| spec.retention);
             usual.effective(own.unwrap_or_default()).raw.get()
         };
-        let access = self.cluster().node.access.clone();
+        let access = self.cluster().access().clone();
         let remote_write = RemoteWrite::new(
             own_edge,
             tributary_control::HaPairs(self.cluster().clone()),

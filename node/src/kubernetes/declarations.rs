@@ -63,7 +63,7 @@ impl Declarer {
         let mut applied = None;
         loop {
             let mut problems = Vec::new();
-            if self.core.cluster.groups.leads_metadata() {
+            if self.core.cluster.leads_metadata() {
                 match self.read().await {
                     Ok(Some(declared)) if applied.as_ref() != Some(&declared) => {
                         problems = Box::pin(self.apply(&declared)).await;

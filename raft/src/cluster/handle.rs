@@ -2,29 +2,36 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tributary_access::Access;
 use tributary_link::pki::PeerName;
 use tributary_metadata::{
-    ClusterMetadata, MetadataCommand, RaftGroupId, Refusal, SkippedEntry, id_text, is_majority,
+    ClusterMetadata, Membership, MetadataCommand, RaftGroupId, Refusal, RuleChange, RuleStates,
+    SkippedEntry, Topology, id_text, is_majority,
 };
 use tributary_proto::admin::StatusAnswer;
-use tributary_proto::link::{CloseEdges, Identify, ShardProgress};
-use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
-use tributary_store::StoreHandle;
+use tributary_proto::link::{CloseEdges, Identify, Request, RequestKind, ShardProgress};
+use tributary_proto::{Ack, EdgeId, Metric, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_store::{Replica, StoreHandle};
 
 use crate::cluster::edge_reports::EdgeReports;
 use crate::cluster::relay::Relay;
+use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
+use crate::replication::applied_log::AppliedLog;
+use crate::replication::parked_replica::ParkedReplica;
+use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::{ChangeError, RaftGroups};
 
 #[derive(Clone)]
 pub struct Cluster {
-    pub store: StoreHandle,
-    pub node: Arc<RaftNode>,
-    pub groups: Arc<RaftGroups>,
+    pub(super) store: StoreHandle,
+    pub(super) node: Arc<RaftNode>,
+    pub(super) groups: Arc<RaftGroups>,
     pub(crate) reports: Arc<EdgeReports>,
     pub(super) relay: Arc<Mutex<Relay>>,
     /// The number of today's groups of the tenants that have a limit, as this core has counted it last.
@@ -47,8 +54,82 @@ impl Cluster {
         }
     }
 
+    /// The id of this core.
+    pub fn id(&self) -> u64 {
+        self.node.id
+    }
+
     pub fn now_ms(&self) -> i64 {
         self.node.clock.now_ms()
+    }
+
+    /// The latest time that this core's clock and most clocks of the cluster have reached. It is
+    /// `None` unless most cores answer.
+    pub fn agreed_now_ms(&self) -> Option<i64> {
+        self.node.agreed_now_ms()
+    }
+
+    /// The shards. The store passes each proposal to the leader of its shard.
+    pub fn store(&self) -> &StoreHandle {
+        &self.store
+    }
+
+    /// Waits until every local replica is running, or has failed.
+    pub async fn ready(&self) {
+        self.groups.ready().await;
+    }
+
+    /// Whether this core has begun to transfer its leaderships, because it stops.
+    pub fn is_stopping(&self) -> bool {
+        self.node.is_stopping()
+    }
+
+    /// Counts a request of another node in the metrics.
+    pub fn count_request(&self, request: &RequestKind) {
+        self.groups.metrics.count_request(request.name());
+    }
+
+    /// The metrics of replication.
+    pub fn collect_replication(&self) -> Vec<Metric> {
+        self.groups.collect()
+    }
+}
+
+/// The cluster metadata and the states of rules.
+impl Cluster {
+    /// The cluster metadata as the local replica has applied it. It is empty until a new core has
+    /// its copy.
+    pub fn metadata(&self) -> Arc<ClusterMetadata> {
+        self.node.state()
+    }
+
+    /// The cluster metadata with all changes that any core has acknowledged before this call.
+    pub async fn latest_metadata(&self) -> Result<Arc<ClusterMetadata>, ChangeError> {
+        self.change(MetadataCommand::Barrier).await.map(|()| self.metadata())
+    }
+
+    /// The tenant registry of the local replica, and what each tenant uses of this core.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.node.access
+    }
+
+    /// The states of rules as the local replica has applied them.
+    pub fn rule_states(&self) -> Arc<RuleStates> {
+        self.node.rule_states()
+    }
+
+    /// Whether the replicas of the cluster metadata and of the states of rules run on this core.
+    pub fn has_state(&self) -> bool {
+        self.groups.has_state()
+    }
+
+    pub fn leads_metadata(&self) -> bool {
+        self.groups.leads_metadata()
+    }
+
+    /// Whether this core leads the Raft group of the states of rules, and so should evaluate them.
+    pub fn leads_rule_states(&self) -> bool {
+        self.groups.leads_rule_states()
     }
 
     /// Changes the cluster metadata, and waits until this core has the change.
@@ -56,11 +137,175 @@ impl Cluster {
         self.groups.change_state(&command).await
     }
 
-    /// The cluster metadata with all changes that any core has acknowledged before this call.
-    pub async fn latest_metadata(&self) -> Result<Arc<ClusterMetadata>, ChangeError> {
-        self.change(MetadataCommand::Barrier).await.map(|()| self.node.state())
+    /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
+    pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Refusal> {
+        self.groups.change_state_eventually(&command).await
     }
 
+    /// Changes the states of rules, and waits until this core has the change.
+    pub async fn change_rule_states(&self, command: &RuleChange) -> Result<(), ChangeError> {
+        self.groups.change_rule_states(command).await
+    }
+
+    /// Changes the states of rules as soon as a majority takes part.
+    pub async fn change_rule_states_eventually(&self, command: &RuleChange) -> Result<(), Refusal> {
+        self.groups.change_rule_states_eventually(command).await
+    }
+}
+
+/// The Raft groups and their local replicas.
+impl Cluster {
+    /// Checks the number of a shard that a request names.
+    pub fn shard(&self, number: u32) -> Result<ShardId, Refusal> {
+        let shard = u16::try_from(number).ok().filter(|shard| *shard < self.store.shards());
+        shard.map(ShardId).ok_or(Refusal::UnknownShard(number))
+    }
+
+    /// The newest leader of a Raft group of which this core has heard. That leader may be gone.
+    pub fn leader(&self, group: impl Into<RaftGroupId>) -> Option<u64> {
+        self.group(group.into()).leader()
+    }
+
+    /// Whether this core leads a Raft group, a majority follows it, and it has applied all entries
+    /// of earlier leaders.
+    pub fn is_confirmed_leader(&self, group: RaftGroupId) -> bool {
+        self.group(group).leadership().is_some_and(|leadership| leadership.applied.is_some())
+    }
+
+    /// Whether the local replica has all entries but those of the last seconds.
+    pub fn is_current(&self, group: impl Into<RaftGroupId>) -> bool {
+        self.group(group.into()).is_current()
+    }
+
+    /// The number of entries that the local replica has applied. It is `None` unless one runs.
+    pub fn applied_entries(&self, group: RaftGroupId) -> Option<u64> {
+        Some(self.group(group).running()?.applied().entries)
+    }
+
+    /// Waits until a shard has been without a working leader for longer than an election takes.
+    pub async fn await_unavailable(&self, shard: ShardId) {
+        self.groups.of(shard).unavailable().await;
+    }
+
+    /// The local replica of a shard, which may be absent.
+    pub fn replica(&self, shard: ShardId) -> &Arc<Replica> {
+        self.groups.replica(shard)
+    }
+
+    /// Returns `None` unless this core has a caught-up replica of the shard.
+    pub fn applied_log(&self, shard: ShardId) -> Option<AppliedLog> {
+        self.groups.applied_log(shard)
+    }
+
+    /// Waits until Raft has left the replica of a shard that is being rebuilt.
+    pub async fn parked(&self, shard: ShardId) -> ParkedReplica {
+        self.groups.parked(shard).await
+    }
+
+    fn group(&self, id: RaftGroupId) -> &RaftGroup {
+        self.groups.by_number(id.0).expect("the caller names a Raft group of this cluster")
+    }
+}
+
+/// The cores.
+impl Cluster {
+    /// The membership that this core uses. It may be newer than that in its cluster metadata.
+    pub fn membership(&self) -> Arc<Membership> {
+        self.node.membership()
+    }
+
+    /// Where the replicas should be, according to the membership.
+    pub fn topology(&self) -> Arc<Topology> {
+        self.node.topology()
+    }
+
+    /// Waits until the membership meets a condition.
+    pub async fn await_membership(&self, is_met: impl Fn(&Membership) -> bool) {
+        self.node.await_membership(is_met).await;
+    }
+
+    /// Whether this is the only core of its cluster.
+    pub fn is_alone(&self) -> bool {
+        self.node.is_alone()
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.membership().is_draining(self.id())
+    }
+
+    /// Waits until an operator drains this core. The caller then empties the journal of the core's
+    /// own edge, and proposes [`MetadataCommand::JournalSent`].
+    pub async fn await_drain(&self) {
+        self.await_membership(|membership| membership.is_draining(self.id())).await;
+    }
+
+    /// The ids of the other cores.
+    pub fn other_cores(&self) -> Vec<u64> {
+        self.node.peers().iter().map(|peer| peer.id).collect()
+    }
+
+    /// Whether a core is this one, or answers heartbeats.
+    pub fn is_up(&self, core: u64) -> bool {
+        self.node.is_up(core)
+    }
+
+    /// Whether at least half of the staying cores have answered within two election timeouts.
+    pub fn reaches_half_of_cores(&self) -> bool {
+        let membership = self.membership();
+        let limit = 2 * self.node.election_timeout();
+        let heard = membership.staying().filter(|(core, _)| self.silence(*core) <= limit);
+        2 * heard.count() >= membership.staying().count()
+    }
+
+    /// For how long a core has not answered heartbeats. It is zero for this core.
+    pub fn silence(&self, core: u64) -> Duration {
+        self.node.peer(core).map(|peer| peer.silence()).unwrap_or_default()
+    }
+
+    /// The round trip to another core, if it has answered a heartbeat and is still connected.
+    pub fn round_trip(&self, core: u64) -> Option<Duration> {
+        let peer = self.node.peer(core).ok()?;
+        peer.report().and(peer.round_trip())
+    }
+
+    /// The time that another core has reported with its latest heartbeat, if it is up.
+    pub fn reported_now_ms(&self, core: u64) -> Option<i64> {
+        Some(self.node.report_of(core)?.now_ms)
+    }
+
+    pub fn is_low_on_space(&self, core: u64) -> bool {
+        self.node.is_low_on_space(core)
+    }
+
+    /// Says whether this core's disk is nearly full. A shard takes no batches while most of its
+    /// disks are.
+    pub fn set_low_on_space(&self, is_low: bool) {
+        self.node.set_low_on_space(is_low);
+    }
+
+    /// Whether a core answers this one now. It does so even while it opens its data.
+    pub async fn answers(&self, core: u64) -> bool {
+        core == self.id()
+            || self.node.ask(core, Traffic::Control, Identify {}, Bytes::new()).await.is_ok()
+    }
+
+    /// Sends a request to another core, on a connection on which it cannot delay Raft.
+    pub async fn ask<R: Request>(
+        &self,
+        core: u64,
+        request: R,
+    ) -> Result<R::Answer, ReplicationError> {
+        self.node.ask(core, Traffic::Bulk, request, Bytes::new()).await
+    }
+
+    /// Reports an error in a part of a response that the link cannot check.
+    pub fn report_protocol_error(&self, core: u64, what: &str) {
+        self.node.report_protocol_error(core, what);
+    }
+}
+
+/// What an operator does.
+impl Cluster {
     /// Begins to drain the core with this name or id, and returns its id. Without `force`, three cores must remain,
     /// and all cores must run.
     pub async fn drain(&self, core: &str, force: bool) -> Result<String, ChangeError> {
@@ -77,16 +322,6 @@ impl Cluster {
         }
         self.groups.change_state(&MetadataCommand::DrainCore { id, force }).await?;
         Ok(id_text(id))
-    }
-
-    /// Waits until an operator drains this core. The caller then empties the journal of the core's own edge, and proposes
-    /// [`MetadataCommand::JournalSent`].
-    pub async fn await_drain(&self) {
-        self.node.await_membership(|membership| membership.is_draining(self.node.id)).await;
-    }
-
-    pub fn is_draining(&self) -> bool {
-        self.node.membership().is_draining(self.node.id)
     }
 
     /// Begins to replace the replicas of the lost core with this name or id, and returns its id.
@@ -174,12 +409,6 @@ impl Cluster {
         status.edges.iter().any(|edge| edge.is_connected && has_name(&edge.id))
     }
 
-    /// Whether a core answers this one now. It does so even while it opens its data.
-    pub(super) async fn answers(&self, id: u64) -> bool {
-        id == self.node.id
-            || self.node.ask(id, Traffic::Control, Identify {}, Bytes::new()).await.is_ok()
-    }
-
     fn find_core(&self, wanted: &str) -> Result<u64, ChangeError> {
         let (membership, name) =
             (self.node.membership(), wanted.strip_prefix("core/").unwrap_or(wanted));
@@ -187,12 +416,6 @@ impl Cluster {
             membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
         let unknown = || Refusal::UnknownCore(wanted.into()).into();
         membership.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
-    }
-
-    /// The shard that a request of another node names.
-    pub(super) fn shard(&self, number: u32) -> Result<ShardId, Refusal> {
-        let shard = u16::try_from(number).ok().filter(|shard| *shard < self.store.shards());
-        shard.map(ShardId).ok_or(Refusal::UnknownShard(number))
     }
 
     /// Closes the producers of edges in the shards of which this core has a replica. Returns these shards.

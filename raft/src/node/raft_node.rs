@@ -30,9 +30,9 @@ const MAX_LAG: Duration = Duration::from_secs(2);
 
 pub struct RaftNode {
     /// The node's id, which it keeps as long as its data.
-    pub id: u64,
+    pub(crate) id: u64,
     /// The tenant registry as the local replica of the cluster metadata has it.
-    pub access: Arc<Access>,
+    pub(crate) access: Arc<Access>,
     pub(crate) options: CoreOptions,
     /// `None` for a store that belongs to no cluster, as in benchmarks.
     pub(crate) file: Option<Arc<NodeFile>>,
@@ -83,15 +83,15 @@ impl RaftNode {
         Arc::new(node)
     }
 
-    pub fn state(&self) -> Arc<ClusterMetadata> {
+    pub(crate) fn state(&self) -> Arc<ClusterMetadata> {
         self.state.borrow().clone()
     }
 
-    pub fn rule_states(&self) -> Arc<RuleStates> {
+    pub(crate) fn rule_states(&self) -> Arc<RuleStates> {
         self.rule_states.borrow().clone()
     }
 
-    pub fn membership(&self) -> Arc<Membership> {
+    pub(crate) fn membership(&self) -> Arc<Membership> {
         self.topology.borrow().membership.clone()
     }
 
@@ -100,13 +100,13 @@ impl RaftNode {
     }
 
     /// Waits until the membership meets a condition.
-    pub async fn await_membership(&self, is_met: impl Fn(&Membership) -> bool) {
+    pub(crate) async fn await_membership(&self, is_met: impl Fn(&Membership) -> bool) {
         // The sender is in `self`, so the wait cannot fail.
         let _ = self.topology.subscribe().wait_for(|topology| is_met(&topology.membership)).await;
     }
 
     /// Whether this is the only core of its cluster.
-    pub fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.membership().cores.keys().eq([&self.id])
     }
 
@@ -119,7 +119,7 @@ impl RaftNode {
     }
 
     /// Why this core is leaving its cluster, if it is.
-    pub fn departure(&self) -> Option<Departure> {
+    pub(crate) fn departure(&self) -> Option<Departure> {
         self.membership().departures.get(&self.id).copied()
     }
 
@@ -139,11 +139,11 @@ impl RaftNode {
     }
 
     /// Says whether the disk is nearly full. A shard takes no batches while most of its disks are.
-    pub fn set_low_on_space(&self, is_low: bool) {
+    pub(crate) fn set_low_on_space(&self, is_low: bool) {
         self.is_low_on_space.store(is_low, Ordering::Relaxed);
     }
 
-    pub fn is_low_on_space(&self, core: u64) -> bool {
+    pub(crate) fn is_low_on_space(&self, core: u64) -> bool {
         if core == self.id {
             return self.is_low_on_space.load(Ordering::Relaxed);
         }
@@ -238,7 +238,7 @@ impl RaftNode {
     }
 
     /// Whether a core is this one, or answers heartbeats.
-    pub fn is_up(&self, core: u64) -> bool {
+    pub(crate) fn is_up(&self, core: u64) -> bool {
         core == self.id || self.report_of(core).is_some()
     }
 
@@ -253,7 +253,7 @@ impl RaftNode {
 
     /// The latest time that this core's clock and most clocks of the cluster have reached. It is `None` unless most cores
     /// answer. One clock that is ahead cannot move it.
-    pub fn agreed_now_ms(&self) -> Option<i64> {
+    pub(crate) fn agreed_now_ms(&self) -> Option<i64> {
         let (membership, own_ms) = (self.membership(), self.clock.now_ms());
         let reports = membership.cores.keys().filter_map(|core| self.report_of(*core));
         let mut clocks: Vec<_> = reports.map(|report| report.now_ms).chain([own_ms]).collect();

@@ -56,7 +56,7 @@ impl From<ReplicationError> for ChangeError {
 }
 
 pub struct RaftGroups {
-    pub node: Arc<RaftNode>,
+    pub(crate) node: Arc<RaftNode>,
     by_shard: Vec<RaftGroup>,
     /// The local replica of each shard, once the store is open.
     pub(super) replicas: OnceLock<Vec<Arc<Replica>>>,

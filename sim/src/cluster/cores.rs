@@ -141,9 +141,9 @@ impl Cores {
                     .in_use()
                     .map(|core| &core.machine.name)
                     .eq(status.cores.iter().map(|core| &core.name))
-                && self.in_use().all(|core| {
-                    core.machine.life().is_some_and(|life| life.cluster.groups.has_state())
-                })
+                && self
+                    .in_use()
+                    .all(|core| core.machine.life().is_some_and(|life| life.cluster.has_state()))
                 && status
                     .shards
                     .iter()

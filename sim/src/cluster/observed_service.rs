@@ -169,7 +169,7 @@ impl ObservedService {
             [ProducerMessage::Batch(again), ProducerMessage::Close { producer, after: Seq(1) }]
         {
             if let Some(core) = self.machine.life() {
-                let _ = core.cluster.store.propose(shard, message).await;
+                let _ = core.cluster.store().propose(shard, message).await;
             }
         }
     }

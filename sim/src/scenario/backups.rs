@@ -35,11 +35,11 @@ pub(super) async fn lose_shard(world: &World) {
         Vec::from_iter(lives.iter().map(|(machine, _)| &machine.name))
     ));
     for (machine, life) in lives {
-        world.observed.raft.forget(life.cluster.node.id);
+        world.observed.raft.forget(life.cluster.id());
         // A single core would begin an absent shard anew, and repairs a damaged one by itself.
         let lose = machine.call(|core| async move {
-            let replica = core.cluster.groups.replica(shard);
-            if core.cluster.node.is_alone() {
+            let replica = core.cluster.replica(shard);
+            if core.cluster.is_alone() {
                 replica.log_is_damaged("the simulator says so".into()).await;
             } else {
                 replica.discard().await;

@@ -35,7 +35,7 @@ impl World {
                 .filter(|_| are_disks_sound)
             {
                 let (id, version) =
-                    (core.cluster.node.id, core.cluster.node.access.tenant_registry().version);
+                    (core.cluster.id(), core.cluster.access().tenant_registry().version);
                 if let Some(before) =
                     registry_versions.insert(id, version).filter(|before| *before > version)
                 {
@@ -49,10 +49,10 @@ impl World {
             let shard = one_of(0..self.plan.shards);
             let views = || {
                 let core =
-                    self.cores.all[0].machine.life().filter(|core| core.cluster.node.is_alone())?;
+                    self.cores.all[0].machine.life().filter(|core| core.cluster.is_alone())?;
                 Some(
                     core.cluster
-                        .store
+                        .store()
                         .views()
                         .into_iter()
                         .filter(|view| view.shard().0 == shard)
@@ -87,13 +87,13 @@ impl World {
         }
         let registries = || {
             let of_cores =
-                self.cores.in_use().map(|core| core.handle().cluster.node.access.tenant_registry());
+                self.cores.in_use().map(|core| core.handle().cluster.access().tenant_registry());
             of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
         invariants::registries_agree(registries, self.promised.take()).await?;
         for core in self.cores.in_use() {
             if let Some(problem) =
-                core.handle().cluster.node.state().backup.verification.problems.first()
+                core.handle().cluster.metadata().backup.verification.problems.first()
             {
                 return violated("the backup is intact", problem);
             }
@@ -124,7 +124,8 @@ impl World {
         for (edge, life) in self.clients.edges.iter().zip(lives) {
             invariants::journal_is_let_go(edge.region, life.handle.metrics()).await?;
         }
-        let stores = Vec::from_iter(self.cores.in_use().map(|core| core.handle().cluster.store));
+        let stores =
+            Vec::from_iter(self.cores.in_use().map(|core| core.handle().cluster.store().clone()));
         invariants::replicas_are_alike(&stores).await?;
         let mut held = Tally::default();
         for replica in 0..stores.len().min(3) {
@@ -140,7 +141,7 @@ impl World {
             oracle.borrow().exact_tally(&held)
         };
         for core in self.cores.in_use() {
-            invariants::closed_refuses_batches(&self.observed, &core.handle().cluster.store)
+            invariants::closed_refuses_batches(&self.observed, core.handle().cluster.store())
                 .await?;
             invariants::promql_agrees(core.handle().series, &exact, complete_to_ms).await?;
         }

@@ -74,7 +74,7 @@ pub(super) async fn lose(world: &World) {
             return machine.come_up();
         }
     }
-    world.observed.raft.forget(life.cluster.node.id);
+    world.observed.raft.forget(life.cluster.id());
     match loss {
         Loss::Machine => return replace(world, core).await,
         Loss::Disk => cores.install(core, Some(token)).await,

@@ -63,7 +63,7 @@ async fn apply(
         }
         Entry::Key(hash) => control.api_keys.revoke(&hash.to_string()).await?,
     };
-    Ok(entry.is_in(&cluster.node.access.tenant_registry()))
+    Ok(entry.is_in(&cluster.access().tenant_registry()))
 }
 
 /// Several operators change the same revision of a tenant, and at most one may succeed.

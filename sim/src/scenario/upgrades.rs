@@ -76,10 +76,10 @@ impl Rollout<'_> {
         let (node, release) = (name.clone(), self.release.clone());
         let granted = cores.call(|core| async move {
             // The handler refuses a node that is not registered.
-            core.cluster.node.state().registrations.nodes.get(&node)?;
-            let before = core.cluster.node.membership();
+            core.cluster.metadata().registrations.nodes.get(&node)?;
+            let before = core.cluster.membership();
             let answer = core.control.upgrades.acquire_lock(node, release).await;
-            matches!(answer, Ok(None)).then(|| [before, core.cluster.node.membership()])
+            matches!(answer, Ok(None)).then(|| [before, core.cluster.membership()])
         });
         let Some([before, after]) = granted.await.flatten() else { return Ok(false) };
         let is_member = |name: &str| {

@@ -54,7 +54,7 @@ impl World {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
             sleep(METADATA_UPLOAD_TIME).await;
-            while cores.all[0].handle().cluster.node.state().backup.metadata_ms == 0 {
+            while cores.all[0].handle().cluster.metadata().backup.metadata_ms == 0 {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
         }

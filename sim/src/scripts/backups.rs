@@ -32,14 +32,14 @@ pub(super) async fn a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_
     cores.send(7..=9).await;
     cores.agree_on(9).await;
     await_backup(first).await;
-    assert_eq!(first.handle().cluster.node.state().backup.gap, None);
+    assert_eq!(first.handle().cluster.metadata().backup.gap, None);
 }
 
 pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: &Cores) {
     let ([old, ..], new) = (&cores.all, &cores.all[3..]);
     await_backup(old).await;
     let (old_core, backed_up) =
-        (old.handle(), || old.handle().cluster.node.state().backup.shards[&0].entries);
+        (old.handle(), || old.handle().cluster.metadata().backup.shards[&0].entries);
     // The new cores ask their own cluster first, since the old one does not know their tokens.
     lock(&cores.surroundings.admin_ports).rotate_left(3);
     cores.restore(new).await;
@@ -50,10 +50,13 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     let before = backed_up();
     let sent = old
         .machine
-        .call(|core| async move { core.cluster.store.propose(ShardId(0), batch(0, 4)).await });
+        .call(|core| async move { core.cluster.store().propose(ShardId(0), batch(0, 4)).await });
     assert!(matches!(sent.await, Some(Ok(_))));
     sleep(Duration::from_secs(30)).await;
-    assert_eq!((backed_up(), watermark(&old_core.cluster.store.views()[0])), (before, Some(4000)));
+    assert_eq!(
+        (backed_up(), watermark(&old_core.cluster.store().views()[0])),
+        (before, Some(4000))
+    );
     assert!(
         old_core
             .cluster

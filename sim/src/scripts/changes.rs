@@ -111,7 +111,7 @@ pub(super) async fn a_build_that_does_not_read_the_level_joins_nothing(cores: &C
             core.is_refused(fault).await;
         }
     }
-    assert_eq!(first.handle().cluster.node.membership().cores.len(), 3);
+    assert_eq!(first.handle().cluster.membership().cores.len(), 3);
 }
 
 pub(super) async fn a_copied_folder_does_not_start(cores: &Cores) {
@@ -164,5 +164,5 @@ pub(super) async fn a_drain_waits_until_the_built_in_edge_has_sent_everything(co
     cores.agree_on(3).await;
     let is_open =
         |view: &View| view.completeness().live.iter().any(|(producer, _)| producer.edge == edge);
-    assert!(!first.handle().cluster.store.views().iter().any(is_open));
+    assert!(!first.handle().cluster.store().views().iter().any(is_open));
 }

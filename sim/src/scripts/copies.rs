@@ -57,7 +57,7 @@ pub(super) async fn a_busy_shard_is_copied_without_beginning_again(cores: &Cores
     second.start().await;
     cores.send(61..=61).await;
     cores.agree_on(61).await;
-    assert!(first.handle().cluster.store.exports().await.expect("the disk is sound").is_empty());
+    assert!(first.handle().cluster.store().exports().await.expect("the disk is sound").is_empty());
 }
 
 pub(super) async fn a_core_that_missed_purged_metadata_follows_again(cores: &Cores) {
@@ -68,7 +68,7 @@ pub(super) async fn a_core_that_missed_purged_metadata_follows_again(cores: &Cor
     }
     for id in 100..102 {
         second.start().await;
-        until(|| second.handle().cluster.node.state().edges.contains_key(&(id - 1).to_string()))
+        until(|| second.handle().cluster.metadata().edges.contains_key(&(id - 1).to_string()))
             .await;
         second.change(join_edge(id, "edge/new")).await;
         second.machine.lose_power();

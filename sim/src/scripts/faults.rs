@@ -9,7 +9,6 @@ use tributary_journal::log::streams::{MetadataKey, StreamId};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
-use tributary_raft::Cluster;
 use tributary_store::{PANICKING_TENANT, View};
 
 use super::steps::{raft_group_of, until};
@@ -20,7 +19,7 @@ pub(super) async fn one_clock_that_is_ahead_does_not_move_the_agreed_time(cores:
     let [first, ..] = &cores.all;
     first.setup.clock.step_to(400 * DAY_MS);
     sleep(Duration::from_secs(1)).await;
-    let agreed_ms = first.handle().cluster.node.agreed_now_ms().expect("all cores answer");
+    let agreed_ms = first.handle().cluster.agreed_now_ms().expect("all cores answer");
     assert!(agreed_ms.abs_diff(now_ms()) < 1000);
 }
 
@@ -64,7 +63,7 @@ pub(super) async fn flipped_bits_cost_no_replica(cores: &Cores) {
 pub(super) async fn a_replica_whose_vote_or_members_are_damaged_is_copied(cores: &Cores) {
     let [_, second, ..] = &cores.all;
     let damage = second.machine.call(|core| async move {
-        let replica = core.cluster.groups.replica(ShardId(0));
+        let replica = core.cluster.replica(ShardId(0));
         let shard = replica.state.borrow().expect("it is open").stream;
         let (metadata, vote, members) = (StreamId(0xffff), MetadataKey(0), MetadataKey(1));
         for (stream, key) in [(shard, vote), (metadata, members)] {
@@ -103,11 +102,12 @@ pub(super) async fn a_leadership_transfer_that_is_lost_ends_in_an_election(cores
 
 pub(super) async fn nearly_full_disks_refuse_batches_and_take_everything_else(cores: &Cores) {
     let [first, second, third, ..] = &cores.all;
-    second.handle().cluster.node.set_low_on_space(true);
+    second.handle().cluster.set_low_on_space(true);
     cores.send(4..=4).await;
-    third.handle().cluster.node.set_low_on_space(true);
-    let Cluster { node, store, .. } = first.handle().cluster;
-    until(|| node.is_low_on_space(second.id()) && node.is_low_on_space(third.id())).await;
+    third.handle().cluster.set_low_on_space(true);
+    let cluster = first.handle().cluster;
+    let store = cluster.store();
+    until(|| cluster.is_low_on_space(second.id()) && cluster.is_low_on_space(third.id())).await;
     let refusal = store.propose(ShardId(0), batch(0, 5)).await.expect_err("it is refused");
     assert!(refusal.is_retryable() && refusal.to_string().contains("nearly full"), "{refusal}");
     assert_eq!(
@@ -131,7 +131,8 @@ pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_majori
         view.completeness().live.iter().any(|(of, ms)| *of == producer && *ms > later_ms)
     };
     until(|| {
-        first.handle().cluster.store.views().iter().map(has_watermark).eq([false, true, true, true])
+        let views = first.handle().cluster.store().views();
+        views.iter().map(has_watermark).eq([false, true, true, true])
     })
     .await;
 }
@@ -152,13 +153,13 @@ pub(super) async fn a_leader_whose_log_or_tables_fail_gives_up_leadership(cores:
 
 pub(super) async fn an_entry_that_panics_stops_only_its_shard_until_it_is_skipped(cores: &Cores) {
     let [first, second, third, ..] = &cores.all;
-    let store = first.handle().cluster.store;
+    let store = first.handle().cluster.store().clone();
     let poison = batch_of(Tenant::new(PANICKING_TENANT).expect("a valid name"), 0, 4);
     assert!(store.propose(ShardId(0), poison).await.is_err());
     let stopped_at = || {
         cores
             .in_use()
-            .find_map(|core| core.handle().cluster.store.failed_shards().first()?.stopped_at)
+            .find_map(|core| core.handle().cluster.store().failed_shards().first()?.stopped_at)
     };
     until(|| stopped_at().is_some()).await;
     let index = stopped_at().expect("it has stopped").index;
@@ -189,13 +190,13 @@ pub(super) async fn an_isolated_leader_neither_answers_queries_nor_applies_its_e
     let led = second.leaders().iter().position(|leader| *leader == Some(second.id()));
     let shard = led.expect("each core leads a shard") as u16;
     cores.lose(|names, _| names.contains(&"core-2"));
-    let Cluster { store, groups, .. } = second.handle().cluster;
+    let cluster = second.handle().cluster;
     let never_committed = batch_of(Tenant::new("other").expect("a valid name"), shard, 4);
-    assert!(store.propose(ShardId(shard), never_committed).await.is_err());
-    assert!(!groups.is_current(ShardId(shard)), "the isolated core would answer with old data");
+    assert!(cluster.store().propose(ShardId(shard), never_committed).await.is_err());
+    assert!(!cluster.is_current(ShardId(shard)), "the isolated core would answer with old data");
     second.machine.lose_power();
     cores.send(4..=4).await;
-    assert!(!first.leaders().contains(&Some(groups.node.id)));
+    assert!(!first.leaders().contains(&Some(cluster.id())));
     cores.lose(|_, _| false);
     second.start().await;
     cores.agree_on(4).await;

@@ -50,7 +50,7 @@ impl Cores {
             join_all((0..SHARDS).map(|shard| async move {
                 let propose = || {
                     self.call(move |core| async move {
-                        core.cluster.store.propose(ShardId(shard), batch(shard, seq)).await
+                        core.cluster.store().propose(ShardId(shard), batch(shard, seq)).await
                     })
                 };
                 while !matches!(propose().await, Some(Ok(Ack::Applied | Ack::Duplicate))) {
@@ -64,7 +64,8 @@ impl Cores {
     /// Waits until the cluster is healthy, and all replicas are equal and end with the batch `seq`.
     pub(super) async fn agree_on(&self, seq: u64) {
         self.settle().await;
-        let stores = Vec::from_iter(self.in_use().map(|core| core.handle().cluster.store));
+        let stores =
+            Vec::from_iter(self.in_use().map(|core| core.handle().cluster.store().clone()));
         until(|| {
             stores
                 .iter()
@@ -91,23 +92,22 @@ impl CoreNode {
     }
 
     pub(super) fn id(&self) -> u64 {
-        self.handle().cluster.node.id
+        self.handle().cluster.id()
     }
 
     pub(super) fn leaders(&self) -> Vec<Option<u64>> {
-        (0..SHARDS).map(|shard| self.handle().cluster.groups.leader(ShardId(shard))).collect()
+        (0..SHARDS).map(|shard| self.handle().cluster.leader(ShardId(shard))).collect()
     }
 
     pub(super) fn metric(&self, name: &str) -> f64 {
-        let metric =
-            self.handle().cluster.groups.collect().into_iter().find(|metric| metric.name == name);
+        let metrics = self.handle().cluster.collect_replication();
+        let metric = metrics.iter().find(|metric| metric.name == name);
         metric.expect("the metric exists").samples()[0].value
     }
 
     pub(super) async fn change(&self, command: MetadataCommand) {
-        let changed = self.machine.call(|core| async move {
-            core.cluster.groups.change_state_eventually(&command).await
-        });
+        let changed =
+            self.machine.call(|core| async move { core.cluster.change_eventually(command).await });
         assert_eq!(changed.await, Some(Ok(())));
     }
 

@@ -35,7 +35,7 @@ struct ScrubResponse {
 
 /// Reads all rows at full speed, to find damage.
 pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> {
-    let (store, scrub) = (&api.storage().cluster.store, &api.storage().scrub);
+    let (store, scrub) = (api.storage().cluster.store(), &api.storage().scrub);
     let before = scrub.progress().rounds;
     let Progress { rounds, shard, rows, .. } = scrub.round(SCRUB_TIMEOUT).await;
     let (is_done, shards) = (rounds > before, store.shards());
@@ -45,7 +45,7 @@ pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> 
 
 /// Writes all data in memory as rows, and then answers. Continues if the client disconnects.
 pub(crate) async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
-    let written = api.storage().cluster.store.checkpoint().await;
+    let written = api.storage().cluster.store().checkpoint().await;
     written.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -58,7 +58,7 @@ fn delete_request(
 async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError> {
     let mut attempt = 1;
     loop {
-        match api.storage().cluster.store.delete(request.clone()).await {
+        match api.storage().cluster.store().delete(request.clone()).await {
             Ok(()) => return Ok(()),
             Err(error) if !error.errors.iter().any(ProposeError::is_retryable) => {
                 return Err(ApiError::new(ApiErrorKind::Execution, error.to_string()));

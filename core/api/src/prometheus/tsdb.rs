@@ -140,8 +140,8 @@ async fn read_status(
         tributary: StoreStatus {
             tenants,
             bytes: Some(StoreBytes {
-                head: storage.cluster.store.metrics().head_bytes.get(),
-                log: storage.cluster.store.log().bytes,
+                head: storage.cluster.store().metrics().head_bytes.get(),
+                log: storage.cluster.store().log().bytes,
                 tables,
             }),
         },

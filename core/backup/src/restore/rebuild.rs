@@ -31,7 +31,7 @@ pub(crate) fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Tim
 pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Result<()> {
     // A core that has restarted may see an order that it has carried out already.
     let state = cluster.latest_metadata().await?;
-    let mut timelines = orders_of(cluster.node.id, &state.membership);
+    let mut timelines = orders_of(cluster.id(), &state.membership);
     let is_superseded = |now: &Membership| {
         timelines.iter().any(|(shard, timeline)| now.timeline_of(*shard) > *timeline)
     };
@@ -40,7 +40,7 @@ pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Resul
     }
     let without_tables = tokio::select! {
         sealed = Box::pin(fill_and_seal(cluster, bucket, &state, &timelines)) => sealed?,
-        () = cluster.node.await_membership(is_superseded) => return Ok(()),
+        () = cluster.await_membership(is_superseded) => return Ok(()),
     };
     timelines.retain(|shard, _| !without_tables.contains(shard));
     if !timelines.is_empty() {
@@ -58,7 +58,7 @@ async fn fill_and_seal(
 ) -> Result<Vec<u16>> {
     let mut lost = Vec::new();
     for (shard, timeline) in timelines {
-        let parked = cluster.groups.parked(ShardId(*shard)).await;
+        let parked = cluster.parked(ShardId(*shard)).await;
         let backed_up =
             state.backup.shards.get(shard).filter(|_| state.membership.backup_url().is_some());
         match parked.position() {
@@ -146,9 +146,8 @@ pub(crate) struct Repairs {
 
 impl Repairs {
     pub(crate) async fn order(&mut self, cluster: &Cluster) -> Result<()> {
-        let state = cluster.node.state();
-        for failure in cluster.store.failed_shards().into_iter().filter(|_| cluster.node.is_alone())
-        {
+        let state = cluster.metadata();
+        for failure in cluster.store().failed_shards().into_iter().filter(|_| cluster.is_alone()) {
             let shard = failure.shard;
             if failure.error.kind == ErrorKind::Corrupt
                 && failure.stopped_at.is_none()

@@ -50,22 +50,14 @@ impl LogUploads {
             }
         };
         // After a clock was set back, the name still has to come after those of earlier entries.
-        let latest_ms = uploader
-            .cluster
-            .node
-            .state()
-            .backup
-            .shards
-            .values()
-            .map(|shard| shard.complete_ms)
-            .max();
+        let latest_ms =
+            uploader.cluster.metadata().backup.shards.values().map(|shard| shard.complete_ms).max();
         let time_ms = uploader.now_ms().max(latest_ms.unwrap_or_default());
         let backlogs = self.backlogs(uploader);
         let (mut runs, mut shards, mut stranded) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
         for Backlog { shard, log, first, rounds } in &backlogs {
             let Ok(records) = log.read(*first, OBJECT_BYTES / backlogs.len()).await else {
-                let is_stranded =
-                    *rounds >= ROUNDS_BEFORE_STRANDED || uploader.cluster.node.is_alone();
+                let is_stranded = *rounds >= ROUNDS_BEFORE_STRANDED || uploader.cluster.is_alone();
                 stranded.extend((log.leads && is_stranded).then_some(*shard));
                 continue;
             };
@@ -96,15 +88,14 @@ impl LogUploads {
         } else {
             uploader.confirm(id, BackupChange::LogUploaded { shards }).await?;
         }
-        self.id = Some(uploader.cluster.node.state().backup.id);
+        self.id = Some(uploader.cluster.metadata().backup.id);
         Ok(if has_more { Duration::ZERO } else { uploader.options.every })
     }
 
     fn backlogs(&mut self, uploader: &Uploader) -> Vec<Backlog> {
-        let (state, before) =
-            (uploader.cluster.node.state(), std::mem::take(&mut self.standstills));
+        let (state, before) = (uploader.cluster.metadata(), std::mem::take(&mut self.standstills));
         let backlog = |shard: ShardId| {
-            let log = uploader.cluster.groups.applied_log(shard)?;
+            let log = uploader.cluster.applied_log(shard)?;
             // Entries are of no use without tables in front of them.
             let first = state.backup.of(shard.0, log.timeline)?.entries;
             let same = before.get(&shard).filter(|(entries, _)| *entries == first);

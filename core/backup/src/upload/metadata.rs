@@ -29,7 +29,7 @@ pub(crate) struct MetadataUploads {
 impl MetadataUploads {
     /// Returns the pause before the next round.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
-        if uploader.cluster.groups.leads_metadata() {
+        if uploader.cluster.leads_metadata() {
             self.upload_metadata(uploader).await?;
             self.upload_rules(uploader).await?;
         } else {
@@ -41,7 +41,7 @@ impl MetadataUploads {
     /// Uploads after each change, and at the beginning of each day for that day's backup.
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
         let Uploader { cluster, bucket, ca, .. } = uploader;
-        let state = cluster.node.state();
+        let state = cluster.metadata();
         if self.metadata == Some(state.for_backup())
             && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
         {
@@ -50,7 +50,7 @@ impl MetadataUploads {
         let id = uploader.connect().await?;
         let metadata = cluster.latest_metadata().await?.for_backup();
         // The name has to come after that of the last upload, even if that core's clock was ahead.
-        let time_ms = uploader.now_ms().max(cluster.node.state().backup.metadata_ms + 1);
+        let time_ms = uploader.now_ms().max(cluster.metadata().backup.metadata_ms + 1);
         let name =
             StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
         bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
@@ -62,10 +62,10 @@ impl MetadataUploads {
     /// Uploads states only once the shards' backups have the samples that the rules had recorded by then. Otherwise the restored
     /// rules would not evaluate the timestamps again whose samples are lost.
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
-        let (cluster, state) = (&uploader.cluster, uploader.cluster.node.state());
+        let (cluster, state) = (&uploader.cluster, uploader.cluster.metadata());
         let time_ms = uploader.now_ms();
         let (rules, taken_ms) =
-            self.next_rules.get_or_insert_with(|| (cluster.node.rule_states(), time_ms)).clone();
+            self.next_rules.get_or_insert_with(|| (cluster.rule_states(), time_ms)).clone();
         let every_ms = (RULES_EVERY * uploader.options.every).as_millis() as i64;
         let is_due = self.uploaded_rules.is_none() || time_ms - taken_ms >= every_ms;
         if !is_due || state.backup.complete_ms(&state.membership) < Some(taken_ms) {

@@ -42,7 +42,7 @@ pub(crate) async fn round(uploader: &Uploader) -> Result<Duration> {
         let export = AppliedLog::export_name("backup");
         let uploaded = Box::pin(upload(uploader, id, shard, timeline, &export)).await;
         // After an error there may be no export.
-        let _ = uploader.cluster.store.release(&export).await;
+        let _ = uploader.cluster.store().release(&export).await;
         match uploaded {
             Err(error @ BackupError::Bucket(_)) => return Err(error),
             // A shard that cannot be exported does not hold up the others.
@@ -55,9 +55,8 @@ pub(crate) async fn round(uploader: &Uploader) -> Result<Duration> {
 
 /// Returns the shard's timeline if this core should upload its tables now.
 fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
-    let (cluster, state) = (&uploader.cluster, uploader.cluster.node.state());
+    let (cluster, state) = (&uploader.cluster, uploader.cluster.metadata());
     let log = cluster
-        .groups
         .applied_log(shard)
         .filter(|log| log.timeline == state.membership.timeline_of(shard.0))?;
     let is_due = match state.backup.of(shard.0, log.timeline) {
@@ -70,8 +69,8 @@ fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
                 || tables_round < state.backup.tables_round;
             let has_url =
                 state.membership.cores.get(&last).is_some_and(|core| !core.backup_url.is_empty());
-            let stays = has_url && cluster.node.is_up(last) && state.has_replica(shard, last);
-            is_old && if stays { last == cluster.node.id } else { log.leads }
+            let stays = has_url && cluster.is_up(last) && state.has_replica(shard, last);
+            is_old && if stays { last == cluster.id() } else { log.leads }
         }
     };
     is_due.then_some(log.timeline)
@@ -94,14 +93,14 @@ async fn upload(
         tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
     };
     let (backup, skips_log, began_ms) =
-        (cluster.node.state().backup.clone(), is_stranded(uploader, shard), uploader.now_ms());
-    let manifest = cluster.store.export(export, &[shard]).await?;
+        (cluster.metadata().backup.clone(), is_stranded(uploader, shard), uploader.now_ms());
+    let manifest = cluster.store().export(export, &[shard]).await?;
     let (part, time_ms) = (&manifest.parts[0], uploader.now_ms());
     if Timeline::of_term(part.leader.term) != timeline {
         return Ok(());
     }
     if has_changed_table(uploader, &stored, part).await? {
-        cluster.store.check(shard).await?;
+        cluster.store().check(shard).await?;
     }
     upload_files(uploader, &stored, &manifest, export).await?;
     // No later log object gets a time before the recorded one, even if this clock is ahead.
@@ -114,7 +113,7 @@ async fn upload(
         entries: part.entries,
         complete_ms: began_ms,
         tables_ms: time_ms,
-        tables_core: cluster.node.id,
+        tables_core: cluster.id(),
         tables_round: backup.tables_round,
     };
     uploader
@@ -155,7 +154,7 @@ async fn upload_files(
     export: &str,
 ) -> Result<()> {
     let Part { shard, files, .. } = &manifest.parts[0];
-    let read = uploader.cluster.store.read_export(export, *shard).await?;
+    let read = uploader.cluster.store().read_export(export, *shard).await?;
     let upload = |file: FileSum| {
         let (name, content) =
             (TableName { shard: *shard, hash: file.hash }, read(file.name.clone()));

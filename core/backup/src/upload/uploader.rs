@@ -29,18 +29,18 @@ pub(crate) struct Uploader {
 impl Uploader {
     /// Checks that this cluster may upload to the bucket, and returns the id of the backup there.
     pub(crate) async fn connect(&self) -> Result<u64> {
-        let (node, membership) = (&self.cluster.node, self.cluster.node.membership());
+        let cluster = &self.cluster;
+        let membership = cluster.membership();
         // Otherwise each core would reset the progress of the other.
         let differs = |url: &str| !url.is_empty() && url != self.bucket.url;
-        if let Some((_, core)) = membership
-            .staying()
-            .find(|(id, core)| *id != node.id && node.is_up(*id) && differs(&core.backup_url))
-        {
+        if let Some((_, core)) = membership.staying().find(|(id, core)| {
+            *id != cluster.id() && cluster.is_up(*id) && differs(&core.backup_url)
+        }) {
             return Err(BackupError::OtherUrl { core: core.name.clone() });
         }
         let id = self.bucket.claim(&membership.cluster).await?;
         self.bucket.check_generation(membership.generation).await?;
-        if node.state().backup.id != id {
+        if cluster.metadata().backup.id != id {
             self.begin(id).await?;
         }
         Ok(id)
@@ -52,7 +52,7 @@ impl Uploader {
         match self.cluster.latest_metadata().await?.backup.id {
             known if known == id => return Ok(()),
             0 => {}
-            _ if self.cluster.groups.leads_metadata() => {
+            _ if self.cluster.leads_metadata() => {
                 warn!(
                     "{url} does not hold the backup that this cluster has made so far, so all is uploaded anew"
                 );
@@ -65,10 +65,7 @@ impl Uploader {
     /// The time for the names of objects. One core whose clock is far ahead must not put its objects after later ones.
     pub(crate) fn now_ms(&self) -> i64 {
         let own_ms = self.cluster.now_ms();
-        self.cluster
-            .node
-            .agreed_now_ms()
-            .map_or(own_ms, |agreed_ms| own_ms.min(agreed_ms + MAX_LEAD_MS))
+        self.cluster.agreed_now_ms().map_or(own_ms, |agreed_ms| own_ms.min(agreed_ms + MAX_LEAD_MS))
     }
 
     /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so it checks the bucket once more.
@@ -83,10 +80,10 @@ impl Uploader {
 
     /// Returns `None` unless most cores answer. So one clock that is ahead lets no backup expire.
     pub(crate) fn retention(&self) -> Option<Retention> {
-        Some(Retention::new(&self.options, self.cluster.node.agreed_now_ms()?))
+        Some(Retention::new(&self.options, self.cluster.agreed_now_ms()?))
     }
 
     pub(crate) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
-        (0..self.cluster.store.shards()).map(ShardId)
+        (0..self.cluster.store().shards()).map(ShardId)
     }
 }

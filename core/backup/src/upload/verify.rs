@@ -35,9 +35,9 @@ impl Upkeep {
     /// Returns the pause before the next round.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let (cluster, now_ms) = (&uploader.cluster, uploader.cluster.now_ms());
-        let state = cluster.node.state();
+        let state = cluster.metadata();
         let backup = &state.backup;
-        if !cluster.groups.leads_metadata() || backup.id == 0 {
+        if !cluster.leads_metadata() || backup.id == 0 {
             return Ok(LOOK_EVERY);
         }
         if let Some(retention) =
@@ -113,7 +113,7 @@ impl Verifier<'_> {
             info!(bytes = self.progress.total_bytes, "the backup is verified");
         } else {
             // New tables need neither the damaged files nor the log in front of them.
-            let round = cluster.node.state().backup.tables_round + 1;
+            let round = cluster.metadata().backup.tables_round + 1;
             self.uploader.record(self.id, BackupChange::RequestTables { round }).await?;
         }
         let finished = Verification {

@@ -124,7 +124,7 @@ impl Rules {
         for (tenant, files) in files {
             changes.extend(checked(&tenant, files, true)?);
         }
-        for (key, file) in &*self.cluster.node.state().rule_files {
+        for (key, file) in &*self.cluster.metadata().rule_files {
             if unpack(file).is_ok_and(|file: StoredFile| file.is_configured) {
                 changes.entry(key.clone()).or_insert(None);
             }
@@ -133,10 +133,10 @@ impl Rules {
     }
 
     pub async fn delete(&self, tenant: &Tenant, names: &[String]) -> Result<(), RulesError> {
-        self.cluster.groups.change_state(&MetadataCommand::Barrier).await?;
+        self.cluster.change(MetadataCommand::Barrier).await?;
         for name in names {
             check_name(name)?;
-            if !self.cluster.node.state().rule_files.contains_key(&Kind::File.key(tenant, name)) {
+            if !self.cluster.metadata().rule_files.contains_key(&Kind::File.key(tenant, name)) {
                 return Err(no_file(tenant, name));
             }
         }
@@ -146,7 +146,7 @@ impl Rules {
 
     /// Deletes all files and the objectives of a tenant.
     pub async fn delete_all(&self, tenant: &Tenant) -> Result<(), RulesError> {
-        let files = self.cluster.node.state().rule_files.clone();
+        let files = self.cluster.metadata().rule_files.clone();
         let own = Kind::File.all(&files).filter(|(of, ..)| of == tenant);
         self.put_files(own.map(|(_, name, _)| (Kind::File.key(tenant, name), None)).collect()).await
     }
@@ -172,7 +172,7 @@ impl Rules {
 
     /// The text that was applied. It is empty while the defaults hold.
     pub fn objectives_text(&self, tenant: &Tenant) -> Result<String, RulesError> {
-        let files = self.cluster.node.state().rule_files.clone();
+        let files = self.cluster.metadata().rule_files.clone();
         let Some(file) = files.get(&Kind::File.key(tenant, SLO_FILE)) else {
             return Ok(String::new());
         };
@@ -187,7 +187,7 @@ impl Rules {
     }
 
     pub(crate) fn thresholds(&self, tenant: &Tenant) -> Thresholds {
-        thresholds(&self.cluster.node.state().rule_files, tenant)
+        thresholds(&self.cluster.metadata().rule_files, tenant)
     }
 
     pub(crate) async fn save_thresholds(
@@ -201,7 +201,7 @@ impl Rules {
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
     pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
-        let (catalogue, book) = (self.catalogue(), self.cluster.node.rule_states());
+        let (catalogue, book) = (self.catalogue(), self.cluster.rule_states());
         let files = catalogue.files.iter();
         let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
         let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
@@ -244,7 +244,7 @@ impl Rules {
 
     /// The backfills that wait, run or have finished lately, the oldest first.
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
-        let book = self.cluster.node.rule_states();
+        let book = self.cluster.rule_states();
         let own = Kind::Backfill.all(&book.states).filter(|(of, ..)| of == tenant);
         own.filter_map(|(.., backfill)| unpack(backfill).ok()).collect()
     }
@@ -257,7 +257,7 @@ impl Rules {
         from_ms: i64,
         to_ms: i64,
     ) -> Result<Backfill, RulesError> {
-        self.cluster.groups.change_state(&MetadataCommand::Barrier).await?;
+        self.cluster.change(MetadataCommand::Barrier).await?;
         let (catalogue, ordered_ms) = (self.catalogue(), self.clock.now_ms());
         if !catalogue
             .groups
@@ -276,16 +276,13 @@ impl Rules {
         }
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
-        self.cluster
-            .groups
-            .change_rule_states(&RuleChange::PutStates { evaluator: None, states })
-            .await?;
+        self.cluster.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await?;
         Ok(backfill)
     }
 
     /// A rule group that was never evaluated has the default state. The error is a sentence for operators.
     pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> Result<GroupState, String> {
-        let book = self.cluster.node.rule_states();
+        let book = self.cluster.rule_states();
         let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
         saved.map(Option::unwrap_or_default).map_err(|error| {
             format!("the saved state of the rule group cannot be read, so its alerts start again ({error})")
@@ -293,7 +290,7 @@ impl Rules {
     }
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
-        let state = self.cluster.node.state();
+        let state = self.cluster.metadata();
         let tenants = BTreeSet::from_iter(
             state.tenant_registry.tenants.keys().cloned().chain([Tenant::default()]),
         );
@@ -345,7 +342,7 @@ impl Rules {
     }
 
     async fn put_files(&self, files: DocumentChanges) -> Result<(), RulesError> {
-        Ok(self.cluster.groups.change_state(&MetadataCommand::PutRuleFiles { files }).await?)
+        Ok(self.cluster.change(MetadataCommand::PutRuleFiles { files }).await?)
     }
 }
 

@@ -38,7 +38,7 @@ const MAX_ERRORS: usize = 20;
 
 pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
-        let book = context.rules.cluster.node.rule_states();
+        let book = context.rules.cluster.rule_states();
         let all = Kind::Backfill
             .all(&book.states)
             .filter_map(|(tenant, _, order)| Some((tenant, unpack::<Backfill>(order).ok()?)));
@@ -51,12 +51,7 @@ pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
             }
             Some((tenant, order)) => {
                 // The order may have reached this core before the rule file that it names. A barrier is never refused.
-                let _ = context
-                    .rules
-                    .cluster
-                    .groups
-                    .change_state_eventually(&MetadataCommand::Barrier)
-                    .await;
+                let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
                 BackfillTask { context: &context, tenant, order }.run().await?;
             }
             None => sleep(4 * POLL_INTERVAL).await,

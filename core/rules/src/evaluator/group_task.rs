@@ -82,8 +82,8 @@ impl GroupTask {
             unsaved,
         };
         task.publish(false);
-        let goes_on = task.evaluation.state.evaluated_ms.is_some()
-            && !task.context.rules.cluster.node.is_alone();
+        let goes_on =
+            task.evaluation.state.evaluated_ms.is_some() && !task.context.rules.cluster.is_alone();
         if goes_on && !task.scheduled.inputs.is_empty() {
             // The last results of the evaluator before are in no memory of this core.
             sleep(REPLICATION_TIME).await;
@@ -166,7 +166,7 @@ impl GroupTask {
             || (has_caught_up && self.follows_current_inputs());
         self.publish(is_current);
         if is_current {
-            let cluster = self.context.rules.cluster.node.state();
+            let cluster = self.context.rules.cluster.metadata();
             let is_tenant = |name: &str| {
                 cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
             };

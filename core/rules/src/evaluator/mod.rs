@@ -61,7 +61,7 @@ impl EvaluatorService {
         let EvaluatorService { rules, source, notifier, metrics } = self;
         let cluster = &rules.cluster;
         loop {
-            if cluster.groups.leads_rule_states()
+            if cluster.leads_rule_states()
                 && let Some(role) = Role::claim(cluster, rules.clock.now_ms()).await
             {
                 info!("this core evaluates the rules");
@@ -74,7 +74,7 @@ impl EvaluatorService {
                     metrics.clone(),
                 );
                 let mut tasks = Tasks { context: Arc::new(context), running: BTreeMap::new() };
-                while cluster.groups.leads_rule_states() && !role.has_ended() {
+                while cluster.leads_rule_states() && !role.has_ended() {
                     tasks.follow_catalogue();
                     sleep(LOOK_EVERY).await;
                 }
@@ -107,7 +107,7 @@ impl Tasks {
             });
         }
         // These rule groups were deleted while no core evaluated them.
-        let book = context.rules.cluster.node.rule_states();
+        let book = context.rules.cluster.rule_states();
         for key in
             Kind::Group.all(&book.states).map(|(tenant, name, _)| Kind::Group.key(&tenant, name))
         {

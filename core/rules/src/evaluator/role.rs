@@ -42,11 +42,11 @@ impl Role {
     /// Takes the role from any other core.
     pub(super) async fn claim(cluster: &Cluster, now_ms: i64) -> Option<Role> {
         // Epochs follow the clock, since shards that were restored from a backup know those of another cluster.
-        let epoch = (cluster.node.rule_states().evaluator.epoch + 1).max(now_ms.unsigned_abs());
-        let evaluator = Evaluator { core: cluster.node.id, epoch };
-        cluster.groups.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
+        let epoch = (cluster.rule_states().evaluator.epoch + 1).max(now_ms.unsigned_abs());
+        let evaluator = Evaluator { core: cluster.id(), epoch };
+        cluster.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
         // The evaluator deletes the states of rule groups that it does not know, so it needs the latest rule files.
-        cluster.groups.change_state(&MetadataCommand::Barrier).await.ok()?;
+        cluster.change(MetadataCommand::Barrier).await.ok()?;
         let (has_ended, confirmed, unsaved, proposing) = Default::default();
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),
@@ -75,8 +75,7 @@ impl Role {
 
     /// Whether this core knows that it has lost the role.
     pub fn has_ended(&self) -> bool {
-        *self.0.has_ended.borrow()
-            || self.0.cluster.node.rule_states().evaluator != self.0.evaluator
+        *self.0.has_ended.borrow() || self.0.cluster.rule_states().evaluator != self.0.evaluator
     }
 
     pub(super) fn end(&self) {
@@ -105,7 +104,7 @@ impl Role {
     pub(super) async fn fence_shards(&self) {
         let nothing = RuleWrite::Samples(tributary_model::DeltaSet::default().encode().into());
         let _ = self
-            .write((0..self.0.cluster.store.shards()).map(|shard| (shard, nothing.clone())))
+            .write((0..self.0.cluster.store().shards()).map(|shard| (shard, nothing.clone())))
             .await;
     }
 
@@ -117,7 +116,7 @@ impl Role {
         after_ms: i64,
     ) -> Result<Result<(), String>, Deposed> {
         let (mut samples, shards) =
-            (RequestSamplesBuilder::new(tenant), self.0.cluster.store.shards());
+            (RequestSamplesBuilder::new(tenant), self.0.cluster.store().shards());
         let mut refused = Ok(());
         for (labels, points) in series {
             let points: Vec<Point> = points
@@ -146,7 +145,7 @@ impl Role {
         range: TimeRange,
         now_ms: i64,
     ) -> Result<Result<(), String>, Deposed> {
-        let shards = self.0.cluster.store.shards();
+        let shards = self.0.cluster.store().shards();
         let id = DeleteId(xxh3_128(
             format!("{} {now_ms} {range:?} {ids:?}", self.0.evaluator.epoch).as_bytes(),
         ));
@@ -163,7 +162,7 @@ impl Role {
         &self,
         writes: impl Iterator<Item = (u16, RuleWrite)>,
     ) -> Result<Result<(), String>, Deposed> {
-        let (store, epoch) = (&self.0.cluster.store, self.0.evaluator.epoch);
+        let (store, epoch) = (self.0.cluster.store(), self.0.evaluator.epoch);
         let propose = |(shard, write)| async move {
             let command = ShardCommand::FromEvaluator { epoch, write };
             // The first attempt may have timed out only because this process was paused.
@@ -188,7 +187,7 @@ impl Role {
         let is_accepted = tokio::select! {
             biased;
             _ = has_ended.wait_for(|has_ended| *has_ended) => false,
-            answer = self.0.cluster.groups.change_rule_states_eventually(&command) => answer.is_ok(),
+            answer = self.0.cluster.change_rule_states_eventually(&command) => answer.is_ok(),
         };
         if !is_accepted {
             self.end();

@@ -112,7 +112,7 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
     world.rules.delete(&Tenant::default(), &["rules.yml".into()]).await.expect("it exists");
     world.until(45).await;
     assert_eq!(world.samples("one").await, [(0, Some(1.0)), (10, Some(1.0)), (15, None)]);
-    assert!(!world.cluster.node.rule_states().states.keys().any(|key| key.contains("rules.yml")));
+    assert!(!world.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
 }
 
 /// Each edge has a service. That of the second one fails all the time, and this edge is partitioned from the core for a while.
@@ -192,13 +192,13 @@ async fn edge_that_stays_down_holds_alerts_for_fifteen_minutes() {
 async fn shards_refuse_the_writes_of_an_earlier_evaluator() {
     let world = World::with("").await;
     world.until(5).await;
-    let epoch = world.cluster.node.rule_states().evaluator.epoch;
+    let epoch = world.cluster.rule_states().evaluator.epoch;
     for (epoch, expected) in [(epoch - 1, Ack::ProducerClosed), (epoch, Ack::Applied)] {
         let write = RuleWrite::Samples(DeltaSet::default().encode().into());
         assert_eq!(
             world
                 .cluster
-                .store
+                .store()
                 .propose(ShardId(0), ShardCommand::FromEvaluator { epoch, write })
                 .await,
             Ok(expected)
@@ -260,23 +260,22 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
         World::with("{ name: g, interval: 10s, rules: [{ alert: A, expr: vector(1) }] }").await;
     world.until(65).await;
     world.stop_evaluator();
-    let book = world.cluster.node.rule_states();
-    let groups = &world.cluster.groups;
+    let book = world.cluster.rule_states();
+    let cluster = &world.cluster;
     let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
-    groups.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await.unwrap();
+    cluster.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await.unwrap();
     let group = world.group("g");
     assert!(group.state.of(&group.scheduled.group.rules[0]).unwrap().error.is_some());
 
     assert!(world.rules.unreadable(&Tenant::default()).is_empty());
     let files = world
         .cluster
-        .node
-        .state()
+        .metadata()
         .rule_files
         .keys()
         .map(|key| (key.clone(), Some("damaged".into())))
         .collect();
-    groups.change_state(&MetadataCommand::PutRuleFiles { files }).await.unwrap();
+    cluster.change(MetadataCommand::PutRuleFiles { files }).await.unwrap();
     let errors = world.rules.unreadable(&Tenant::default());
     assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
 }

@@ -81,7 +81,7 @@ impl World {
         let (cluster, (_store, shutdown)) =
             (Cluster::new(handle.clone(), store.groups().clone()), Shutdown::channel());
         tokio::spawn(store.run(shutdown));
-        cluster.groups.ready().await;
+        cluster.ready().await;
         let options = span_series::Options {
             edge_name: Arc::new(|edge| format!("edge-{}", edge.0[0])),
             ..Default::default()
@@ -172,7 +172,7 @@ impl World {
             payload: set.encode().into(),
         };
         assert_eq!(
-            self.cluster.store.propose(ShardId(0), ProducerMessage::Batch(batch)).await,
+            self.cluster.store().propose(ShardId(0), ProducerMessage::Batch(batch)).await,
             Ok(Ack::Applied)
         );
     }

@@ -165,7 +165,7 @@ impl World {
     }
 
     fn store(&self) -> &StoreHandle {
-        &self.core.handle().cluster.store
+        self.core.handle().cluster.store()
     }
 }
 

@@ -42,9 +42,9 @@ fn missing(core: &CoreHandle, healed: &Healed) -> Option<String> {
     if now_ms() < healed.flushed_at_ms {
         return Some("an edge may have windows to flush".into());
     }
-    let membership = core.cluster.node.membership();
+    let membership = core.cluster.membership();
     let is_awaited = |edge| edge != core.edge.id() && membership.is_awaited(edge);
-    for view in core.cluster.store.views() {
+    for view in core.cluster.store().views() {
         let shard = view.shard();
         let completeness = view.completeness();
         let live: BTreeSet<_> = completeness

@@ -64,7 +64,6 @@ impl TargetTask {
         let saved = context
             .rules
             .cluster
-            .node
             .rule_states()
             .states
             .get(&key)
@@ -255,7 +254,7 @@ impl TargetTask {
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
         let (states, targets) =
-            (context.rules.cluster.node.rule_states(), &context.rules.options.remote_write);
+            (context.rules.cluster.rule_states(), &context.rules.options.remote_write);
         let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
             !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
                 && !unpack::<Position>(saved)
