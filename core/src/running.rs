@@ -6,7 +6,7 @@ use std::time::Duration;
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
 use tributary_backup::{BackupError, Backups, Bucket};
-use tributary_control::{Control, ControlError, RetentionTask};
+use tributary_control::{Control, ControlError, CoreService, RetentionTask};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_journal::disk::{Disk, Files};
@@ -16,8 +16,8 @@ use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::{Clock, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::{
-    Cluster, CoreLinks, CoreOptions, CoreService, LinkedCore, MembershipError, RaftNode,
-    ReplicatedStore, ShardReads,
+    Cluster, CoreLinks, CoreOptions, LinkedCore, MembershipError, RaftNode, ReplicatedStore,
+    ShardReads, maintain_membership,
 };
 use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};
@@ -123,7 +123,9 @@ impl Core {
         stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
 
         let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
-        let control = Arc::new(Control::new(cluster.clone(), rules.clone(), ca));
+        let observed = backups.clone();
+        let backup_problem = Arc::new(move || observed.problem());
+        let control = Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
         if links.is_none() && control.settings.get() != settings {
             control.settings.change(control.settings.get(), settings, true).await?;
         }
@@ -151,7 +153,7 @@ impl Core {
         let mut series = local_series(&cluster, options.series, clock.clone());
         if let Some(links) = links {
             let reader = Reader { series: series.clone(), executor: query_executor };
-            linked.serve(CoreService::new(cluster.clone(), Arc::new(reader)));
+            linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
             series = series.with_others(ShardReads::new(cluster.clone()));
             let member = EdgeMember {
                 name: links.identity.name().clone(),
@@ -214,6 +216,7 @@ impl Core {
     pub async fn run(&mut self) -> Result<(), CoreError> {
         self.start_services();
         let cluster = self.handle.cluster.clone();
+        let control = self.handle.control.clone();
         let work = Box::pin(async {
             tokio::select! {
                 failure = self.stages.failed() => return Err(failure.into()),
@@ -225,7 +228,8 @@ impl Core {
         });
         tokio::select! {
             failed = work => failed,
-            reason = cluster.keep_up() => match reason {
+            never = control.run() => match never {},
+            reason = maintain_membership(&cluster) => match reason {
                 MembershipError::Drained => Ok(()),
                 other => Err(other.into()),
             },

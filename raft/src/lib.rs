@@ -9,14 +9,19 @@
 //! one log on disk, and each of its syncs. An entry is committed as soon as a majority has it on disk. A sole member
 //! elects itself.
 //!
-//! - [`LinkedCore`] bootstraps or joins a cluster. Once the data is open, [`CoreService`] answers edges and cores.
-//! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its proposals.
-//! - [`Cluster`] has the status, and the changes that an operator makes. [`ShardReads`] reads shards through other cores.
+//! - [`LinkedCore`] bootstraps or joins a cluster. Once the data is open, [`ReplicaService`]
+//!   answers the other members of the Raft groups.
+//! - [`ReplicatedStore`] is a store whose shards are replicated. [`RaftGroups`] takes its
+//!   proposals.
+//! - [`Cluster`] is the interface for the other parts of a core. [`ShardReads`] reads shards
+//!   through other cores.
+//!
+//! The cluster status, the requests of edges and what an operator does are in the crate `control`.
 //!
 //! The folders are layers, and each imports only from those below it:
 //!
 //! ```text
-//! cluster        joining, the services of the link, status, what an operator does
+//! cluster        joining, and the interfaces for other crates and other cores
 //! replication    the Raft groups: proposals, heartbeats, elections, copies, moving replicas
 //! adapter        the traits of openraft
 //! node           this core's id, the membership, and its links to the others
@@ -28,13 +33,12 @@ mod error;
 mod node;
 mod replication;
 
-pub use cluster::core_service::CoreService;
-pub use cluster::edge_reports::{EdgeReport, EdgeReports};
 pub use cluster::handle::Cluster;
 pub use cluster::linked_core::LinkedCore;
 pub use cluster::membership_error::MembershipError;
+pub use cluster::replica_service::ReplicaService;
 pub use cluster::shard_reads::{ShardReader, ShardReads};
-pub use cluster::usage::ClusterUsage;
+pub use cluster::upkeep::maintain_membership;
 pub use error::ReplicationError;
 pub use node::core_links::CoreLinks;
 pub use node::options::CoreOptions;

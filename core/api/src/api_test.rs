@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tributary_access::Caller;
-use tributary_control::EdgeRegistry;
+use tributary_control::Control;
 use tributary_edge::{Sample, SampleDelivery};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Labels, Metadata, Naming, Tenant};
@@ -40,6 +40,7 @@ fn storage(rig: &Rig) -> Storage {
         drop(stop);
     });
     let source = (*rig.source).clone();
+    let control = Control::new(rig.cluster.clone(), rig.rules.clone(), None, Arc::new(|| None));
     Storage {
         scrub,
         disk: None,
@@ -47,7 +48,8 @@ fn storage(rig: &Rig) -> Storage {
         source,
         rules: rig.rules.clone(),
         cluster: rig.cluster.clone(),
-        edges: Arc::new(EdgeRegistry::of(rig.cluster.clone())),
+        edges: Arc::new(control.edges.clone()),
+        control: Arc::new(control),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use tributary_access::Access;
-use tributary_control::EdgeRegistry;
+use tributary_control::{Control, EdgeRegistry};
 use tributary_journal::disk::real::RealDisk;
 use tributary_model::{Naming, Tenant};
 use tributary_proto::Clock;
@@ -34,6 +34,7 @@ pub struct Storage {
     pub source: SpanSeries,
     pub rules: Arc<Rules>,
     pub cluster: Cluster,
+    pub control: Arc<Control>,
     pub edges: Arc<EdgeRegistry>,
 }
 

@@ -1,6 +1,7 @@
 //! The backup of a core: its tasks, and what an operator asks of it.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
@@ -41,6 +42,8 @@ pub struct Backups {
     uploader: Option<Uploader>,
     started_ms: i64,
     failures: Counter,
+    /// Why each task has last failed, as long as it does.
+    problems: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Backups {
@@ -62,6 +65,7 @@ impl Backups {
             cluster,
             uploader,
             failures: Counter::default(),
+            problems: Mutex::default(),
         })
     }
 
@@ -77,6 +81,11 @@ impl Backups {
     /// Runs all tasks until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         tokio::join!(Box::pin(self.upload()), Box::pin(self.rebuild()));
+    }
+
+    /// Why a task of the backup fails on this core, as long as one does.
+    pub fn problem(&self) -> Option<String> {
+        self.problems().iter().next().map(|(task, problem)| format!("cannot {task}: {problem}"))
     }
 
     async fn upload(&self) {
@@ -133,6 +142,10 @@ impl Backups {
     fn task(&self, name: &'static str, longest_pause: Duration) -> Task<'_> {
         let now = Instant::now();
         Task { backups: self, name, pause: FIRST_PAUSE, longest_pause, began: now, log_at: now }
+    }
+
+    fn problems(&self) -> MutexGuard<'_, BTreeMap<&'static str, String>> {
+        self.problems.lock().expect("nothing panics while it is held")
     }
 
     fn bucket(&self) -> Option<&Bucket> {
@@ -249,23 +262,23 @@ struct Task<'a> {
 impl Task<'_> {
     /// A round that succeeds returns the time from its beginning to that of the next one.
     async fn pause_after(&mut self, round: Result<Duration>) {
-        let (Backups { cluster, failures, .. }, name) = (self.backups, self.name);
+        let backups = self.backups;
+        let name = self.name;
         match round {
             Ok(interval) => {
-                if cluster.set_backup_problem(name, None) {
+                if backups.problems().remove(name).is_some() {
                     info!("this core can {name} again");
                 }
                 self.pause = FIRST_PAUSE;
                 sleep_until(self.began + interval).await;
             }
             Err(error) => {
-                failures.add(1);
+                backups.failures.add(1);
                 let text = Vec::from_iter(error.to_string().split_whitespace().map(str::to_owned))
                     .join(" ");
                 let problem = String::from_iter(text.chars().take(MAX_PROBLEM_CHARACTERS));
-                if !cluster.set_backup_problem(name, Some(problem.clone()))
-                    || Instant::now() >= self.log_at
-                {
+                let is_new = backups.problems().insert(name, problem.clone()).is_none();
+                if is_new || Instant::now() >= self.log_at {
                     warn!("this core cannot {name}, and keeps trying: {problem}");
                     self.log_at = Instant::now() + LOG_EVERY;
                 }

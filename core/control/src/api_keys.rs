@@ -7,6 +7,7 @@ use tributary_raft::Cluster;
 
 use crate::error::ControlError;
 use crate::registry_change::change_registry;
+use crate::status::ClusterStatus;
 
 /// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
 const OPERATOR: &str = "operator";
@@ -14,6 +15,7 @@ const MAX_NAME_BYTES: usize = 64;
 
 pub struct ApiKeys {
     pub(crate) cluster: Cluster,
+    pub(crate) status: ClusterStatus,
 }
 
 impl ApiKeys {
@@ -43,8 +45,12 @@ impl ApiKeys {
     ) -> Result<RegistryChanged, ControlError> {
         let role = Role::Operator { is_read_only: false };
         let key = Key { name, role, created_ms: self.cluster.now_ms(), expires_ms: None };
-        change_registry(&self.cluster, RegistryChange::PutKey { fingerprint, key, replace: true })
-            .await
+        change_registry(
+            &self.cluster,
+            &self.status,
+            RegistryChange::PutKey { fingerprint, key, replace: true },
+        )
+        .await
     }
 
     pub fn list(&self) -> Vec<KeyInfo> {
@@ -71,8 +77,12 @@ impl ApiKeys {
         let fingerprint = Fingerprint::try_from(request.sha256).map_err(ControlError::invalid)?;
         let key = read_key(request.key.unwrap_or_default(), self.cluster.now_ms())
             .map_err(ControlError::invalid)?;
-        change_registry(&self.cluster, RegistryChange::PutKey { fingerprint, key, replace: false })
-            .await
+        change_registry(
+            &self.cluster,
+            &self.status,
+            RegistryChange::PutKey { fingerprint, key, replace: false },
+        )
+        .await
     }
 
     /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as it is.
@@ -81,7 +91,7 @@ impl ApiKeys {
         let known = self.cluster.access().tenant_registry().keys.get(&fingerprint).cloned();
         if known.is_none_or(|known| (&known.name, &known.role) != (&key.name, &key.role)) {
             let change = RegistryChange::PutKey { fingerprint, key, replace: true };
-            change_registry(&self.cluster, change).await?;
+            change_registry(&self.cluster, &self.status, change).await?;
         }
         Ok(())
     }
@@ -89,7 +99,8 @@ impl ApiKeys {
     pub async fn revoke(&self, name: &str) -> Result<RegistryChanged, ControlError> {
         let fingerprint = self.cluster.latest_metadata().await?.tenant_registry.key_named(name);
         let fingerprint = fingerprint.ok_or_else(|| ControlError::UnknownKey(name.into()))?;
-        change_registry(&self.cluster, RegistryChange::RevokeKey { fingerprint }).await
+        change_registry(&self.cluster, &self.status, RegistryChange::RevokeKey { fingerprint })
+            .await
     }
 }
 

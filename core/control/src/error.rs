@@ -4,8 +4,10 @@ use thiserror::Error;
 use tributary_link::pki::{PeerName, PkiError};
 use tributary_metadata::{LockRefusal, Refusal};
 use tributary_model::Tenant;
-use tributary_raft::{ChangeError, EdgeReports};
+use tributary_raft::ChangeError;
 use tributary_rules::RulesError;
+
+use crate::status::EdgeReports;
 
 #[derive(Debug, Error)]
 pub enum ControlError {

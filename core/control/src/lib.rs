@@ -1,4 +1,4 @@
-//! The control plane of a cluster: what operators and joining nodes can ask of any core.
+//! The control plane of a cluster: what operators and other nodes can ask of any core.
 //!
 //! ```text
 //! gRPC handler, or the simulator ──▶ service: checks the request ──▶ command in the cluster metadata
@@ -6,58 +6,41 @@
 //!
 //! A service checks what needs the clock, the cluster's status or a signature. A condition that two concurrent requests could
 //! break, such as the last use of a token, is checked again when the command is applied.
+//!
+//! [`Control`] has the services of one core. [`CoreService`] hands them the requests that arrive
+//! over the link, and passes those for replicas on to the crate `raft`.
 
 mod api_keys;
-mod edge_registry;
+mod control;
+mod core_registry;
+mod core_service;
+mod edges;
 mod error;
 mod ha_pairs;
 mod registrations;
 mod registry_change;
 mod retention;
 mod settings;
+mod shard_repairs;
+mod status;
 mod tenants;
 mod tokens;
 mod upgrades;
-
-use std::sync::Arc;
-
-use tributary_link::pki::CertificateAuthority;
-use tributary_raft::Cluster;
-use tributary_rules::Rules;
+mod usage;
 
 pub use api_keys::ApiKeys;
-pub use edge_registry::EdgeRegistry;
+pub use control::Control;
+pub use core_registry::CoreRegistry;
+pub use core_service::CoreService;
+pub use edges::{EdgeRegistry, RelayService};
 pub use error::ControlError;
 pub use ha_pairs::{ElectionError, HaPairs};
 pub use registrations::Registrations;
 pub use retention::RetentionTask;
 pub use settings::ClusterSettings;
+pub use shard_repairs::ShardRepairs;
+pub use status::{BackupProblem, ClusterStatus};
 pub use tenants::Tenants;
 pub use tokens::Tokens;
 pub use upgrades::{UpgradeWait, Upgrades};
-
-/// The services of one core.
-pub struct Control {
-    pub tenants: Tenants,
-    pub api_keys: ApiKeys,
-    pub tokens: Tokens,
-    pub registrations: Registrations,
-    pub edges: EdgeRegistry,
-    pub upgrades: Upgrades,
-    pub settings: ClusterSettings,
-}
-
-impl Control {
-    /// A core without a CA issues no certificates.
-    pub fn new(cluster: Cluster, rules: Arc<Rules>, ca: Option<CertificateAuthority>) -> Self {
-        Control {
-            tenants: Tenants { cluster: cluster.clone(), rules },
-            api_keys: ApiKeys { cluster: cluster.clone() },
-            tokens: Tokens { cluster: cluster.clone() },
-            registrations: Registrations::new(cluster.clone(), ca),
-            edges: EdgeRegistry::of(cluster.clone()),
-            upgrades: Upgrades { cluster: cluster.clone() },
-            settings: ClusterSettings { cluster },
-        }
-    }
-}
+pub use usage::{ClusterUsage, UsageService};

@@ -17,8 +17,9 @@ use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 
 use crate::api_keys::ApiKeys;
-use crate::edge_registry::EdgeRegistry;
+use crate::edges::EdgeRegistry;
 use crate::error::ControlError;
+use crate::status::ClusterStatus;
 use crate::tokens::check_location_and_hosts;
 
 /// A name leaves room for the suffix that makes it unique.
@@ -31,14 +32,19 @@ const REMOVED: ControlError = ControlError::Refused(Refusal::Join(JoinRefusal::R
 
 pub struct Registrations {
     cluster: Cluster,
+    status: ClusterStatus,
     ca: Option<CertificateAuthority>,
     /// When the latest catch-up began that has succeeded.
     caught_up: Mutex<Option<Instant>>,
 }
 
 impl Registrations {
-    pub(crate) fn new(cluster: Cluster, ca: Option<CertificateAuthority>) -> Self {
-        Registrations { cluster, ca, caught_up: Mutex::default() }
+    pub(crate) fn new(
+        cluster: Cluster,
+        status: ClusterStatus,
+        ca: Option<CertificateAuthority>,
+    ) -> Self {
+        Registrations { cluster, status, ca, caught_up: Mutex::default() }
     }
 
     /// Registers a node that has a valid token. A node that is registered already gets its credentials again.
@@ -83,7 +89,8 @@ impl Registrations {
         }
         if state.edges.values().any(|edge| edge.name == name && edge.is_awaited()) {
             warn!(%name, "an edge that had not signed off is back with an empty data folder: the counts that it had not sent are lost");
-            EdgeRegistry::of(self.cluster.clone()).remove(&name.to_string(), true).await?;
+            let edges = EdgeRegistry::new(self.cluster.clone(), self.status.clone());
+            edges.remove(&name.to_string(), true).await?;
         }
         info!(%name, "a node is joining the cluster");
         let fingerprint = Fingerprint::of(new_key());
@@ -136,7 +143,8 @@ impl Registrations {
             "the operator key was replaced by a request signed with a core's private key"
         );
         let fingerprint = Fingerprint::try_from(sha256).map_err(ControlError::invalid)?;
-        ApiKeys { cluster: self.cluster.clone() }.put_operator_key(fingerprint).await
+        let api_keys = ApiKeys { cluster: self.cluster.clone(), status: self.status.clone() };
+        api_keys.put_operator_key(fingerprint).await
     }
 
     /// The name of the registered node that has signed a call of `method` with this argument.
@@ -173,7 +181,7 @@ impl Registrations {
         if token.is_for_any_region() {
             self.check_choices(&applicant).map_err(ControlError::Invalid)?;
         }
-        if registrations.nodes.contains_key(&name) && self.cluster.is_connected(&name).await {
+        if registrations.nodes.contains_key(&name) && self.status.is_connected(&name).await {
             return Err(ControlError::NameConnected(name));
         }
         info!(%name, "a node is joining the cluster");

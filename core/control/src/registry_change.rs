@@ -9,8 +9,9 @@ use tributary_metadata::MetadataCommand;
 use tributary_proto::admin::RegistryChanged;
 use tributary_raft::Cluster;
 
-use crate::edge_registry::EdgeRegistry;
+use crate::edges::EdgeRegistry;
 use crate::error::ControlError;
+use crate::status::ClusterStatus;
 
 /// How long the answer to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,13 +20,15 @@ const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 /// Changes the tenant registry, waits until the running nodes use the change, and names all nodes that do not.
 pub(crate) async fn change_registry(
     cluster: &Cluster,
+    status: &ClusterStatus,
     wanted: RegistryChange,
 ) -> Result<RegistryChanged, ControlError> {
     cluster.change(MetadataCommand::ChangeRegistry(wanted)).await?;
     let (version, began) = (cluster.metadata().tenant_registry.version, Instant::now());
+    let edges = EdgeRegistry::new(cluster.clone(), status.clone());
     loop {
-        let status = cluster.status().await;
-        let edges = EdgeRegistry::of(cluster.clone()).list_from(&status).into_iter();
+        let status = status.get().await;
+        let edges = edges.list_from(&status).into_iter();
         let edges = edges.filter(|edge| edge.signed_off_ms.is_none());
         let edges = edges.map(|edge| (edge.name, edge.registry_version, edge.is_connected));
         let cores = status.cores.iter().map(|core| {

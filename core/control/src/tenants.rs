@@ -15,9 +15,13 @@ use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use crate::error::ControlError;
 use crate::registry_change::change_registry;
+use crate::status::ClusterStatus;
+use crate::usage::UsageService;
 
 pub struct Tenants {
     pub(crate) cluster: Cluster,
+    pub(crate) status: ClusterStatus,
+    pub(crate) usage: Arc<UsageService>,
     pub(crate) rules: Arc<Rules>,
 }
 
@@ -26,7 +30,7 @@ impl Tenants {
         let tenant_registry = self.cluster.access().tenant_registry();
         let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
         names.extend(tenant_registry.tenants.keys().cloned());
-        let usage = self.cluster.usage(names.iter().map(ToString::to_string).collect()).await;
+        let usage = self.usage.get(names.iter().map(ToString::to_string).collect()).await;
         let status = |tenant: Tenant| {
             let (name, limits) = (tenant.to_string(), tenant_registry.limits(&tenant));
             let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
@@ -72,7 +76,7 @@ impl Tenants {
         if is_shorter && !force && self.find_in_use(name.as_str()).is_ok() {
             return Err(ControlError::ShorterRetention);
         }
-        change_registry(&self.cluster, RegistryChange::PutTenant { name, spec }).await
+        change_registry(&self.cluster, &self.status, RegistryChange::PutTenant { name, spec }).await
     }
 
     /// The data goes first, so that a repeated call finishes an interrupted one.
@@ -97,7 +101,7 @@ impl Tenants {
             .delete(everything)
             .await
             .map_err(|error| ControlError::Unavailable(error.to_string()))?;
-        change_registry(&self.cluster, RegistryChange::DeleteTenant { name }).await
+        change_registry(&self.cluster, &self.status, RegistryChange::DeleteTenant { name }).await
     }
 
     /// Finds a tenant that was applied or has data. Behind a proxy, a tenant needs no file.

@@ -8,6 +8,7 @@ use tributary_proto::admin::{NodeRelease, ReportReleaseRequest, RolloutStatus, S
 use tributary_raft::{ChangeError, Cluster};
 
 use crate::error::ControlError;
+use crate::status::ClusterStatus;
 
 const MAX_RELEASE_BYTES: usize = 64;
 /// A longer reason for a failure is truncated to this many characters.
@@ -30,6 +31,7 @@ pub enum UpgradeWait {
 
 pub struct Upgrades {
     pub(crate) cluster: Cluster,
+    pub(crate) status: ClusterStatus,
 }
 
 impl Upgrades {
@@ -84,7 +86,7 @@ impl Upgrades {
             return wait_or_fail(refusal);
         }
         if node.is_core() {
-            let status = self.cluster.status().await;
+            let status = self.status.get().await;
             if !is_healthy(&status) {
                 return Ok(Some(UpgradeWait::Unhealthy));
             }
@@ -135,7 +137,7 @@ impl Upgrades {
             let latest = self.cluster.latest_metadata().await?;
             if node.is_core()
                 && latest.rollout.nodes.get(&node).is_some_and(|known| known.lock.is_some())
-                && !has_caught_up(&self.cluster.status().await, node.short())
+                && !has_caught_up(&self.status.get().await, node.short())
             {
                 return Ok(Some(UpgradeWait::CatchingUp));
             }

@@ -115,7 +115,7 @@ impl Node {
         let cluster = &self.handle().cluster;
         let now_ms = cluster.now_ms();
         until(|| {
-            cluster.backup_status().is_some_and(|backup| {
+            self.handle().control.status.backup().is_some_and(|backup| {
                 backup.complete_ms > Some(now_ms) && backup.pending_shards == 0
             })
         })
@@ -144,8 +144,9 @@ impl Node {
         let round = self.handle().backups.verify().await.expect("the verification begins");
         let last = || {
             self.handle()
-                .cluster
-                .backup_status()
+                .control
+                .status
+                .backup()
                 .and_then(|status| status.verification)
                 .expect("it has begun")
         };
@@ -203,11 +204,7 @@ async fn another_cluster_and_another_key_are_refused() {
     ));
     let second = site.start(MemoryDisk::new()).await;
     until(|| {
-        second
-            .handle()
-            .cluster
-            .backup_problem()
-            .is_some_and(|problem| problem.contains("another cluster"))
+        second.handle().backups.problem().is_some_and(|problem| problem.contains("another cluster"))
     })
     .await;
 }
@@ -319,10 +316,10 @@ async fn a_shard_without_tables_waits_for_the_operator_and_the_others_are_restor
     }
 
     let node = site.restore(node, None).await;
-    let cluster = &node.handle().cluster;
-    until(|| cluster.backup_problem().is_some_and(|text| text.contains("tables of shard 1"))).await;
+    let CoreHandle { cluster, control, backups, .. } = node.handle();
+    until(|| backups.problem().is_some_and(|text| text.contains("tables of shard 1"))).await;
     assert!(node.state().membership.rebuilds.keys().eq([&1]));
-    cluster.rebuild(&[1], true).await.unwrap();
+    control.repairs.rebuild(&[1], true).await.unwrap();
     until(|| cluster.is_current(ShardId(1))).await;
     assert_eq!(node.spans().await, [2, 0, 2, 2]);
 }

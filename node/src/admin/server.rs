@@ -44,7 +44,7 @@ pub(crate) struct AdminService {
 #[async_trait]
 impl Admin for AdminService {
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusAnswer> {
-        Ok(Response::new(self.cluster.status().await))
+        Ok(Response::new(self.control.status.get().await))
     }
 
     async fn list_edges(&self, _: Request<ListEdgesRequest>) -> Answer<ListEdgesAnswer> {
@@ -64,18 +64,18 @@ impl Admin for AdminService {
 
     async fn drain_core(&self, request: Request<DrainCoreRequest>) -> Answer<LeavingCore> {
         let DrainCoreRequest { core, force } = request.into_inner();
-        let node = self.cluster.drain(&core, force).await.map_err(status)?;
+        let node = self.control.cores.drain(&core, force).await.map_err(status)?;
         Ok(Response::new(LeavingCore { node }))
     }
 
     async fn remove_core(&self, request: Request<RemoveCoreRequest>) -> Answer<LeavingCore> {
-        let node = self.cluster.remove(&request.get_ref().core).await.map_err(status)?;
+        let node = self.control.cores.remove(&request.get_ref().core).await.map_err(status)?;
         Ok(Response::new(LeavingCore { node }))
     }
 
     async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> Answer<SkipEntryAnswer> {
         let SkipEntryRequest { shard, index } = request.into_inner();
-        self.cluster.skip_entry(shard, index).await.map_err(status)?;
+        self.control.repairs.skip_entry(shard, index).await.map_err(status)?;
         Ok(Response::new(SkipEntryAnswer {}))
     }
 
@@ -84,9 +84,8 @@ impl Admin for AdminService {
         request: Request<RebuildShardsRequest>,
     ) -> Answer<RebuildShardsAnswer> {
         let RebuildShardsRequest { shards, force } = request.into_inner();
-        answer(
-            self.cluster.rebuild(&shards, force).await.map(|cores| RebuildShardsAnswer { cores }),
-        )
+        let cores = self.control.repairs.rebuild(&shards, force).await;
+        answer(cores.map(|cores| RebuildShardsAnswer { cores }))
     }
 
     async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsAnswer> {

@@ -28,7 +28,7 @@ impl CoreProcess {
     pub(super) async fn start_local_edges(&mut self, otlp: Listeners) -> Result<()> {
         // A core that was restarted during its drain may leave at any moment.
         if !self.cluster().is_draining() {
-            let relay = Arc::new(self.cluster().clone());
+            let relay = self.core.handle().control.relay.clone();
             self.process.start_receivers(otlp, self.core.handle().edge.clone(), relay).await?;
         }
         let mut unused = self.process.folder.disk.list(EDGES_DIR).await?;

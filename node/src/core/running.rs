@@ -179,12 +179,11 @@ fn log_membership(config: &Config, membership: &Membership) {
 }
 
 fn observe(process: &mut Process, core: &CoreHandle) {
-    let (CoreHandle { cluster, rule_metrics, backups, .. }, clock) =
-        (core.clone(), process.clock.clone());
+    let CoreHandle { cluster, control, rule_metrics, backups, .. } = core.clone();
+    let clock = process.clock.clone();
     process.registry.add(&[], move || {
         [
-            cluster.collect_limits(),
-            cluster.collect(),
+            control.collect(),
             cluster.store().collect(),
             cluster.collect_replication(),
             backups.collect(),
@@ -198,10 +197,10 @@ fn observe(process: &mut Process, core: &CoreHandle) {
     process.health.watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);
     watch_free_space(process, &core.cluster);
-    let (cluster, not_ready) =
-        (core.cluster.clone(), process.health.not_ready("replicas", "the core has just started"));
+    let status = core.control.status.clone();
+    let not_ready = process.health.not_ready("replicas", "the core has just started");
     process.input_stage.spawn_finite("the wait for readiness", async move {
-        while let Some(reason) = cluster.reason_not_ready().await {
+        while let Some(reason) = status.reason_not_ready().await {
             not_ready.set_reason(reason);
             tokio::time::sleep(CHECK_READINESS_EVERY).await;
         }

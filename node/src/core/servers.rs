@@ -62,7 +62,7 @@ impl CoreProcess {
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own =
             if self.profile.has(Role::Edge) { self.process.own_edges.clone() } else { Vec::new() };
-        let edges = Arc::new(EdgeRegistry { cluster: self.cluster().clone(), own });
+        let edges = Arc::new(self.core.handle().control.edges.with_own(own));
         let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
         let pod_joins = self.follow_kubernetes()?;
@@ -146,6 +146,7 @@ impl CoreProcess {
             source: source.clone(),
             rules,
             cluster: self.cluster().clone(),
+            control: self.core.handle().control.clone(),
             edges,
         };
         let cluster = self.cluster().clone();

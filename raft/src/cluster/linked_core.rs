@@ -21,7 +21,6 @@ use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
 use tributary_store::Store;
 
 use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};
-use crate::cluster::core_service::CoreService;
 use crate::cluster::membership_error::MembershipError;
 use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
 use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
@@ -42,7 +41,7 @@ pub struct LinkedCore {
     options: CoreOptions,
     links: Option<CoreLinks>,
     file: Arc<NodeFile>,
-    service: OnceLock<CoreService>,
+    service: OnceLock<Box<dyn LinkService>>,
 }
 
 impl LinkedCore {
@@ -133,8 +132,8 @@ impl LinkedCore {
     }
 
     /// Answers all requests from now on.
-    pub fn serve(&self, service: CoreService) {
-        assert!(self.service.set(service).is_ok(), "a core has one service");
+    pub fn serve(&self, service: impl LinkService) {
+        assert!(self.service.set(Box::new(service)).is_ok(), "a core has one service");
     }
 
     async fn find_cluster(&self) -> Result<Membership, MembershipError> {
@@ -263,7 +262,7 @@ impl LinkService for LinkedCore {
     }
 
     fn is_removed(&self, peer: &PeerIdentity) -> bool {
-        self.service.get().is_some_and(|service| service.has_removed_edge(peer))
+        self.service.get().is_some_and(|service| service.is_removed(peer))
     }
 
     fn inflated_bytes(&self, request: &RequestKind, bulk: &[u8]) -> usize {

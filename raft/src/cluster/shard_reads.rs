@@ -48,7 +48,7 @@ impl ShardReads {
             avoided.keys().copied().collect()
         };
         let node = &self.cluster.node;
-        let cores: Vec<u64> = node.peers().iter().map(|peer| peer.id).collect();
+        let cores = self.cluster.other_cores();
         avoided.extend(
             cores
                 .iter()

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Access;
-use tributary_metadata::{ClusterMetadata, Departure, Membership, RuleStates, Topology};
+use tributary_metadata::{ClusterMetadata, Membership, RuleStates, Topology};
 use tributary_proto::link::Request;
 use tributary_proto::{Clock, ShardId, Timeline};
 
@@ -116,11 +116,6 @@ impl RaftNode {
             !self.options.backup_url.is_empty() || self.membership().backup_url().is_some();
         has_backup
             .then(|| self.state().backup.of(shard.0, timeline).map_or(0, |backup| backup.entries))
-    }
-
-    /// Why this core is leaving its cluster, if it is.
-    pub(crate) fn departure(&self) -> Option<Departure> {
-        self.membership().departures.get(&self.id).copied()
     }
 
     /// How long another core may be silent. An overloaded core allows more: it may be late itself, and elections would add to

@@ -124,7 +124,7 @@ impl Cores {
     }
 
     pub(crate) async fn status(&self) -> Option<StatusAnswer> {
-        self.call(|core| async move { core.cluster.status().await }).await
+        self.call(|core| async move { core.control.status.get().await }).await
     }
 
     pub(crate) async fn await_status(&self, is_met: impl Fn(&StatusAnswer) -> bool) {

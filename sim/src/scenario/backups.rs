@@ -49,7 +49,9 @@ pub(super) async fn lose_shard(world: &World) {
     }
     pause(1..5_000).await;
     while !matches!(
-        cores.call(|core| async move { core.cluster.rebuild(&[shard.0.into()], true).await }).await,
+        cores
+            .call(|core| async move { core.control.repairs.rebuild(&[shard.0.into()], true).await })
+            .await,
         Some(Ok(_))
     ) {
         pause(100..1_000).await;

@@ -32,7 +32,7 @@ pub(super) async fn resize(world: &World) {
         cores.install(core, Some(token)).await;
     } else if cores.in_use().count() > 3 && !one_in(4) {
         world.trace.fault(format_args!("{name} is to be drained"));
-        cores.call(|core| async move { core.cluster.drain(&name, false).await }).await;
+        cores.call(|core| async move { core.control.cores.drain(&name, false).await }).await;
     // A core that is still joining knows only the addresses with which it has started.
     } else if cores.in_use().all(|core| core.machine.life().is_some())
         && let Ok(_reserved) = machine.reserved.try_lock()
@@ -103,7 +103,7 @@ async fn replace(world: &World, core: &CoreNode) {
         sleep(Duration::from_secs(1)).await;
         if world.plan.replace_after_s == 0 {
             let name = core.machine.name.clone();
-            world.cores.call(|core| async move { core.cluster.remove(&name).await }).await;
+            world.cores.call(|core| async move { core.control.cores.remove(&name).await }).await;
         }
     }
 }

@@ -15,8 +15,9 @@ async fn await_backup(core: &CoreNode) {
     let now_ms = now_ms();
     until(|| {
         core.handle()
-            .cluster
-            .backup_status()
+            .control
+            .status
+            .backup()
             .is_some_and(|backup| backup.complete_ms > Some(now_ms))
     })
     .await;
@@ -59,8 +60,8 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     );
     assert!(
         old_core
-            .cluster
-            .backup_problem()
+            .backups
+            .problem()
             .is_some_and(|problem| problem.contains("was restored elsewhere"))
     );
 

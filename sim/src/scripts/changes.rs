@@ -21,7 +21,7 @@ pub(super) async fn one_core_grows_to_four_and_is_drained(cores: &Cores) {
     }
     cores.send(4..=6).await;
     let drained =
-        first.machine.call(|core| async move { core.cluster.drain("core-1", false).await });
+        first.machine.call(|core| async move { core.control.cores.drain("core-1", false).await });
     drained.await.expect("it runs").expect("three cores remain");
     cores.send(7..=9).await;
     assert_eq!(first.machine.await_exit().await, Exit::Ended);
@@ -51,7 +51,8 @@ pub(super) async fn a_dead_core_is_replaced_and_returns_under_a_new_id(cores: &C
 
 pub(super) async fn a_core_is_not_removed_while_it_runs_or_is_needed(cores: &Cores) {
     let [first, second, third, ..] = &cores.all;
-    let remove = || first.machine.call(|core| async move { core.cluster.remove("core-2").await });
+    let remove =
+        || first.machine.call(|core| async move { core.control.cores.remove("core-2").await });
     assert!(matches!(remove().await, Some(Err(ChangeError::Refused(Refusal::CoreRunning(_))))));
     second.machine.lose_power();
     third.machine.lose_power();
@@ -83,8 +84,9 @@ pub(super) async fn planned_changes_pause_writes_for_less_than_a_second(cores: &
         second.machine.go_down(Outage::Stop).await;
         second.start().await;
         until(|| first.leaders().contains(&Some(second.id()))).await;
-        let drained =
-            first.machine.call(|core| async move { core.cluster.drain("core-3", false).await });
+        let drained = first
+            .machine
+            .call(|core| async move { core.control.cores.drain("core-3", false).await });
         drained.await.expect("it runs").expect("three cores remain");
         third.machine.await_exit().await;
         is_done.set(true);
@@ -156,7 +158,7 @@ pub(super) async fn a_drain_waits_until_the_built_in_edge_has_sent_everything(co
             || matches!(request, RequestKind::Forward(entry) if entry.raft_group == 0)
     });
     let drained =
-        first.machine.call(|core| async move { core.cluster.drain("core-4", false).await });
+        first.machine.call(|core| async move { core.control.cores.drain("core-4", false).await });
     drained.await.expect("it runs").expect("three cores remain");
     sleep(Duration::from_secs(40)).await;
     cores.lose(|_, _| false);

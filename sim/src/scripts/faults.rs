@@ -169,9 +169,9 @@ pub(super) async fn an_entry_that_panics_stops_only_its_shard_until_it_is_skippe
         assert_eq!(store.propose(ShardId(shard), batch(shard, 4)).await, Ok(Ack::Applied));
     }
     let skip = |index| {
-        second
-            .machine
-            .call(move |core| async move { core.cluster.skip_entry(0, index).await.is_ok() })
+        second.machine.call(move |core| async move {
+            core.control.repairs.skip_entry(0, index).await.is_ok()
+        })
     };
     assert_eq!([skip(index + 1).await, skip(index).await], [Some(false), Some(true)]);
     cores.send(5..=6).await;

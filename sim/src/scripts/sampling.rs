@@ -56,7 +56,7 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
         edges[0].machine.go_down(Outage::Power { steps: between(0..30), under: "sampling" }).await;
         // The first relay has the decisions of this time, and the edge that is down can only get them from the second.
         pause(5_000..10_000).await;
-        let leader = cores.all[0].handle().cluster.relay_core();
+        let leader = cores.all[0].handle().control.relay.relay_core();
         let leader =
             cores.in_use().find(|core| Some(core.id()) == leader).expect("there is a leader");
         leader.machine.lose_power();

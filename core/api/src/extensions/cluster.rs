@@ -16,7 +16,7 @@ pub(crate) struct EdgeList<'a> {
 }
 
 pub(crate) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
-    success(status_to_json(&api.storage().cluster.status().await), &[], &[])
+    success(status_to_json(&api.storage().control.status.get().await), &[], &[])
 }
 
 pub(crate) async fn edges(State(api): State<Api>) -> Result<Response, ApiError> {

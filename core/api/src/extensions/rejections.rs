@@ -10,7 +10,7 @@ use crate::request::tenant_api::TenantApi;
 
 /// Answers with the number of samples, data points or log records by reason. Unreadable rule files are warnings.
 pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
-    let mut usage = api.storage().cluster.usage(Vec::new()).await;
+    let mut usage = api.storage().control.usage.get(Vec::new()).await;
     let by_node = usage.tenants.remove(api.tenant().as_str()).unwrap_or_default();
     let mut by_reason = BTreeMap::<String, u64>::new();
     for (reason, count) in by_node.into_iter().flat_map(|used| used.rejected) {

@@ -7,10 +7,10 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_journal::disk::ErrorKind;
-use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand};
+use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand, Refusal};
 use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
-use tributary_raft::{Cluster, ParkedReplica};
+use tributary_raft::{ChangeError, Cluster, ParkedReplica};
 
 use super::fill::{Target, fill};
 use crate::error::{BackupError, Result};
@@ -156,10 +156,20 @@ impl Repairs {
                 && self.last.get(&shard).is_none_or(|at| at.elapsed() >= REPAIR_EVERY)
             {
                 warn!(shard = shard.0, "the shard is damaged, and is rebuilt from the backup");
-                Box::pin(cluster.rebuild(&[shard.0.into()], false)).await?;
+                Box::pin(order_rebuild(cluster, &state.membership, shard.0)).await?;
                 self.last.insert(shard, Instant::now());
             }
         }
         Ok(())
     }
+}
+
+/// Orders this core to rebuild a shard. That has no effect if another rebuild has begun since
+/// `membership`.
+async fn order_rebuild(cluster: &Cluster, membership: &Membership, shard: u16) -> Result<()> {
+    let timeline = membership.timeline_of(shard).next();
+    let timeline = timeline.ok_or(ChangeError::Refused(Refusal::TooManyRebuilds(shard)))?;
+    let core = cluster.id();
+    let order = MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty: false };
+    Ok(cluster.change(order).await?)
 }

@@ -2,34 +2,45 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use tracing::debug;
 use tributary_link::pki::PeerName;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::admin::{EdgeStatus, StatusAnswer};
+use tributary_proto::link::CloseEdges;
+use tributary_proto::{EdgeId, ProposeError};
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;
+use crate::status::ClusterStatus;
 
+#[derive(Clone)]
 pub struct EdgeRegistry {
-    pub cluster: Cluster,
+    cluster: Cluster,
+    status: ClusterStatus,
     /// Edges of this process that are listed too.
-    pub own: Vec<EdgeStatus>,
+    own: Vec<EdgeStatus>,
 }
 
 impl EdgeRegistry {
-    pub fn of(cluster: Cluster) -> Self {
-        EdgeRegistry { cluster, own: Vec::new() }
+    pub(crate) fn new(cluster: Cluster, status: ClusterStatus) -> Self {
+        EdgeRegistry { cluster, status, own: Vec::new() }
+    }
+
+    /// Returns a registry that also lists these edges of the core's own process.
+    pub fn with_own(&self, own: Vec<EdgeStatus>) -> Self {
+        EdgeRegistry { own, ..self.clone() }
     }
 
     /// All edges, sorted by name.
     pub async fn list(&self) -> Vec<EdgeStatus> {
-        self.list_from(&self.cluster.status().await)
+        self.list_from(&self.status.get().await)
     }
 
     /// Removes the edges with this name or id for good, and returns them. They are forgotten last, so that a repeated call finishes
     /// an interrupted one.
     pub async fn remove(&self, edge: &str, force: bool) -> Result<Vec<EdgeStatus>, ControlError> {
         let (cluster, with_role) = (&self.cluster, PeerName::Edge(edge.into()).to_string());
-        let status = cluster.status().await;
+        let status = self.status.get().await;
         let is_meant =
             |known: &EdgeStatus| known.name == edge || known.name == with_role || known.id == edge;
         let (removed, others): (Vec<_>, Vec<_>) =
@@ -53,7 +64,7 @@ impl EdgeRegistry {
                 .await?;
         }
         let ids: Vec<_> = removed.iter().map(|known| known.id.clone()).collect();
-        cluster.close_edges(&ids).await.map_err(ControlError::Unavailable)?;
+        self.close(&ids).await?;
         cluster.change(MetadataCommand::RemoveEdges { ids }).await?;
         Ok(removed)
     }
@@ -121,5 +132,58 @@ impl EdgeRegistry {
         }
         edges.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         edges
+    }
+
+    /// Forgets the edges that have signed off long ago, if this core leads the cluster metadata.
+    pub(crate) async fn expire(&self) {
+        let now_ms = self.cluster.now_ms();
+        if self.cluster.leads_metadata()
+            && self.cluster.metadata().edges.values().any(|edge| edge.has_expired(now_ms))
+            && let Err(error) = self.cluster.change(MetadataCommand::ExpireEdges { now_ms }).await
+        {
+            debug!(%error, "the edges that have signed off cannot be expired yet");
+        }
+    }
+
+    /// Closes the producers of edges in the shards of which this core has a replica. Returns these
+    /// shards.
+    pub(crate) async fn close_here(&self, ids: &[String]) -> Result<Vec<u32>, ProposeError> {
+        let edges: Vec<EdgeId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+        let mut done = Vec::new();
+        for view in self.cluster.store().views() {
+            let shard = view.shard();
+            // An old replica may not know the latest producers.
+            if !self.cluster.is_current(shard) {
+                continue;
+            }
+            for close in view.close_messages() {
+                if edges.contains(&close.producer().edge) {
+                    self.cluster.store().propose(shard, close).await?;
+                }
+            }
+            done.push(shard.0.into());
+        }
+        Ok(done)
+    }
+
+    /// Closes the producers of edges in all shards.
+    async fn close(&self, ids: &[String]) -> Result<(), ControlError> {
+        let closed_here = self.close_here(ids).await;
+        let mut done = closed_here.map_err(|error| ControlError::Unavailable(error.to_string()))?;
+        let mut problem = "no core has a healthy replica".to_owned();
+        let mut others = self.cluster.other_cores().into_iter();
+        let shards = u32::from(self.cluster.store().shards());
+        while let Some(missing) = (0..shards).find(|id| !done.contains(id)) {
+            let Some(core) = others.next() else {
+                return Err(ControlError::Unavailable(format!(
+                    "every shard has to forget the edge, but shard {missing} cannot: {problem}"
+                )));
+            };
+            match self.cluster.ask(core, CloseEdges { ids: ids.to_vec() }).await {
+                Ok(closed) => done.extend(closed),
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Ok(())
     }
 }

@@ -2,19 +2,19 @@
 
 use tributary_metadata::{Membership, Settings, id_text};
 use tributary_proto::admin::{CoreStatus, ShardStatus};
+use tributary_raft::Cluster;
 
-use super::rebuilds::has_majority;
-use crate::node::raft_node::RaftNode;
+use super::readiness::has_majority;
 
 /// A clock may differ from that of the core that answers by this many milliseconds without a warning.
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
 
 pub(super) fn warnings(
-    node: &RaftNode,
+    cluster: &Cluster,
     cores: &[CoreStatus],
     shards: &[ShardStatus],
 ) -> Vec<String> {
-    let membership = node.membership();
+    let membership = cluster.membership();
     let mut warnings = Vec::from_iter(about_round_trips(&membership.settings, cores));
     for ShardStatus { replicas, .. } in shards {
         let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
@@ -42,17 +42,17 @@ pub(super) fn warnings(
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
         let name = membership.name(id);
         if cores.iter().any(|status| status.node == id_text(id) && !status.is_up) {
-            warnings.push(about_absence(node, &membership, id, &name));
+            warnings.push(about_absence(cluster, &membership, id, &name));
         }
-        if node.is_low_on_space(id) {
+        if cluster.is_low_on_space(id) {
             warnings.push(format!("the disk of {name} is nearly full: enlarge it, add cores, delete data or shorten the retention"));
         }
         let offset_ms =
-            node.report_of(id).map_or(0, |report| report.now_ms.abs_diff(node.clock.now_ms()));
+            cluster.reported_now_ms(id).map_or(0, |now_ms| now_ms.abs_diff(cluster.now_ms()));
         if offset_ms > MAX_CLOCK_OFFSET_MS {
             warnings.push(format!(
                 "the clocks of {name} and {} differ by {} s: correct the wrong one",
-                membership.name(node.id),
+                membership.name(cluster.id()),
                 offset_ms / 1000
             ));
         }
@@ -70,13 +70,13 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
     ))
 }
 
-fn about_absence(node: &RaftNode, membership: &Membership, id: u64, name: &str) -> String {
-    if let Err(reason) = node.state().may_replace(id, |other| node.is_up(other)) {
+fn about_absence(cluster: &Cluster, membership: &Membership, id: u64, name: &str) -> String {
+    if let Err(reason) = cluster.metadata().may_replace(id, |other| cluster.is_up(other)) {
         return format!(
             "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
         );
     }
-    let silence = node.peer(id).map(|peer| peer.silence()).unwrap_or_default();
+    let silence = cluster.silence(id);
     let left = membership.settings.replace_after().unwrap_or_default().saturating_sub(silence);
     format!(
         "{name} is unreachable: unless it returns, the others replace it in about {} s, if its shards have a majority",

@@ -12,18 +12,18 @@ use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
-use tributary_metadata::{EdgeMember, MetadataCommand};
+use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_proto::link::{
     AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, ShareDecisions,
     Watch, WatchAnswer, Watermarks, WatermarksAnswer,
 };
-use tributary_proto::off_runtime_if_large;
-use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ShardId};
+use tributary_proto::{
+    EdgeId, ProducerMessage, ProposeError, ShardId, Shards, off_runtime_if_large,
+};
+use tributary_raft::{ChangeError, Cluster, ReplicationError};
 
-use crate::cluster::edge_reports::EdgeReport;
-use crate::cluster::handle::Cluster;
-use crate::error::ReplicationError;
-use crate::replication::raft_groups::ChangeError;
+use super::relay::RelayService;
+use crate::status::{EdgeReport, EdgeReports};
 
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
@@ -37,7 +37,7 @@ const REMOVED: &str = "this edge was removed from its cluster: switch it off, or
 /// The result of a step. An error is the refusal that the edge gets.
 type Answered<T> = Result<T, EdgeRefusal>;
 
-pub(super) enum EdgeRefusal {
+pub(crate) enum EdgeRefusal {
     Elsewhere(String),
     Unavailable(String),
     Rejected(String),
@@ -54,13 +54,15 @@ impl From<EdgeRefusal> for AnswerKind {
 }
 
 /// The service for one edge.
-pub(super) struct EdgeService<'a> {
-    pub(super) cluster: &'a Cluster,
-    pub(super) peer: &'a PeerIdentity,
+pub(crate) struct EdgeService<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) reports: &'a EdgeReports,
+    pub(crate) relay: &'a RelayService,
+    pub(crate) peer: &'a PeerIdentity,
 }
 
 impl EdgeService<'_> {
-    pub(super) async fn hello(&self, hello: Hello) -> Answered<AnswerKind> {
+    pub(crate) async fn hello(&self, hello: Hello) -> Answered<AnswerKind> {
         let Hello {
             version,
             region,
@@ -85,12 +87,12 @@ impl EdgeService<'_> {
             .map(EdgeId)
             .map_err(|_| EdgeRefusal::Rejected("the edge's id is malformed".into()))?;
         let (membership, name, levels) =
-            (self.cluster.node.membership(), self.peer.name.clone(), levels.unwrap_or_default());
+            (self.cluster.membership(), self.peer.name.clone(), levels.unwrap_or_default());
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
         let report =
             EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
-        if self.cluster.reports.add(id, report) {
+        if self.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
         Ok(AnswerKind::Hello(HelloAnswer {
@@ -101,16 +103,16 @@ impl EdgeService<'_> {
         }))
     }
 
-    pub(super) async fn watch(&self, request: Watch) -> Answered<AnswerKind> {
-        let (node, began) = (&self.cluster.node, Instant::now());
-        let mut registries = node.access.subscribe();
+    pub(crate) async fn watch(&self, request: Watch) -> Answered<AnswerKind> {
+        let began = Instant::now();
+        let mut registries = self.cluster.access().subscribe();
         loop {
             self.check_cluster(&request.cluster)?;
             self.check_registered(EdgeRefusal::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
             let (tenant_registry, membership) =
-                (registries.borrow_and_update().clone(), node.membership());
+                (registries.borrow_and_update().clone(), self.cluster.membership());
             let is_newer = tenant_registry.version > request.registry_version;
             if is_newer
                 || membership.version > request.membership_version
@@ -127,7 +129,7 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(super) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
+    pub(crate) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(|invalid| {
             EdgeRefusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
@@ -136,10 +138,10 @@ impl EdgeService<'_> {
         Ok(AnswerKind::Propose(self.propose_to(request.shard, message).await?))
     }
 
-    pub(super) async fn watermarks(&self, request: Watermarks) -> Answered<AnswerKind> {
-        let messages = request
-            .messages()
-            .filter(|messages| (1..=self.cluster.store.shards().into()).contains(&messages.len()));
+    pub(crate) async fn watermarks(&self, request: Watermarks) -> Answered<AnswerKind> {
+        let messages = request.messages().filter(|messages| {
+            (1..=self.cluster.store().shards().into()).contains(&messages.len())
+        });
         let messages =
             messages.ok_or_else(|| EdgeRefusal::Rejected("the watermarks are malformed".into()))?;
         self.admit(&request.cluster, messages[0].1.producer().edge).await?;
@@ -150,12 +152,12 @@ impl EdgeService<'_> {
         Ok(AnswerKind::Watermarks(WatermarksAnswer { answers }))
     }
 
-    pub(super) async fn share_decisions(&self, request: ShareDecisions) -> Answered<AnswerKind> {
+    pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<AnswerKind> {
         self.check_serving()?;
         self.check_majority()?;
         self.check_registered(EdgeRefusal::Unavailable)?;
         let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
-        let shared = self.cluster.share_at_leader(request).await;
+        let shared = self.relay.share_at_leader(request).await;
         shared
             .map(AnswerKind::ShareDecisions)
             .map_err(|error| EdgeRefusal::Unavailable(error.to_string()))
@@ -166,12 +168,12 @@ impl EdgeService<'_> {
             self.cluster.shard(shard).map_err(|error| EdgeRefusal::Rejected(error.to_string()))?;
         tokio::select! {
             biased;
-            () = self.cluster.groups.of(shard).unavailable() => {
+            () = self.cluster.await_unavailable(shard) => {
                 self.check_majority()?;
                 Ok(Err(ProposeError::Unavailable { shard, reason: ReplicationError::NoLeader.to_string() }).into())
             }
-            answer = self.cluster.store.propose(shard, message) => {
-                let progress = answer.is_ok().then(|| self.cluster.groups.progress(shard));
+            answer = self.cluster.store().propose(shard, message) => {
+                let progress = answer.is_ok().then(|| self.cluster.progress(shard));
                 Ok(CommandAnswer { progress, ..answer.into() })
             }
         }
@@ -182,12 +184,18 @@ impl EdgeService<'_> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.
         self.check_registered(EdgeRefusal::Unavailable)?;
-        let (node, name) = (&self.cluster.node, self.peer.name.clone());
-        if node.state().edges.get(&edge.to_string()).is_some_and(|known| known.name == name) {
+        let name = self.peer.name.clone();
+        if self
+            .cluster
+            .metadata()
+            .edges
+            .get(&edge.to_string())
+            .is_some_and(|known| known.name == name)
+        {
             return Ok(());
         }
         // The edge's next report corrects the region and the levels.
-        let level = node.membership().level;
+        let level = self.cluster.membership().level;
         self.join(
             edge,
             EdgeMember {
@@ -202,7 +210,7 @@ impl EdgeService<'_> {
 
     /// Registers an edge in the cluster metadata. A refused edge keeps its data, so the refusal is not permanent.
     async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
-        let (id, state) = (id.to_string(), self.cluster.node.state());
+        let (id, state) = (id.to_string(), self.cluster.metadata());
         state
             .check_edge(&id, &member)
             .map_err(|reason| EdgeRefusal::Unavailable(reason.to_string()))?;
@@ -210,7 +218,7 @@ impl EdgeService<'_> {
             return Ok(());
         }
         let join = MetadataCommand::JoinEdge { id, member };
-        match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.groups.change_state(&join))).await {
+        match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.change(join))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(ChangeError::Refused(reason))) => {
                 Err(EdgeRefusal::Unavailable(reason.to_string()))
@@ -220,10 +228,10 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(super) fn is_removed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         let key = self.peer.key.to_string();
-        self.cluster.node.state().registrations.ended.contains_key(&key)
-            || self.cluster.node.membership().has_revoked(&key)
+        self.cluster.metadata().registrations.ended.contains_key(&key)
+            || self.cluster.membership().has_revoked(&key)
     }
 
     /// An edge that was removed from the cluster gets this kind of `refusal`.
@@ -237,19 +245,19 @@ impl EdgeService<'_> {
         if cluster != self.cluster_id() {
             return Err(EdgeRefusal::Elsewhere(format!(
                 "this core belongs to cluster {}, and the edge to another one",
-                self.cluster.node.membership().cluster
+                self.cluster.membership().cluster
             )));
         }
         Ok(())
     }
 
     fn check_serving(&self) -> Answered<()> {
-        let node = &self.cluster.node;
-        let reason = if node.is_stopping() {
+        let cluster = self.cluster;
+        let reason = if cluster.is_stopping() {
             "this core is stopping"
-        } else if node.departure().is_some() {
+        } else if cluster.membership().departures.contains_key(&cluster.id()) {
             "this core is leaving the cluster"
-        } else if self.cluster.groups.meta.running().is_none() {
+        } else if cluster.applied_entries(RaftGroupId::METADATA).is_none() {
             "this core has no copy of the cluster metadata yet"
         } else {
             return Ok(());
@@ -259,12 +267,7 @@ impl EdgeService<'_> {
 
     /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the others.
     fn check_majority(&self) -> Answered<()> {
-        let (node, membership) = (&self.cluster.node, self.cluster.node.membership());
-        let heard =
-            |core| !node.peer(core).is_ok_and(|peer| peer.silence() > 2 * node.election_timeout());
-        if 2 * membership.staying().filter(|(core, _)| heard(*core)).count()
-            < membership.staying().count()
-        {
+        if !self.cluster.reaches_half_of_cores() {
             return Err(EdgeRefusal::Elsewhere(NO_MAJORITY.into()));
         }
         Ok(())
@@ -272,7 +275,7 @@ impl EdgeService<'_> {
 
     /// The id of the cluster, as edges send it.
     fn cluster_id(&self) -> [u8; 16] {
-        u128::from_str_radix(&self.cluster.node.membership().cluster, 16)
+        u128::from_str_radix(&self.cluster.membership().cluster, 16)
             .unwrap_or_default()
             .to_be_bytes()
     }

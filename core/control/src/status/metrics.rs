@@ -3,24 +3,26 @@
 use std::collections::BTreeMap;
 
 use tributary_proto::{EdgeId, Metric, MetricValue};
+use tributary_raft::Cluster;
 
-use crate::cluster::handle::Cluster;
+pub(crate) struct NodeMetrics<'a> {
+    pub(crate) cluster: &'a Cluster,
+}
 
-impl Cluster {
-    /// The metrics about edges, the clocks of other cores, the rollout and the relay.
-    pub fn collect(&self) -> Vec<Metric> {
-        let now_ms = self.node.clock.now_ms();
+impl NodeMetrics<'_> {
+    /// The metrics about edges, the clocks of other cores and the rollout.
+    pub(crate) fn collect(&self) -> Vec<Metric> {
+        let now_ms = self.cluster.now_ms();
         let mut metrics = self.edge_lags(now_ms);
         metrics.extend(self.clock_offsets(now_ms));
         metrics.extend(self.installations(now_ms));
-        metrics.push(self.relay().metric());
         metrics
     }
 
     /// An edge with several ids lags as much as the slowest of them, since queries wait for each.
     fn edge_lags(&self, now_ms: i64) -> Vec<Metric> {
         let mut by_id = BTreeMap::<EdgeId, i64>::new();
-        for view in self.store.views() {
+        for view in self.cluster.store().views() {
             let completeness = view.completeness();
             for (producer, watermark_ms) in completeness.live.iter() {
                 if *watermark_ms > i64::MIN {
@@ -29,7 +31,7 @@ impl Cluster {
                 }
             }
         }
-        let state = self.node.state();
+        let state = self.cluster.metadata();
         let mut by_name = BTreeMap::<(String, String), i64>::new();
         for (id, watermark_ms) in by_id {
             if let Some(edge) = state.edges.get(&id.to_string()).filter(|edge| !edge.is_core()) {
@@ -48,9 +50,9 @@ impl Cluster {
     }
 
     fn clock_offsets(&self, now_ms: i64) -> Vec<Metric> {
-        let membership = self.node.membership();
+        let membership = self.cluster.membership();
         let offsets = membership.staying().filter_map(|(id, core)| {
-            let offset_ms = self.node.report_of(id)?.now_ms.saturating_sub(now_ms);
+            let offset_ms = self.cluster.reported_now_ms(id)?.saturating_sub(now_ms);
             Some(Metric {
                 name: "tributary_core_clock_offset_seconds",
                 help: "How far the clock of another core is ahead of the clock of this one.",
@@ -62,7 +64,7 @@ impl Cluster {
     }
 
     fn installations(&self, now_ms: i64) -> Vec<Metric> {
-        let state = self.node.state();
+        let state = self.cluster.metadata();
         let mut metrics = Vec::new();
         for (node, installation) in &state.rollout.nodes {
             metrics.push(Metric {

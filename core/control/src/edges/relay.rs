@@ -4,22 +4,18 @@
 //! publish them again when another relay answers.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::MutexGuard;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use thiserror::Error;
 use tokio::time::{Instant, timeout};
-use tributary_metadata::id_text;
+use tributary_metadata::{RaftGroupId, id_text};
 use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_proto::{Counter, DecisionRelay, Metric};
-
-use crate::cluster::handle::Cluster;
-use crate::error::ReplicationError;
-
-use crate::node::peer::Traffic;
+use tributary_raft::{Cluster, ReplicationError};
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
 const LIMIT_BYTES: usize = 64 << 20;
@@ -48,7 +44,13 @@ pub(crate) enum RelayError {
     Leader(#[from] ReplicationError),
 }
 
-pub(crate) struct Relay {
+/// Passes decisions to the relay that is in use, and has the relay of this core.
+pub struct RelayService {
+    cluster: Cluster,
+    relay: Mutex<Relay>,
+}
+
+struct Relay {
     id: u64,
     next_position: u64,
     tenants: BTreeMap<Tenant, TenantDecisions>,
@@ -70,41 +72,53 @@ struct Publication {
 }
 
 #[async_trait]
-impl DecisionRelay for Cluster {
+impl DecisionRelay for RelayService {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
-        let request = ShareDecisions { sender: id_text(self.node.id), ..request };
+        let request = ShareDecisions { sender: id_text(self.cluster.id()), ..request };
         self.share_at_leader(request).await.map_err(|error| error.to_string())
     }
 }
 
-impl Cluster {
-    /// The id of the core whose relay is in use.
-    pub fn relay_core(&self) -> Option<u64> {
-        self.groups.meta.leader()
+impl RelayService {
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        RelayService { cluster, relay: Mutex::new(Relay::new(rand::random())) }
     }
 
-    pub(super) fn relay(&self) -> MutexGuard<'_, Relay> {
+    /// The id of the core whose relay is in use.
+    pub fn relay_core(&self) -> Option<u64> {
+        self.cluster.leader(RaftGroupId::METADATA)
+    }
+
+    pub(crate) fn expire(&self) {
+        self.relay().expire();
+    }
+
+    pub(crate) fn metric(&self) -> Metric {
+        self.relay().metric()
+    }
+
+    fn relay(&self) -> MutexGuard<'_, Relay> {
         self.relay.lock().expect("nothing panics while it is held")
     }
 
-    pub(super) async fn share_at_leader(
+    pub(crate) async fn share_at_leader(
         &self,
         request: ShareDecisions,
     ) -> Result<SharedDecisions, RelayError> {
         let leader = self.relay_core().ok_or(RelayError::NoLeader)?;
-        if leader == self.node.id {
+        if leader == self.cluster.id() {
             return self.share_here(request);
         }
-        let asked = self.node.ask(leader, Traffic::Bulk, request, Bytes::new());
+        let asked = self.cluster.ask(leader, request);
         Ok(timeout(LEADER_TIMEOUT, asked).await.map_err(|_| RelayError::Timeout)??)
     }
 
-    pub(super) fn share_here(
+    pub(crate) fn share_here(
         &self,
         request: ShareDecisions,
     ) -> Result<SharedDecisions, RelayError> {
         Limit::DECISION_BYTES.check(request.decisions.len())?;
-        let registry = self.node.access.tenant_registry();
+        let registry = self.cluster.access().tenant_registry();
         let tenant = Tenant::new(&request.tenant).ok().filter(|tenant| registry.has_tenant(tenant));
         let tenant = tenant.ok_or(RelayError::UnknownTenant)?;
         let wait =
@@ -114,7 +128,7 @@ impl Cluster {
 }
 
 impl Relay {
-    pub(super) fn new(id: u64) -> Self {
+    fn new(id: u64) -> Self {
         Relay { id, next_position: 0, tenants: BTreeMap::new(), evicted_bytes: Counter::default() }
     }
 
@@ -145,7 +159,7 @@ impl Relay {
         SharedDecisions { decisions, relay: self.id, position, has_more, spans_per_second }
     }
 
-    pub(super) fn expire(&mut self) {
+    fn expire(&mut self) {
         let now = Instant::now();
         self.tenants.retain(|_, held| {
             while held.publications.front().is_some_and(|oldest| oldest.expires <= now) {
@@ -156,7 +170,7 @@ impl Relay {
         });
     }
 
-    pub(super) fn metric(&self) -> Metric {
+    fn metric(&self) -> Metric {
         let help = "Bytes of sampling decisions that a core has dropped early, because its memory for them was full.";
         self.evicted_bytes.metric("tributary_relay_evicted_bytes_total", help)
     }

@@ -1,24 +1,25 @@
 //! The status of the cluster: each core reports on its own replicas, and the core that was asked unites the reports.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use thiserror::Error;
 use tokio::time::timeout;
+use tributary_link::pki::PeerName;
 use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
 use tributary_proto::admin::{
-    CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus, StatusAnswer,
-    StatusRequest,
+    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus,
+    StatusAnswer, StatusRequest,
 };
+use tributary_raft::{Cluster, ReplicationError};
 use tributary_store::{EntryId, ShardFailure};
 
-use crate::cluster::handle::Cluster;
-use crate::cluster::warnings::warnings;
-use crate::error::ReplicationError;
-use crate::node::peer::Traffic;
-use crate::replication::raft_group::RaftGroup;
+use super::backup::{backup_status, backup_warnings};
+use super::edge_reports::EdgeReports;
+use super::readiness::{is_heard, reason_not_ready};
+use super::warnings::warnings;
 
 /// How long another core may take to say how it is. A core that has been silent for this long is not asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,11 +37,54 @@ enum ReportError {
     Failed(ReplicationError),
 }
 
-impl Cluster {
+/// Returns why a task of the backup fails on this core, as long as one does.
+pub type BackupProblem = Arc<dyn Fn() -> Option<String> + Send + Sync>;
+
+/// Finds out the status of the cluster.
+#[derive(Clone)]
+pub struct ClusterStatus {
+    cluster: Cluster,
+    reports: Arc<EdgeReports>,
+    backup_problem: BackupProblem,
+}
+
+impl ClusterStatus {
+    pub(crate) fn new(
+        cluster: Cluster,
+        reports: Arc<EdgeReports>,
+        backup_problem: BackupProblem,
+    ) -> Self {
+        ClusterStatus { cluster, reports, backup_problem }
+    }
+
+    /// Returns `None` if no core has a backup URL.
+    pub fn backup(&self) -> Option<BackupStatus> {
+        backup_status(&self.cluster.metadata())
+    }
+
+    /// Says why this core is not of full use yet after its start, so that the next core should not
+    /// be restarted.
+    pub async fn reason_not_ready(&self) -> Option<String> {
+        reason_not_ready(&self.cluster, &self.get().await)
+    }
+
+    /// Whether a node runs and is in touch with the cluster.
+    pub(crate) async fn is_connected(&self, name: &PeerName) -> bool {
+        if let PeerName::Core(core) = name {
+            let Some(id) = self.cluster.membership().id_of(core) else { return false };
+            return self.cluster.answers(id).await || is_heard(&self.get().await, id);
+        }
+        let status = self.get().await;
+        let metadata = self.cluster.metadata();
+        let has_name =
+            |id| metadata.edges.get(id).is_some_and(|edge| edge.name == *name && edge.is_awaited());
+        status.edges.iter().any(|edge| edge.is_connected && has_name(&edge.id))
+    }
+
     /// The report of this core. Its list of shards includes the other Raft groups.
     pub(crate) async fn own_status(&self) -> StatusAnswer {
-        let (views, failures) = self.store.views_and_failures();
-        let membership = self.node.membership();
+        let (views, failures) = self.cluster.store().views_and_failures();
+        let membership = self.cluster.membership();
         let mut shards = Vec::new();
         for view in views {
             let bytes = view.total_bytes().await.unwrap_or(0);
@@ -48,36 +92,30 @@ impl Cluster {
             shards.push(ShardStatus {
                 bytes,
                 complete_to_ms,
-                ..own_replica(self.groups.of(view.shard()), view.entries(), None)
+                ..self.own_replica(view.shard().into(), view.entries(), None)
             });
         }
         shards.extend(
-            failures
-                .iter()
-                .map(|failure| own_replica(self.groups.of(failure.shard), 0, Some(failure))),
+            failures.iter().map(|failure| self.own_replica(failure.shard.into(), 0, Some(failure))),
         );
-        for group in self.groups.all().filter(|group| !group.id.is_shard()) {
-            shards.extend(
-                group
-                    .running()
-                    .map(|instance| own_replica(group, instance.applied().entries, None)),
-            );
+        for group in RaftGroupId::ON_ALL_CORES {
+            let entries = self.cluster.applied_entries(group);
+            shards.extend(entries.map(|entries| self.own_replica(group, entries, None)));
         }
-        let heard = self
-            .node
-            .peers()
-            .into_iter()
-            .filter(|peer| peer.silence() < STATUS_TIMEOUT && peer.report().is_some());
-        let round_trips_us = heard
-            .filter_map(|peer| Some((id_text(peer.id), peer.round_trip()?.as_micros() as u64)))
+        let others = self.cluster.other_cores().into_iter();
+        let round_trips_us = others
+            .filter(|core| self.cluster.silence(*core) < STATUS_TIMEOUT)
+            .filter_map(|core| {
+                Some((id_text(core), self.cluster.round_trip(core)?.as_micros() as u64))
+            })
             .collect();
-        let name = membership.name(self.node.id);
+        let name = membership.name(self.cluster.id());
         StatusAnswer {
             shards,
             cores: vec![CoreStatus {
                 round_trips_us,
-                registry_version: self.node.access.tenant_registry().version,
-                backup_problem: self.backup_problem().unwrap_or_default(),
+                registry_version: self.cluster.access().tenant_registry().version,
+                backup_problem: (self.backup_problem)().unwrap_or_default(),
                 ..CoreStatus::default()
             }],
             edges: self
@@ -91,12 +129,12 @@ impl Cluster {
     }
 
     /// All cores, and the replicas of those that answer.
-    pub async fn status(&self) -> StatusAnswer {
-        let membership = self.node.membership();
+    pub async fn get(&self) -> StatusAnswer {
+        let membership = self.cluster.membership();
         let asked: Vec<_> = membership.cores.keys().map(|id| self.report_of(*id)).collect();
         let reports: Reports = join_all(asked).await.into_iter().collect();
         let mut shards = merge(
-            self.groups.all().map(|group| group.id),
+            self.cluster.topology().voters.keys().copied(),
             reports.values().flatten().flat_map(|report| &report.shards),
         );
         shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
@@ -108,7 +146,7 @@ impl Cluster {
             (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
         });
         edges.dedup_by(|a, b| a.id == b.id);
-        let (meta, evaluator) = (self.node.state(), self.node.rule_states().evaluator);
+        let (meta, evaluator) = (self.cluster.metadata(), self.cluster.rule_states().evaluator);
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
             let placements = meta.placements.iter().filter(|(id, _)| id.is_shard());
@@ -141,14 +179,17 @@ impl Cluster {
         StatusAnswer {
             cluster: membership.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            node: id_text(self.node.id),
+            node: id_text(self.cluster.id()),
             level: membership.level,
             registry_version: meta.tenant_registry.version,
             evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
             settings: membership.settings.by_name(),
-            warnings: [warnings(&self.node, &cores, &shards), self.backup_warnings(&cores)]
-                .concat(),
-            backup: self.backup_status(),
+            warnings: [
+                warnings(&self.cluster, &cores, &shards),
+                backup_warnings(&meta, self.cluster.now_ms(), &cores),
+            ]
+            .concat(),
+            backup: backup_status(&meta),
             cores,
             shards,
             state,
@@ -158,13 +199,13 @@ impl Cluster {
     }
 
     async fn report_of(&self, core: u64) -> (u64, Result<StatusAnswer, ReportError>) {
-        let silence = self.node.peer(core).map(|peer| peer.silence()).unwrap_or_default();
-        let report = if core == self.node.id {
+        let silence = self.cluster.silence(core);
+        let report = if core == self.cluster.id() {
             Ok(self.own_status().await)
         } else if silence > STATUS_TIMEOUT {
             Err(ReportError::Silent(silence))
         } else {
-            let asked = self.node.ask(core, Traffic::Bulk, StatusRequest {}, Bytes::new());
+            let asked = self.cluster.ask(core, StatusRequest {});
             match timeout(STATUS_TIMEOUT, asked).await {
                 Ok(report) => report.map_err(ReportError::Failed),
                 Err(_) => Err(ReportError::Timeout),
@@ -175,10 +216,10 @@ impl Cluster {
 
     /// Says which replicas a shard lacks, and which still have to move.
     fn compare_with_ring(&self, shard: &mut ShardStatus, reports: &Reports) {
-        let (id, topology) = (RaftGroupId(shard.shard), self.node.topology());
+        let (id, topology) = (RaftGroupId(shard.shard), self.cluster.topology());
         let voters = self
-            .node
-            .state()
+            .cluster
+            .metadata()
             .placements
             .get(&id)
             .map(|placement| placement.voters.clone())
@@ -215,27 +256,32 @@ impl Cluster {
         shard.shortage = faults.join(", ");
         shard.is_moving = voters != wanted.iter().copied().collect();
     }
-}
 
-fn own_replica(group: &RaftGroup, entries: u64, failure: Option<&ShardFailure>) -> ShardStatus {
-    let stopped_at = failure.and_then(|failure| failure.stopped_at);
-    let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
-    let failure = failure.map(ToString::to_string).unwrap_or_default();
-    let node = id_text(group.node.id);
-    let is_leader = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
-    ShardStatus {
-        shard: group.id.0,
-        entries,
-        leader: if is_leader { node.clone() } else { String::new() },
-        replicas: vec![ReplicaStatus {
-            node,
+    fn own_replica(
+        &self,
+        group: RaftGroupId,
+        entries: u64,
+        failure: Option<&ShardFailure>,
+    ) -> ShardStatus {
+        let stopped_at = failure.and_then(|failure| failure.stopped_at);
+        let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
+        let failure = failure.map(ToString::to_string).unwrap_or_default();
+        let node = id_text(self.cluster.id());
+        let is_leader = self.cluster.is_confirmed_leader(group);
+        ShardStatus {
+            shard: group.0,
             entries,
-            failure: failure.clone(),
-            is_current: group.is_current(),
-            stopped_at,
-        }],
-        failure,
-        ..ShardStatus::default()
+            leader: if is_leader { node.clone() } else { String::new() },
+            replicas: vec![ReplicaStatus {
+                node,
+                entries,
+                failure: failure.clone(),
+                is_current: self.cluster.is_current(group),
+                stopped_at,
+            }],
+            failure,
+            ..ShardStatus::default()
+        }
     }
 }
 

@@ -5,23 +5,23 @@
 //! count their new groups as overflow.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::RegistryChange;
 use tributary_journal::disk::DiskError;
-use tributary_metadata::{MetadataCommand, id_text};
+use tributary_metadata::{MetadataCommand, RaftGroupId, id_text};
 use tributary_model::Tenant;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
 use tributary_proto::node::TenantUse;
 use tributary_proto::{Metric, MetricValue};
+use tributary_raft::Cluster;
 
-use crate::cluster::handle::Cluster;
-use crate::cluster::membership_error::MembershipError;
-use crate::node::peer::Traffic;
+use crate::status::EdgeReports;
 
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a count is at least this many times as long as the count, which reads the index of each tenant.
@@ -38,15 +38,28 @@ pub struct ClusterUsage {
     pub is_exact: bool,
 }
 
-impl Cluster {
-    pub async fn usage(&self, count_groups_of: Vec<String>) -> ClusterUsage {
+pub struct UsageService {
+    cluster: Cluster,
+    reports: Arc<EdgeReports>,
+    /// The number of today's groups of the tenants that have a limit, at this core's last count.
+    counted_groups: Mutex<BTreeMap<String, u64>>,
+}
+
+impl UsageService {
+    pub(crate) fn new(cluster: Cluster, reports: Arc<EdgeReports>) -> Self {
+        UsageService { cluster, reports, counted_groups: Mutex::default() }
+    }
+
+    /// Asks all cores that are up.
+    pub async fn get(&self, count_groups_of: Vec<String>) -> ClusterUsage {
         let request = &Usage { count_groups_of };
         let ask = |core| async move {
-            let asked = self.node.ask(core, Traffic::Bulk, request.clone(), Bytes::new());
+            let asked = self.cluster.ask(core, request.clone());
             timeout(USAGE_TIMEOUT, asked).await.ok()?.ok()
         };
-        let others = self.node.peers().into_iter().filter(|peer| self.node.is_up(peer.id));
-        let others = join_all(Vec::from_iter(others.map(|peer| ask(peer.id))));
+        let others =
+            self.cluster.other_cores().into_iter().filter(|core| self.cluster.is_up(*core));
+        let others = join_all(Vec::from_iter(others.map(ask)));
         let (own, others) = tokio::join!(self.own_usage(request), others);
         let (mut usage, mut nodes, mut shards) =
             (ClusterUsage::default(), BTreeMap::new(), Vec::new());
@@ -62,20 +75,21 @@ impl Cluster {
             usage.tenants.entry(tenant).or_default().push(used);
         }
         shards.sort_unstable();
-        usage.is_exact = shards.into_iter().eq(0..self.store.shards().into());
+        usage.is_exact = shards.into_iter().eq(0..self.cluster.store().shards().into());
         usage
     }
 
-    pub(super) async fn own_usage(&self, request: &Usage) -> Result<UsageAnswer, DiskError> {
+    pub(crate) async fn own_usage(&self, request: &Usage) -> Result<UsageAnswer, DiskError> {
         let mut answer = UsageAnswer { nodes: self.reports.usage(), ..UsageAnswer::default() };
-        answer
-            .nodes
-            .push(NodeUsage { id: id_text(self.node.id), tenants: self.node.access.current_use() });
+        answer.nodes.push(NodeUsage {
+            id: id_text(self.cluster.id()),
+            tenants: self.cluster.access().current_use(),
+        });
         let tenants: Vec<_> =
             request.count_groups_of.iter().filter_map(|name| Tenant::new(name).ok()).collect();
-        let now_ms = self.node.clock.now_ms();
-        for view in self.store.views() {
-            if self.groups.leader(view.shard()) != Some(self.node.id) {
+        let now_ms = self.cluster.now_ms();
+        for view in self.cluster.store().views() {
+            if self.cluster.leader(view.shard()) != Some(self.cluster.id()) {
                 continue;
             }
             for tenant in &tenants {
@@ -87,13 +101,13 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// Keeps the list of full tenants up to date while this core leads the cluster metadata. It never returns.
-    pub(super) async fn limit_groups(&self) -> MembershipError {
+    /// Keeps the list of full tenants up to date while this core leads the cluster metadata.
+    pub(crate) async fn limit_groups(&self) -> Infallible {
         let mut pause = COUNT_EVERY;
         loop {
             sleep(pause).await;
             let began = Instant::now();
-            if self.groups.meta.leadership().is_some() {
+            if self.cluster.leads_metadata() {
                 self.find_full_tenants().await;
             }
             pause = COUNT_EVERY.max(PAUSE_FACTOR * began.elapsed().min(COUNT_EVERY));
@@ -101,7 +115,7 @@ impl Cluster {
     }
 
     async fn find_full_tenants(&self) {
-        let tenant_registry = self.node.access.tenant_registry();
+        let tenant_registry = self.cluster.access().tenant_registry();
         let limits = tenant_registry
             .tenants
             .iter()
@@ -110,7 +124,7 @@ impl Cluster {
         if limits.is_empty() && tenant_registry.full_tenants.is_empty() {
             return;
         }
-        let usage = self.usage(limits.keys().map(ToString::to_string).collect()).await;
+        let usage = self.get(limits.keys().map(ToString::to_string).collect()).await;
         if !usage.is_exact {
             return;
         }
@@ -126,19 +140,19 @@ impl Cluster {
             warn!(%tenant, "a tenant has reached its daily limit of label sets, so new label sets lose their span names and dimensions");
         }
         let change = MetadataCommand::ChangeRegistry(RegistryChange::SetFullTenants { tenants });
-        if let Err(error) = self.groups.change_state(&change).await {
+        if let Err(error) = self.cluster.change(change).await {
             debug!(%error, "the list of full tenants cannot be changed now");
         }
     }
 
     /// The limits of all tenants, and their groups. Only the leader of the cluster metadata has these metrics.
-    pub fn collect_limits(&self) -> Vec<Metric> {
+    pub(crate) fn collect_limits(&self) -> Vec<Metric> {
         let mut metrics = Vec::new();
-        if self.groups.meta.leader() != Some(self.node.id) {
+        if self.cluster.leader(RaftGroupId::METADATA) != Some(self.cluster.id()) {
             return metrics;
         }
         let counted = self.counted_groups.lock().expect("nothing panics while it is held");
-        for (tenant, spec) in &self.node.access.tenant_registry().tenants {
+        for (tenant, spec) in &self.cluster.access().tenant_registry().tenants {
             metrics.extend(spec.limits.by_name().map(|(name, limit)| Metric {
                 name: "tributary_tenant_limit",
                 help: "A limit of a tenant.",

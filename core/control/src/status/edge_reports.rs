@@ -1,35 +1,36 @@
 //! What edges said of themselves since this node started.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
+use tributary_proto::EdgeId;
 use tributary_proto::admin::EdgeStatus;
 use tributary_proto::link::NodeUsage;
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Clock, EdgeId};
+use tributary_raft::Cluster;
 
 #[derive(Clone, Debug, Default)]
-pub struct EdgeReport {
+pub(crate) struct EdgeReport {
     /// What waited in its outbox.
-    pub waiting_messages: u64,
-    pub waiting_bytes: u64,
-    pub registry_version: u64,
-    pub tenants: BTreeMap<String, TenantUse>,
+    pub(crate) waiting_messages: u64,
+    pub(crate) waiting_bytes: u64,
+    pub(crate) registry_version: u64,
+    pub(crate) tenants: BTreeMap<String, TenantUse>,
     /// When it arrived.
-    pub at_ms: i64,
+    pub(crate) at_ms: i64,
 }
 
-pub struct EdgeReports {
-    clock: Arc<dyn Clock>,
+pub(crate) struct EdgeReports {
+    cluster: Cluster,
     by_edge: Mutex<BTreeMap<EdgeId, EdgeReport>>,
 }
 
 impl EdgeReports {
     /// An edge that has not reported for this long counts as unreachable. It reports every ten seconds.
-    pub const UNREACHABLE_AFTER_MS: i64 = 30_000;
+    pub(crate) const UNREACHABLE_AFTER_MS: i64 = 30_000;
 
-    pub fn new(clock: Arc<dyn Clock>) -> Self {
-        EdgeReports { clock, by_edge: Mutex::default() }
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        EdgeReports { cluster, by_edge: Mutex::default() }
     }
 
     /// For other cores: an edge reports to one of them.
@@ -57,12 +58,12 @@ impl EdgeReports {
     }
 
     fn is_recent(&self, report: &EdgeReport) -> bool {
-        self.clock.now_ms() - report.at_ms <= Self::UNREACHABLE_AFTER_MS
+        self.cluster.now_ms() - report.at_ms <= Self::UNREACHABLE_AFTER_MS
     }
 
     /// Returns whether the edge was unreachable before.
     pub(crate) fn add(&self, edge: EdgeId, report: EdgeReport) -> bool {
-        let report = EdgeReport { at_ms: self.clock.now_ms(), ..report };
+        let report = EdgeReport { at_ms: self.cluster.now_ms(), ..report };
         let mut reports = self.by_edge.lock().expect("nothing panics while it is held");
         let before = reports.insert(edge, report);
         before.is_none_or(|before| !self.is_recent(&before))

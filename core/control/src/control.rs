@@ -1,0 +1,103 @@
+//! The services of one core, and the work that they do without being asked.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_link::pki::CertificateAuthority;
+use tributary_proto::Metric;
+use tributary_raft::Cluster;
+use tributary_rules::Rules;
+
+use crate::api_keys::ApiKeys;
+use crate::core_registry::CoreRegistry;
+use crate::edges::{EdgeRegistry, RelayService};
+use crate::registrations::Registrations;
+use crate::settings::ClusterSettings;
+use crate::shard_repairs::ShardRepairs;
+use crate::status::{BackupProblem, ClusterStatus, EdgeReports, NodeMetrics};
+use crate::tenants::Tenants;
+use crate::tokens::Tokens;
+use crate::upgrades::Upgrades;
+use crate::usage::UsageService;
+
+/// The time between two checks for dead cores, and for edges and decisions that have expired.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// The services of one core.
+pub struct Control {
+    pub status: ClusterStatus,
+    pub cores: CoreRegistry,
+    pub edges: EdgeRegistry,
+    pub repairs: ShardRepairs,
+    pub tenants: Tenants,
+    pub usage: Arc<UsageService>,
+    pub api_keys: ApiKeys,
+    pub tokens: Tokens,
+    pub registrations: Registrations,
+    pub upgrades: Upgrades,
+    pub settings: ClusterSettings,
+    pub relay: Arc<RelayService>,
+    pub(crate) cluster: Cluster,
+    pub(crate) reports: Arc<EdgeReports>,
+}
+
+impl Control {
+    /// A core without a CA issues no certificates.
+    pub fn new(
+        cluster: Cluster,
+        rules: Arc<Rules>,
+        ca: Option<CertificateAuthority>,
+        backup_problem: BackupProblem,
+    ) -> Self {
+        let reports = Arc::new(EdgeReports::new(cluster.clone()));
+        let status = ClusterStatus::new(cluster.clone(), reports.clone(), backup_problem);
+        let usage = Arc::new(UsageService::new(cluster.clone(), reports.clone()));
+        Control {
+            edges: EdgeRegistry::new(cluster.clone(), status.clone()),
+            cores: CoreRegistry { cluster: cluster.clone(), status: status.clone() },
+            repairs: ShardRepairs { cluster: cluster.clone(), status: status.clone() },
+            tenants: Tenants {
+                cluster: cluster.clone(),
+                status: status.clone(),
+                usage: usage.clone(),
+                rules,
+            },
+            api_keys: ApiKeys { cluster: cluster.clone(), status: status.clone() },
+            tokens: Tokens { cluster: cluster.clone() },
+            registrations: Registrations::new(cluster.clone(), status.clone(), ca),
+            upgrades: Upgrades { cluster: cluster.clone(), status: status.clone() },
+            settings: ClusterSettings { cluster: cluster.clone() },
+            relay: Arc::new(RelayService::new(cluster.clone())),
+            status,
+            usage,
+            cluster,
+            reports,
+        }
+    }
+
+    /// Replaces dead cores, expires edges and sampling decisions, and counts the groups of tenants.
+    pub async fn run(&self) -> Infallible {
+        let checks = Box::pin(async {
+            loop {
+                self.cores.replace_dead_core().await;
+                self.edges.expire().await;
+                self.relay.expire();
+                sleep(CHECK_EVERY).await;
+            }
+        });
+        tokio::select! {
+            never = checks => never,
+            never = Box::pin(self.usage.limit_groups()) => never,
+        }
+    }
+
+    /// The metrics about tenants' limits, the other nodes and the relay.
+    pub fn collect(&self) -> Vec<Metric> {
+        let mut metrics = self.usage.collect_limits();
+        metrics.extend(NodeMetrics { cluster: &self.cluster }.collect());
+        metrics.push(self.relay.metric());
+        metrics
+    }
+}

@@ -1,0 +1,111 @@
+//! Answers the requests of edges and of other cores.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tributary_access::stored::Stored;
+use tributary_link::{LinkService, PeerIdentity};
+use tributary_proto::link::{AnswerKind, FollowerState, HeartbeatAnswer, RequestKind, ShardList};
+use tributary_raft::{MembershipError, ReplicaService, ShardReader};
+
+use crate::control::Control;
+use crate::edges::EdgeService;
+use crate::error::ControlError;
+
+/// Checks who sends a request of the link, and hands it to the service that answers it.
+pub struct CoreService {
+    control: Arc<Control>,
+    replicas: ReplicaService,
+}
+
+#[async_trait]
+impl LinkService for CoreService {
+    fn core_id(&self) -> u64 {
+        self.control.cluster.id()
+    }
+
+    fn is_removed(&self, peer: &PeerIdentity) -> bool {
+        !peer.name.is_core() && self.edge_service(peer).is_removed()
+    }
+
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+        self.control.cluster.count_request(&request);
+        let edges = self.edge_service(peer);
+        let answer = match request {
+            RequestKind::Hello(request) => edges.hello(request).await,
+            RequestKind::Propose(request) => edges.propose(request, bulk).await,
+            RequestKind::Watermarks(request) => edges.watermarks(request).await,
+            RequestKind::Watch(request) => edges.watch(request).await,
+            RequestKind::ShareDecisions(request) if !peer.name.is_core() => {
+                edges.share_decisions(request).await
+            }
+            _ if !peer.name.is_core() => {
+                Ok(AnswerKind::Rejected(format!("{} is not a core", peer.name)))
+            }
+            request if self.is_revoked(peer) => Ok(self.answer_removed_core(&request)),
+            request => Ok(self.answer_core(peer, request, bulk).await),
+        };
+        answer.unwrap_or_else(Into::into)
+    }
+}
+
+impl CoreService {
+    pub fn new(control: Arc<Control>, reader: Arc<dyn ShardReader>) -> Self {
+        CoreService { replicas: ReplicaService::new(control.cluster.clone(), reader), control }
+    }
+
+    async fn answer_core(
+        &self,
+        peer: &PeerIdentity,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> AnswerKind {
+        let Control { cluster, cores, edges, relay, status, usage, .. } = &*self.control;
+        match request {
+            RequestKind::Join(request) => match Box::pin(cores.join(peer, request)).await {
+                Ok(()) => AnswerKind::Join(cluster.membership().encode()),
+                Err(ControlError::Refused(reason)) => AnswerKind::Rejected(reason.to_string()),
+                Err(error) => unavailable(error),
+            },
+            RequestKind::ShareDecisions(request) => {
+                relay.share_here(request).map_or_else(unavailable, AnswerKind::ShareDecisions)
+            }
+            RequestKind::Status(_) => AnswerKind::Status(status.own_status().await),
+            RequestKind::Usage(request) => {
+                usage.own_usage(&request).await.map_or_else(unavailable, AnswerKind::Usage)
+            }
+            RequestKind::CloseEdges(request) => match edges.close_here(&request.ids).await {
+                Ok(shards) => AnswerKind::CloseEdges(ShardList { shards }),
+                Err(error) => unavailable(error),
+            },
+            request => self.replicas.answer(request, bulk).await.unwrap_or_else(unavailable),
+        }
+    }
+
+    fn edge_service<'a>(&'a self, peer: &'a PeerIdentity) -> EdgeService<'a> {
+        let Control { cluster, reports, relay, .. } = &*self.control;
+        EdgeService { cluster, reports, relay, peer }
+    }
+
+    fn is_revoked(&self, core: &PeerIdentity) -> bool {
+        self.control.cluster.membership().has_revoked(&core.key.to_string())
+    }
+
+    /// A core whose registration was removed gets only the membership, from which it learns of its removal.
+    fn answer_removed_core(&self, request: &RequestKind) -> AnswerKind {
+        let RequestKind::Heartbeat(heartbeat) = request else {
+            return AnswerKind::Rejected(MembershipError::Removed.to_string());
+        };
+        AnswerKind::Heartbeat(HeartbeatAnswer {
+            followers: vec![FollowerState::Missing.into(); heartbeat.leaderships.len()],
+            membership: self.control.cluster.membership().encode(),
+            now_ms: self.control.cluster.now_ms(),
+            ..HeartbeatAnswer::default()
+        })
+    }
+}
+
+fn unavailable(reason: impl ToString) -> AnswerKind {
+    AnswerKind::Unavailable(reason.to_string())
+}

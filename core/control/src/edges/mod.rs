@@ -1,0 +1,13 @@
+//! The edges of the cluster, as a core knows and serves them.
+//!
+//! - `service` answers their requests.
+//! - `registry` lists, removes and expires edges.
+//! - `relay` passes the decisions of tail sampling from edge to edge.
+
+mod registry;
+mod relay;
+mod service;
+
+pub use registry::EdgeRegistry;
+pub use relay::RelayService;
+pub(crate) use service::EdgeService;

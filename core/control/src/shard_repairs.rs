@@ -1,0 +1,107 @@
+//! What an operator does for a shard that has stopped: skip an entry, or order a rebuild. The crate
+//! `backup` carries that order out.
+
+use std::collections::BTreeMap;
+
+use tributary_metadata::{ClusterMetadata, MetadataCommand, Refusal, SkippedEntry, id_text};
+use tributary_proto::ShardId;
+use tributary_proto::admin::StatusAnswer;
+use tributary_raft::{ChangeError, Cluster};
+
+use crate::status::{ClusterStatus, has_majority};
+
+pub struct ShardRepairs {
+    pub(crate) cluster: Cluster,
+    pub(crate) status: ClusterStatus,
+}
+
+impl ShardRepairs {
+    /// Has all replicas of a shard discard the data of the entry at which one of them has stopped.
+    /// No replica may have applied it, or they would differ from then on.
+    pub async fn skip_entry(&self, shard: u32, index: u64) -> Result<(), ChangeError> {
+        let ShardId(shard) = self.cluster.shard(shard)?;
+        let status = self.status.get().await;
+        let replicas = &status.shards[usize::from(shard)].replicas;
+        if replicas.iter().any(|replica| replica.entries > index) {
+            return Err(Refusal::EntryApplied { shard, index }.into());
+        }
+        let metadata = self.cluster.metadata();
+        let membership = self.cluster.membership();
+        let placement = metadata.placements.get(&ShardId(shard).into());
+        let has_answered = |core: u64| replicas.iter().any(|replica| replica.node == id_text(core));
+        let mut voters = placement.iter().flat_map(|placement| &placement.voters);
+        if let Some(away) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
+        {
+            return Err(Refusal::ReplicaDown(membership.name(*away)).into());
+        }
+        let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
+        let entry = stopped
+            .find(|entry| entry.index == index)
+            .ok_or(Refusal::NotStopped { shard, index })?;
+        let entry = SkippedEntry { shard, index, hash: entry.hash };
+        self.cluster.change(MetadataCommand::SkipEntry(entry)).await
+    }
+
+    /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name of the core that rebuilds each.
+    /// Without `force`, it refuses a shard that works, and one that would be empty afterwards.
+    pub async fn rebuild(
+        &self,
+        shards: &[u32],
+        force: bool,
+    ) -> Result<BTreeMap<u32, String>, ChangeError> {
+        let (state, status) = (self.cluster.latest_metadata().await?, self.status.get().await);
+        let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state.membership));
+        let lost = lost.map(|shard| shard.shard);
+        let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };
+        let mut orders = BTreeMap::new();
+        for number in shards {
+            let shard = self.cluster.shard(number)?;
+            let timeline = state.membership.timeline_of(shard.0).next();
+            let timeline = timeline.ok_or(Refusal::TooManyRebuilds(shard.0))?;
+            orders.insert(shard.0, (timeline, self.choose_core(shard, &state, &status, force)?));
+        }
+        let mut cores = BTreeMap::new();
+        for (shard, (timeline, core)) in orders {
+            self.cluster
+                .change(MetadataCommand::BeginRebuild {
+                    shard,
+                    timeline,
+                    core,
+                    may_be_empty: force,
+                })
+                .await?;
+            cores.insert(shard.into(), state.membership.name(core));
+        }
+        Ok(cores)
+    }
+
+    /// The core with the most advanced healthy replica, or else one that should have a replica.
+    fn choose_core(
+        &self,
+        shard: ShardId,
+        state: &ClusterMetadata,
+        status: &StatusAnswer,
+        force: bool,
+    ) -> Result<u64, Refusal> {
+        let of_shard = &status.shards[usize::from(shard.0)];
+        if !force && has_majority(of_shard, &state.membership) {
+            return Err(Refusal::ShardWorks(shard.0));
+        }
+        let survivors = of_shard.replicas.iter().filter(|replica| replica.failure.is_empty());
+        let survivor = survivors.max_by_key(|replica| replica.entries).and_then(|replica| {
+            state.membership.cores.keys().copied().find(|core| id_text(*core) == replica.node)
+        });
+        let is_backed_up =
+            state.membership.backup_url().is_some() && state.backup.shards.contains_key(&shard.0);
+        if !force && survivor.is_none() && !is_backed_up {
+            return Err(Refusal::NothingToRebuildFrom(shard.0));
+        }
+        let wanted = self
+            .cluster
+            .topology()
+            .holders(shard.into())
+            .into_iter()
+            .find(|core| self.cluster.is_up(*core));
+        Ok(survivor.or(wanted).unwrap_or(self.cluster.id()))
+    }
+}

@@ -1,0 +1,70 @@
+//! What an operator sees of the backup.
+
+use tributary_metadata::{BackupGap, ClusterMetadata, Verification};
+use tributary_model::rfc3339;
+use tributary_proto::DAY_MS;
+use tributary_proto::admin::{BackupStatus, CoreStatus, VerificationStatus};
+
+/// The backup may lag by this many milliseconds without a warning.
+const MAX_LAG_MS: i64 = 120_000;
+
+/// Returns `None` if no core has a backup URL.
+pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
+    let (backup, membership) = (&state.backup, &state.membership);
+    let pending = backup
+        .of_all(membership)
+        .filter(|shard| shard.is_none_or(|shard| shard.tables_round < backup.tables_round));
+    let Verification { round, ended_ms, read_bytes, total_bytes, problems } =
+        backup.verification.clone();
+    Some(BackupStatus {
+        url: membership.backup_url()?.to_owned(),
+        complete_ms: backup.complete_ms(membership),
+        pending_shards: pending.count() as u32,
+        verified_ms: Some(backup.verified_ms).filter(|time_ms| *time_ms > 0),
+        verification: Some(VerificationStatus {
+            round,
+            is_finished: ended_ms > 0,
+            read_bytes,
+            total_bytes,
+            problems,
+        }),
+    })
+}
+
+pub(super) fn backup_warnings(
+    state: &ClusterMetadata,
+    now_ms: i64,
+    cores: &[CoreStatus],
+) -> Vec<String> {
+    let failing = cores.iter().filter(|core| !core.backup_problem.is_empty());
+    let mut warnings =
+        Vec::from_iter(failing.map(|core| format!("{} {}", core.name, core.backup_problem)));
+    let Some(url) = state.membership.backup_url() else { return warnings };
+    for (_, core) in state.membership.staying().filter(|(_, core)| core.backup_url != url) {
+        warnings.push(format!(
+            "{} does not have the backup URL {url}: give all cores the same section 'backup'",
+            core.name
+        ));
+    }
+    if let Some(lag_ms) =
+        state.backup.complete_ms(&state.membership).map(|then_ms| now_ms - then_ms)
+        && lag_ms > MAX_LAG_MS
+    {
+        warnings.push(format!(
+            "the backup lags by {} s, and the edges keep what it lacks: see the logs of the cores",
+            lag_ms / 1000
+        ));
+    }
+    if let Some(BackupGap { from_ms, to_ms }) =
+        state.backup.gap.filter(|gap| now_ms - gap.to_ms < DAY_MS)
+    {
+        let [from, to] = [from_ms, to_ms].map(rfc3339::format);
+        warnings.push(format!(
+                "the backup is complete again, but no moment between {from} and {to} can be restored, since the log had no room for that time: raise store.log_size"
+            ));
+    }
+    warnings.extend(state.backup.verification.problems.first().map(|problem| {
+            format!("the last verification of the backup has failed ({problem}): see 'When the backup is damaged' in docs/guides/backup.md")
+        }));
+    warnings
+}

@@ -1,0 +1,17 @@
+//! What an operator sees of the cluster.
+//!
+//! - `cluster_status` unites the reports of all cores, and `edge_reports` keeps those of edges.
+//! - `warnings`, `backup` and `readiness` draw conclusions from them.
+//! - `metrics` reports on the other nodes.
+
+mod backup;
+mod cluster_status;
+mod edge_reports;
+mod metrics;
+mod readiness;
+mod warnings;
+
+pub use cluster_status::{BackupProblem, ClusterStatus};
+pub(crate) use edge_reports::{EdgeReport, EdgeReports};
+pub(crate) use metrics::NodeMetrics;
+pub(crate) use readiness::{has_majority, is_heard};

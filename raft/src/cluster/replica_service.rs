@@ -1,0 +1,120 @@
+//! Answers the requests of other cores for the replicas of this one.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tributary_proto::link::{
+    AnswerKind, Empty, ForwardAnswer, ReadAnswer, ReadOutcome, ReadShards, RequestKind, ShardList,
+};
+use tributary_store::DeleteRequest;
+
+use crate::cluster::handle::Cluster;
+use crate::cluster::shard_reads::ShardReader;
+use crate::error::ReplicationError;
+use crate::replication::exports::ReplicaExports;
+
+pub struct ReplicaService {
+    cluster: Cluster,
+    reader: Arc<dyn ShardReader>,
+    exports: ReplicaExports,
+}
+
+impl ReplicaService {
+    pub fn new(cluster: Cluster, reader: Arc<dyn ShardReader>) -> Self {
+        ReplicaService { exports: ReplicaExports::new(cluster.store.clone()), cluster, reader }
+    }
+
+    /// The caller must have checked that the request is from a core of the cluster.
+    pub async fn answer(
+        &self,
+        request: RequestKind,
+        bulk: Bytes,
+    ) -> Result<AnswerKind, ReplicationError> {
+        let cluster @ Cluster { store, groups, .. } = &self.cluster;
+        Ok(match request {
+            RequestKind::Hello(_)
+            | RequestKind::Propose(_)
+            | RequestKind::Watermarks(_)
+            | RequestKind::Watch(_)
+            | RequestKind::ShareDecisions(_)
+            | RequestKind::Identify(_)
+            | RequestKind::Join(_)
+            | RequestKind::Status(_)
+            | RequestKind::Usage(_)
+            | RequestKind::CloseEdges(_) => {
+                AnswerKind::Rejected(format!("{} is no request for a replica", request.name()))
+            }
+            RequestKind::Heartbeat(request) => {
+                AnswerKind::Heartbeat(groups.answer_heartbeat(&request)?)
+            }
+            RequestKind::ReadShards(request) => AnswerKind::ReadShards(ReadAnswer {
+                outcome: Some(self.read(&request, bulk).await?),
+            }),
+            RequestKind::Delete(request) => {
+                let shard = cluster.shard(request.shard)?;
+                // Without a running replica, the store would pass the delete on once more.
+                groups.of(shard).instance()?;
+                let delete = DeleteRequest::decode(&bulk)?;
+                AnswerKind::Delete(store.delete_in(shard, delete).await.into())
+            }
+            RequestKind::AppendEntries(request) => {
+                let group = groups.by_number(request.raft_group)?;
+                AnswerKind::AppendEntries(group.answer_append(request, bulk).await?)
+            }
+            RequestKind::RequestVote(request) => AnswerKind::RequestVote(
+                groups.by_number(request.raft_group)?.answer_vote(request).await?,
+            ),
+            RequestKind::TransferLeadership(request) => {
+                groups.by_number(request.raft_group)?.answer_transfer(request).await?;
+                AnswerKind::TransferLeadership(Empty {})
+            }
+            RequestKind::Forward(request) => {
+                let outcome = Some(groups.by_number(request.raft_group)?.write(bulk).await?);
+                AnswerKind::Forward(ForwardAnswer { outcome })
+            }
+            RequestKind::CatchUp(request) => {
+                AnswerKind::CatchUp(groups.by_number(request.raft_group)?.answer_catch_up(request)?)
+            }
+            RequestKind::ReplicaSize(request) => {
+                let shard = cluster.shard(request.shard)?;
+                let view = store.views().into_iter().find(|view| view.shard() == shard);
+                let bytes =
+                    view.ok_or(ReplicationError::NoReplica(shard.into()))?.total_bytes().await;
+                AnswerKind::ReplicaSize(bytes?)
+            }
+            RequestKind::Export(request) => {
+                let export = self.exports.export(groups.by_number(request.raft_group)?, request);
+                export.await.map_or_else(
+                    |error| AnswerKind::Unavailable(error.to_string()),
+                    AnswerKind::Export,
+                )
+            }
+            RequestKind::ReadFile(request) => {
+                let content = self.exports.read(cluster.shard(request.shard)?, request).await;
+                content.map_or_else(
+                    |error| AnswerKind::Rejected(error.to_string()),
+                    AnswerKind::ReadFile,
+                )
+            }
+            RequestKind::ReleaseExport(request) => {
+                self.exports.release(&request.export).await;
+                AnswerKind::ReleaseExport(Empty {})
+            }
+        })
+    }
+
+    async fn read(
+        &self,
+        request: &ReadShards,
+        query: Bytes,
+    ) -> Result<ReadOutcome, ReplicationError> {
+        let shards = request.shards.iter().map(|shard| self.cluster.shard(*shard));
+        let shards = shards.collect::<Result<Vec<_>, _>>()?;
+        let lagging = shards.iter().filter(|shard| !self.cluster.is_current(**shard));
+        let lagging: Vec<u32> = lagging.map(|shard| shard.0.into()).collect();
+        if !lagging.is_empty() {
+            return Ok(ReadOutcome::LagsIn(ShardList { shards: lagging }));
+        }
+        self.reader.read(shards, query).await.map(ReadOutcome::Data)
+    }
+}
