@@ -1,11 +1,5 @@
 //! The code that `build.rs` generates. Its modules nest as the packages do, since they refer to each other by that path.
 
-pub(crate) mod admin {
-    pub(crate) mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/tributary.admin.v1.rs"));
-    }
-}
-
 // An answer lives only until it is encoded or read, so a box would gain nothing.
 #[allow(clippy::large_enum_variant)]
 pub(crate) mod link {

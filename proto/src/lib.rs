@@ -17,7 +17,6 @@
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
 //! [`Shards`], [`DecisionRelay`] and [`OtherNodes`].
 
-pub mod admin;
 mod clock;
 mod decision_relay;
 mod generated;

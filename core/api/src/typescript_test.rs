@@ -4,8 +4,8 @@ use std::any::type_name;
 use std::collections::BTreeMap;
 
 use expect_test::expect_file;
+use tributary_admin_proto::json::ClusterSummary;
 use tributary_explain::{Explanation, Heatmap, Overview};
-use tributary_proto::admin::json::ClusterSummary;
 use ts_rs::{Config, TS, TypeVisitor};
 
 use crate::extensions::{cluster, regions, slos};

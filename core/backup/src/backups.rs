@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{BackupChange, BackupGap};
-use tributary_proto::admin::{ListBackupsAnswer, RestorablePeriod};
 use tributary_proto::{Counter, Metric, MetricValue};
 use tributary_raft::Cluster;
 
 use crate::error::{BackupError, Result};
+use crate::listing::{BackupListing, RestorablePeriod};
 use crate::objects::bucket::Bucket;
 use crate::objects::names::MANIFESTS;
 use crate::objects::retention::{Retention, daily_moments, earliest_ms};
@@ -169,7 +169,7 @@ impl Backups {
         uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
     }
 
-    pub async fn list(&self) -> Result<ListBackupsAnswer> {
+    pub async fn list(&self) -> Result<BackupListing> {
         let ((Uploader { bucket, options, .. }, _), state) =
             (self.connect().await?, self.cluster.metadata());
         let (manifests, (objects, bytes)) = (bucket.names(MANIFESTS).await?, bucket.size().await?);
@@ -192,7 +192,7 @@ impl Backups {
             .map(|time_ms| (time_ms, time_ms))
             .chain(continuous)
             .filter(|(from_ms, to_ms)| from_ms <= to_ms);
-        Ok(ListBackupsAnswer {
+        Ok(BackupListing {
             periods: periods.map(|(from_ms, to_ms)| RestorablePeriod { from_ms, to_ms }).collect(),
             bytes,
             objects,

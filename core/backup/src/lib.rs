@@ -25,6 +25,7 @@ mod backups;
 mod error;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod listing;
 mod objects;
 mod options;
 mod restore;
@@ -32,6 +33,7 @@ mod upload;
 
 pub use backups::Backups;
 pub use error::BackupError;
+pub use listing::{BackupListing, RestorablePeriod};
 pub use objects::bucket::Bucket;
 pub use objects::key::EncryptionKey;
 pub use options::Options;

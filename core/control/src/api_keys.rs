@@ -1,8 +1,8 @@
 //! API keys. The cluster gets only their hashes.
 
 use tributary_access::{Fingerprint, Key, RegistryChange, Role, Scope};
+use tributary_admin_proto::{CreateKeyRequest, KeyInfo, RegistryChanged};
 use tributary_model::Tenant;
-use tributary_proto::admin::{CreateKeyRequest, KeyInfo, RegistryChanged};
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use prost::Message;
 use tributary_access::stored::Stored;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{AnswerKind, FollowerState, HeartbeatAnswer, RequestKind, ShardList};
@@ -71,7 +72,9 @@ impl CoreService {
             RequestKind::ShareDecisions(request) => {
                 relay.share_here(request).map_or_else(unavailable, AnswerKind::ShareDecisions)
             }
-            RequestKind::Status(_) => AnswerKind::Status(status.own_status().await),
+            RequestKind::Status(_) => {
+                AnswerKind::Status(status.own_status().await.encode_to_vec().into())
+            }
             RequestKind::Usage(request) => {
                 usage.own_usage(&request).await.map_or_else(unavailable, AnswerKind::Usage)
             }

@@ -7,12 +7,12 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use tributary_access::{Fingerprint, new_key};
+use tributary_admin_proto::{
+    JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
+};
 use tributary_identity::issue_credentials;
 use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
 use tributary_metadata::{Applicant, JoinRefusal, MetadataCommand, Refusal, Token};
-use tributary_proto::admin::{
-    JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
-};
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tributary_access::RegistryChange;
+use tributary_admin_proto::RegistryChanged;
 use tributary_link::pki::PeerName;
 use tributary_metadata::MetadataCommand;
-use tributary_proto::admin::RegistryChanged;
 use tributary_raft::Cluster;
 
 use crate::edges::EdgeRegistry;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use tributary_admin_proto::StatusAnswer;
 use tributary_metadata::{ClusterMetadata, MetadataCommand, Refusal, SkippedEntry, id_text};
 use tributary_proto::ShardId;
-use tributary_proto::admin::StatusAnswer;
 use tributary_raft::{ChangeError, Cluster};
 
 use crate::status::{ClusterStatus, has_majority};

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tributary_access::{Key, RegistryChange, Role, TenantSpec};
+use tributary_admin_proto::{RegistryChanged, TenantStatus};
 use tributary_metadata::MetadataCommand;
 use tributary_model::{Naming, Tenant};
 use tributary_proto::DAY_MS;
-use tributary_proto::admin::{RegistryChanged, TenantStatus};
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;

@@ -1,10 +1,10 @@
 //! The tokens by which new nodes join.
 
 use tributary_access::Fingerprint;
+use tributary_admin_proto::{CreateTokenRequest, TokenInfo};
 use tributary_identity::is_on_loopback;
 use tributary_link::pki::{PeerName, check_host};
 use tributary_metadata::{MetadataCommand, Token};
-use tributary_proto::admin::{CreateTokenRequest, TokenInfo};
 use tributary_raft::Cluster;
 
 use crate::error::ControlError;

@@ -1,10 +1,10 @@
 //! Rolling upgrades: the upgrade lock, which a node must hold to restart with a new release.
 
 use tracing::{info, warn};
+use tributary_admin_proto::json::is_healthy;
+use tributary_admin_proto::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusAnswer};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{LockRefusal, MetadataCommand, Refusal, RolloutChange, archive_of};
-use tributary_proto::admin::json::is_healthy;
-use tributary_proto::admin::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusAnswer};
 use tributary_raft::{ChangeError, Cluster};
 
 use crate::error::ControlError;

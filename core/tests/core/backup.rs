@@ -9,12 +9,12 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+use tributary_admin_proto::VerificationStatus;
 use tributary_backup::{BackupError, Bucket, EncryptionKey, Restore, RestoreTarget};
 use tributary_core::testing::{SHARDS, batch, watermark};
 use tributary_core::{Core, CoreHandle, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_metadata::ClusterMetadata;
-use tributary_proto::admin::VerificationStatus;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, Clock, DAY_MS, ShardId};
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use tributary_access::Fingerprint;
+use tributary_admin_proto::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_core::Options;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::NodeKey;
 use tributary_metadata::{JoinRefusal, Refusal, TokenFault};
 use tributary_model::Duration;
-use tributary_proto::admin::{CreateTokenRequest, JoinRequest, TokenInfo};
 use tributary_proto::testing::ManualClock;
 
 use crate::support::start;

@@ -1,9 +1,9 @@
 //! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued for that key.
 
 use serde::{Deserialize, Serialize};
+use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
 use tributary_link::pki::NodeKey;
-use tributary_proto::admin::NodeCredentials;
 
 use crate::error::{CredentialsError, Result};
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, check_host};
-use tributary_proto::admin::{JoinRequest, NodeCredentials};
 
 use crate::error::{CredentialsError, Result};
 use crate::identity_record::IdentityRecord;

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tributary_access::Fingerprint;
+use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
 use tributary_link::ServerCertificates;
 use tributary_link::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of,
 };
 use tributary_link::{CongestionControl, Identity};
-use tributary_proto::admin::NodeCredentials;
 use tributary_proto::{Clock, Metric, MetricValue};
 
 use crate::error::{CredentialsError, Result};

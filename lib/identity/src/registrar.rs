@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use tributary_access::Fingerprint;
-use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest};
+use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 
 /// Asks one core after the other, until one answers. It trusts those with a certificate of the CA whose hash is `ca`.
 #[async_trait]

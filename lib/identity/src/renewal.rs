@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
+use tributary_admin_proto::{NodeCredentials, RenewRequest};
 use tributary_link::quinn::Endpoint;
-use tributary_proto::admin::{NodeCredentials, RenewRequest};
 use tributary_proto::node::CoreAddress;
 
 use crate::error::{CredentialsError, Result};

@@ -7,9 +7,9 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tributary_access::Fingerprint;
+use tributary_admin_proto::registration_client::RegistrationClient;
+use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_identity::{CallError, Registrar};
-use tributary_proto::admin::registration_client::RegistrationClient;
-use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest};
 
 use crate::connect::connect;
 

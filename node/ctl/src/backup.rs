@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 use clap::Subcommand;
 use serde_json::json;
-use tributary_model::rfc3339;
-use tributary_proto::admin::json::backup_to_json;
-use tributary_proto::admin::{
+use tributary_admin_proto::json::backup_to_json;
+use tributary_admin_proto::{
     BackupStatus, CreateBackupRequest, ListBackupsRequest, RestorablePeriod, StatusAnswer,
     VerifyBackupRequest,
 };
+use tributary_model::rfc3339;
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::follow;

@@ -16,11 +16,11 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tributary_access::Fingerprint;
+use tributary_admin_proto::admin_client::AdminClient;
+use tributary_admin_proto::{RegistryChanged, StatusAnswer, StatusRequest};
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::fingerprint_of;
-use tributary_proto::admin::admin_client::AdminClient;
-use tributary_proto::admin::{RegistryChanged, StatusAnswer, StatusRequest};
 
 /// How long a core may take. It gives up earlier on a change that finds no majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);

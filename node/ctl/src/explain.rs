@@ -4,8 +4,8 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 use tonic::Request;
+use tributary_admin_proto::ExplainRequest;
 use tributary_model::rfc3339;
-use tributary_proto::admin::ExplainRequest;
 
 use crate::client::{Output, print_json};
 use crate::rules::{TenantArgs, time_ms};

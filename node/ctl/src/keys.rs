@@ -6,13 +6,13 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_key};
+use tributary_admin_proto::registration_client::RegistrationClient;
+use tributary_admin_proto::{
+    CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
+};
 use tributary_client::{check_key, read_secret};
 use tributary_identity::{IdentityRecord, OPERATOR_KEY_FILE};
 use tributary_model::Duration;
-use tributary_proto::admin::registration_client::RegistrationClient;
-use tributary_proto::admin::{
-    CreateKeyRequest, KeyInfo, ListKeysRequest, RecoverKeyRequest, RevokeKeyRequest,
-};
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes, write_secret};
 use crate::table::{after, age, expiry, table};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tokio::time::{Instant, sleep};
-use tributary_proto::admin::StatusAnswer;
-use tributary_proto::admin::json::{given, is_settled};
+use tributary_admin_proto::StatusAnswer;
+use tributary_admin_proto::json::{given, is_settled};
 
 use crate::client::{AdminArgs, Denied};
 use crate::table::{size, time};

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tributary_model::rfc3339;
-use tributary_proto::admin::{
+use tributary_admin_proto::{
     ApplyRulesRequest, BackfillRequest, BackfillStatus, DeleteRulesRequest, GetRuleFileRequest,
     ListRulesAnswer, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
 };
+use tributary_model::rfc3339;
 use tributary_proto::{Clock, SystemClock};
 use tributary_rules::{format_duration, parse_duration};
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
+use tributary_admin_proto::{ObjectivesFile, RulesOfTenant};
 use tributary_config::read_file;
-use tributary_proto::admin::{ObjectivesFile, RulesOfTenant};
 
 use crate::rules::TenantArgs;
 

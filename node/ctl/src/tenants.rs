@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use serde_json::json;
-use tributary_config::{Config, TenantFile};
-use tributary_metadata::Settings;
-use tributary_proto::admin::{
+use tributary_admin_proto::{
     ApplyTenantRequest, DeleteTenantRequest, GetTenantRequest, ListTenantsRequest, TenantStatus,
 };
+use tributary_config::{Config, TenantFile};
+use tributary_metadata::Settings;
 use tributary_proto::node::TenantUse;
 
 use crate::client::{AdminArgs, Output, print_json, warn_of_lagging_nodes};

@@ -18,9 +18,9 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 use tributary_access::Fingerprint;
+use tributary_admin_proto::ServedArchive;
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_http::{CHUNK_BYTES, timed_body};
-use tributary_proto::admin::ServedArchive;
 use tributary_raft::Cluster;
 
 pub(super) const NO_ARCHIVE: &str =

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tonic::{Request, Response, Status};
+use tributary_admin_proto::registration_server::Registration;
+use tributary_admin_proto::*;
 use tributary_control::{Control, UpgradeWait};
-use tributary_proto::admin::registration_server::Registration;
-use tributary_proto::admin::*;
 use tributary_raft::Cluster;
 
 use super::archive::{Archive, NO_ARCHIVE};

@@ -1,10 +1,10 @@
 //! What `tributary ctl rule` and `tributary ctl slo` ask.
 
 use tonic::Status;
-use tributary_model::Tenant;
-use tributary_proto::admin::{
+use tributary_admin_proto::{
     BackfillRequest, BackfillStatus, ListRulesAnswer, RuleGap, RuleGroupStatus,
 };
+use tributary_model::Tenant;
 use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules};
 
 use super::status::status;

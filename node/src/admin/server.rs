@@ -7,16 +7,16 @@ use axum::Router;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
+use tributary_admin_proto::admin_server::{Admin, AdminServer};
+use tributary_admin_proto::registration_server::RegistrationServer;
+use tributary_admin_proto::*;
 use tributary_api::Api;
-use tributary_backup::Backups;
+use tributary_backup::{BackupListing, Backups};
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_config::{Config, change_setting};
 use tributary_control::{Control, ControlError};
 use tributary_identity::NodeIdentity;
 use tributary_model::Tenant;
-use tributary_proto::admin::admin_server::{Admin, AdminServer};
-use tributary_proto::admin::registration_server::RegistrationServer;
-use tributary_proto::admin::*;
 use tributary_raft::Cluster;
 use tributary_rules::{FileChange, Rules};
 
@@ -89,7 +89,7 @@ impl Admin for AdminService {
     }
 
     async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsAnswer> {
-        backup_answer(self.backups.list().await)
+        backup_answer(self.backups.list().await.map(list_backups_answer))
     }
 
     async fn create_backup(&self, _: Request<CreateBackupRequest>) -> Answer<BackupRound> {
@@ -292,6 +292,14 @@ impl AdminService {
             yaml: tributary_config::TenantFile::new(&tenant, spec).to_yaml(),
         }))
     }
+}
+
+fn list_backups_answer(listing: BackupListing) -> ListBackupsAnswer {
+    let BackupListing { periods, bytes, objects } = listing;
+    let periods = periods
+        .iter()
+        .map(|period| RestorablePeriod { from_ms: period.from_ms, to_ms: period.to_ms });
+    ListBackupsAnswer { periods: periods.collect(), bytes, objects }
 }
 
 /// The permission that each method requires. The registration methods check tokens and signatures themselves.

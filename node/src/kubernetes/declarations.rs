@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{error, info};
 use tributary_access::Fingerprint;
+use tributary_admin_proto::KeyInfo;
 use tributary_client::check_key;
 use tributary_config::{Config, TenantFile};
 use tributary_core::CoreHandle;
 use tributary_kubernetes::Installation;
 use tributary_model::Tenant;
-use tributary_proto::admin::KeyInfo;
 use tributary_rules::FileChange;
 
 use crate::health::ComponentHealth;

@@ -15,11 +15,11 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tracing::{error, info, warn};
+use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
 use tributary_identity::JoinToken;
 use tributary_kubernetes::{ApiError, Installation};
 use tributary_link::pki::{PeerName, fingerprint_of};
-use tributary_proto::admin::{JoinRequest, NodeCredentials};
 
 use crate::admin::status;
 use crate::health::NotReady;

@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tributary_access::Fingerprint;
+use tributary_admin_proto::registration_client::RegistrationClient;
+use tributary_admin_proto::{
+    AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutAnswer,
+};
 use tributary_client::{ARCHIVE_PATH, call_any};
 use tributary_identity::{CallError, IdentityRecord};
 use tributary_link::pki::{PeerName, fingerprint_of};
-use tributary_proto::admin::registration_client::RegistrationClient;
-use tributary_proto::admin::{
-    AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutAnswer,
-};
 
 use super::PortArgs;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use tributary_admin_proto::EdgeStatus;
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_model::Labels;
-use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{DecisionRelay, Shards};
 use tributary_receivers::serving as receivers;
 use tributary_receivers::serving::{Listeners, Receivers};

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::Result;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tributary_admin_proto::EdgeStatus;
 use tributary_config::ListenAddress;
 use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{EdgeHandle, Pods};
@@ -14,7 +15,6 @@ use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_memory as memory;
 use tributary_model::Tenant;
-use tributary_proto::admin::EdgeStatus;
 use tributary_proto::{Clock, SystemClock};
 
 use super::data_folder::DataFolder;

@@ -2,7 +2,6 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::*;
-use crate::admin::{StatusAnswer, StatusRequest};
 use crate::{Ack, ProposeError, Seq, ShardId};
 
 const SHARD: ShardId = ShardId(3);
@@ -95,7 +94,7 @@ fn exchanges() -> Vec<Exchange> {
             [SharedDecisions::default()],
         ),
         exchange(Identify {}, AnswerKind::Identify, [identity]),
-        exchange(StatusRequest {}, AnswerKind::Status, [StatusAnswer::default()]),
+        exchange(Status {}, AnswerKind::Status, [BYTES]),
         exchange(ReadShards { shards: vec![2, 3] }, AnswerKind::ReadShards, reads),
         exchange(CloseEdges { ids: vec!["07".into()] }, AnswerKind::CloseEdges, [closed]),
         exchange(Delete { shard: 3 }, AnswerKind::Delete, commands),

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::admin::{StatusAnswer, StatusRequest};
 use crate::generated::link::v1::link_answer::Kind as AnswerKind;
 use crate::generated::link::v1::link_request::Kind as RequestKind;
 use crate::generated::link::v1::*;
@@ -70,7 +69,7 @@ requests! {
     Watch(Watch) -> WatchAnswer = |_, answer| Some(answer);
     ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
-    Status(StatusRequest) -> StatusAnswer = |_, answer| Some(answer);
+    Status(Status) -> Bytes = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_answer::Outcome =
         |request, answer| answer.outcome.filter(|outcome| names_requested_shards(request, outcome));
     CloseEdges(CloseEdges) -> Vec<u32> = |_, answer| Some(answer.shards);

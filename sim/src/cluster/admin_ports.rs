@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{sleep, timeout};
 use tributary_access::Fingerprint;
+use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_control::ControlError;
 use tributary_core::CoreHandle;
 use tributary_identity::{
@@ -15,7 +16,6 @@ use tributary_identity::{
 };
 use tributary_link::CongestionControl;
 use tributary_link::pki::CertificateAuthority;
-use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_proto::{Clock, SystemClock};
 
 use super::surroundings::Surroundings;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_access::{Fingerprint, new_secret};
+use tributary_admin_proto::json::is_healthy;
+use tributary_admin_proto::{CreateTokenRequest, StatusAnswer, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_identity::JoinToken;
 use tributary_proto::DAY_MS;
-use tributary_proto::admin::json::is_healthy;
-use tributary_proto::admin::{CreateTokenRequest, StatusAnswer, TokenInfo};
 
 use super::core::CoreNode;
 use super::surroundings::Surroundings;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_proto::admin::{CorePhase, StatusAnswer};
+use tributary_admin_proto::{CorePhase, StatusAnswer};
 
 use super::world::World;
 use crate::cluster::CoreNode;

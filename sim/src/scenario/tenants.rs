@@ -2,10 +2,10 @@
 
 use futures::future::join_all;
 use tributary_access::{Fingerprint, Limits, TenantSpec};
+use tributary_admin_proto::{CreateKeyRequest, KeyInfo};
 use tributary_control::ControlError;
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
-use tributary_proto::admin::{CreateKeyRequest, KeyInfo};
 
 use super::world::World;
 use crate::invariants::{Entry, Violation, violated};

@@ -2,10 +2,10 @@
 
 use futures::future::join_all;
 use tributary_access::Fingerprint;
+use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_link::pki::NodeKey;
 use tributary_proto::DAY_MS;
-use tributary_proto::admin::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
 
 use super::world::World;
 use crate::clock::now_ms;

@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
-use tributary_proto::admin::json::{EdgeSummary, edge_to_json, status_to_json};
+use tributary_admin_proto::json::{EdgeSummary, edge_to_json, status_to_json};
 use ts_rs::TS;
 
 use crate::request::envelope::success;

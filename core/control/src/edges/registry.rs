@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use tracing::debug;
+use tributary_admin_proto::{EdgeStatus, StatusAnswer};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{EdgeMember, MetadataCommand};
-use tributary_proto::admin::{EdgeStatus, StatusAnswer};
 use tributary_proto::link::CloseEdges;
 use tributary_proto::{EdgeId, ProposeError};
 use tributary_raft::Cluster;

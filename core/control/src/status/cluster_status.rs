@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use prost::Message;
 use thiserror::Error;
 use tokio::time::timeout;
+use tributary_admin_proto::{
+    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus,
+    StatusAnswer,
+};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
-use tributary_proto::admin::{
-    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus,
-    StatusAnswer, StatusRequest,
-};
+use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_store::{EntryId, ShardFailure};
 
@@ -34,7 +36,9 @@ enum ReportError {
     #[error("no answer")]
     Timeout,
     #[error(transparent)]
-    Failed(ReplicationError),
+    Failed(#[from] ReplicationError),
+    #[error("its status cannot be read: {0}")]
+    Malformed(prost::DecodeError),
 }
 
 /// Returns why a task of the backup fails on this core, as long as one does.
@@ -132,7 +136,8 @@ impl ClusterStatus {
     pub async fn get(&self) -> StatusAnswer {
         let membership = self.cluster.membership();
         let asked: Vec<_> = membership.cores.keys().map(|id| self.report_of(*id)).collect();
-        let reports: Reports = join_all(asked).await.into_iter().collect();
+        let reports = join_all(asked).await;
+        let reports: Reports = membership.cores.keys().copied().zip(reports).collect();
         let mut shards = merge(
             self.cluster.topology().voters.keys().copied(),
             reports.values().flatten().flat_map(|report| &report.shards),
@@ -198,20 +203,18 @@ impl ClusterStatus {
         }
     }
 
-    async fn report_of(&self, core: u64) -> (u64, Result<StatusAnswer, ReportError>) {
+    async fn report_of(&self, core: u64) -> Result<StatusAnswer, ReportError> {
+        if core == self.cluster.id() {
+            return Ok(self.own_status().await);
+        }
         let silence = self.cluster.silence(core);
-        let report = if core == self.cluster.id() {
-            Ok(self.own_status().await)
-        } else if silence > STATUS_TIMEOUT {
-            Err(ReportError::Silent(silence))
-        } else {
-            let asked = self.cluster.ask(core, StatusRequest {});
-            match timeout(STATUS_TIMEOUT, asked).await {
-                Ok(report) => report.map_err(ReportError::Failed),
-                Err(_) => Err(ReportError::Timeout),
-            }
-        };
-        (core, report)
+        if silence > STATUS_TIMEOUT {
+            return Err(ReportError::Silent(silence));
+        }
+        let asked = timeout(STATUS_TIMEOUT, self.cluster.ask(core, Status {}));
+        let encoded = asked.await.map_err(|_| ReportError::Timeout)??;
+        let report = StatusAnswer::decode(encoded).map_err(ReportError::Malformed);
+        report.inspect_err(|error| self.cluster.report_protocol_error(core, &error.to_string()))
     }
 
     /// Says which replicas a shard lacks, and which still have to move.

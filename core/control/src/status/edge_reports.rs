@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use tributary_admin_proto::EdgeStatus;
 use tributary_proto::EdgeId;
-use tributary_proto::admin::EdgeStatus;
 use tributary_proto::link::NodeUsage;
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;

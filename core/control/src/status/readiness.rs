@@ -1,7 +1,7 @@
 //! Whether cores and shards work, according to the cluster status.
 
+use tributary_admin_proto::{ShardStatus, StatusAnswer};
 use tributary_metadata::{Membership, RaftGroupId, id_text};
-use tributary_proto::admin::{ShardStatus, StatusAnswer};
 use tributary_raft::Cluster;
 use tributary_ring::REPLICAS;
 

@@ -1,7 +1,7 @@
 //! What an operator should attend to. Each warning says what to do.
 
+use tributary_admin_proto::{CoreStatus, ShardStatus};
 use tributary_metadata::{Membership, Settings, id_text};
-use tributary_proto::admin::{CoreStatus, ShardStatus};
 use tributary_raft::Cluster;
 
 use super::readiness::has_majority;

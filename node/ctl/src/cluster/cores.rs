@@ -6,9 +6,9 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::timeout;
+use tributary_admin_proto::json::{cores_to_json, is_healthy};
+use tributary_admin_proto::{DrainCoreRequest, RemoveCoreRequest};
 use tributary_identity::Role;
-use tributary_proto::admin::json::{cores_to_json, is_healthy};
-use tributary_proto::admin::{DrainCoreRequest, RemoveCoreRequest};
 
 use super::status::{print_status, table_of_cores};
 use super::tokens::TokenArgs;

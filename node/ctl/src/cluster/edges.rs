@@ -3,9 +3,9 @@
 use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
+use tributary_admin_proto::json::edge_to_json;
+use tributary_admin_proto::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
 use tributary_identity::Role;
-use tributary_proto::admin::json::edge_to_json;
-use tributary_proto::admin::{EdgeStatus, ListEdgesRequest, RemoveEdgeRequest};
 
 use super::tokens::TokenArgs;
 use crate::client::{AdminArgs, Output, print_json};

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Subcommand;
+use tributary_admin_proto::ChangeSettingRequest;
 use tributary_model::Duration;
-use tributary_proto::admin::ChangeSettingRequest;
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::table::table;

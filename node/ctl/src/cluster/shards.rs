@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
-use tributary_proto::admin::json::{given, name, shards_to_json};
-use tributary_proto::admin::{RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest};
+use tributary_admin_proto::json::{given, name, shards_to_json};
+use tributary_admin_proto::{RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest};
 
 use super::status::ranges;
 use crate::client::{AdminArgs, Output, print_json};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tributary_proto::admin::json::{given, is_healthy, name, status_to_json};
-use tributary_proto::admin::{CoreStatus, StatusAnswer};
+use tributary_admin_proto::json::{given, is_healthy, name, status_to_json};
+use tributary_admin_proto::{CoreStatus, StatusAnswer};
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::{Backlog, wait_until};

@@ -7,13 +7,13 @@ use anyhow::{Result, anyhow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
-use tributary_client::SCRIPT_PATH;
-use tributary_identity::{JoinToken, Role};
-use tributary_model::Duration;
-use tributary_proto::admin::{
+use tributary_admin_proto::{
     CreateTokenRequest, GetCaRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
     TokenInfo,
 };
+use tributary_client::SCRIPT_PATH;
+use tributary_identity::{JoinToken, Role};
+use tributary_model::Duration;
 
 use crate::client::{AdminArgs, Output, print_json, write_secret};
 use crate::table::{after, expiry, table};

@@ -6,11 +6,11 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::sleep;
-use tributary_metadata::archive_of;
-use tributary_proto::admin::json::given;
-use tributary_proto::admin::{
+use tributary_admin_proto::json::given;
+use tributary_admin_proto::{
     FinishUpgradeRequest, ForgetFailuresRequest, GetRolloutRequest, NodeRelease, RolloutStatus,
 };
+use tributary_metadata::archive_of;
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::{UNREACHABLE_TIMEOUT, once_reachable};

@@ -82,7 +82,7 @@ def grpc_routes(core, edge):
         for method in (otlp.GRPC_TRACES, otlp.GRPC_METRICS, otlp.GRPC_LOGS):
             yield node, ports.OTLP_GRPC, method, {"write"}
         yield node, ports.OTLP_GRPC, "/grpc.health.v1.Health/Check", ALL
-    proto = (ROOT / "proto/tributary/admin/v1/admin.proto").read_text()
+    proto = (ROOT / "proto/admin/tributary/admin/v1/admin.proto").read_text()
     for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", proto, re.M | re.S):
         for name in re.findall(r"rpc (\w+)\(", body):
             allowed = READ if name == "Explain" else OBSERVERS if re.match("Status|List|Get", name) else OPERATOR

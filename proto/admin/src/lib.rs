@@ -1,8 +1,12 @@
-//! The admin API, generated from `tributary/admin/v1/admin.proto`. The feature `grpc` adds its client and its server.
+//! The admin API, generated from `tributary/admin/v1/admin.proto`. The feature `grpc` adds its
+//! client and its server.
+//!
+//! Only the crates that serve or call this API depend on it, so a new field recompiles neither the
+//! store, nor replication, nor the edge.
 
 pub mod json;
 
-pub use crate::generated::admin::v1::*;
+include!(concat!(env!("OUT_DIR"), "/tributary.admin.v1.rs"));
 
 impl StatusAnswer {
     /// The shards, the cluster metadata and the states of rules.

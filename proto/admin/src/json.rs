@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::generated::admin::v1::{
-    BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer,
-};
+use crate::{BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer};
 
 #[derive(Serialize, TS)]
 pub struct ClusterSummary<'a> {
