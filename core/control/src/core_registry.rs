@@ -133,10 +133,13 @@ impl CoreRegistry {
 
     fn find_core(&self, wanted: &str) -> Result<u64, Refusal> {
         let membership = self.cluster.membership();
-        let name = wanted.strip_prefix("core/").unwrap_or(wanted);
+        let name = match PeerName::parse_unchecked(wanted) {
+            Some(PeerName::Core(name)) => name,
+            Some(PeerName::Edge(_)) | None => wanted.to_owned(),
+        };
         let any =
             membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
         let unknown = || Refusal::UnknownCore(wanted.into());
-        membership.id_of(name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
+        membership.id_of(&name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
     }
 }

@@ -75,21 +75,13 @@ impl FromStr for PeerName {
         let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
         let is_valid =
             |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed);
-        match text.split_once('/') {
-            Some(("core", name)) if is_valid(name) => Ok(PeerName::Core(name.into())),
-            Some(("edge", name)) if is_valid(name) => Ok(PeerName::Edge(name.into())),
-            _ => Err(PkiError::Name(text.into())),
-        }
+        let name = PeerName::parse_unchecked(text).filter(|name| is_valid(name.short()));
+        name.ok_or_else(|| PkiError::Name(text.into()))
     }
 }
 
-// The name is not checked, since that of the core of `tributary dev` is empty.
 tributary_access::stored_field!(PeerName as String, |name| name.to_string(), |text| {
-    match text.split_once('/')? {
-        ("core", name) => Some(PeerName::Core(name.into())),
-        ("edge", name) => Some(PeerName::Edge(name.into())),
-        _ => None,
-    }
+    PeerName::parse_unchecked(&text)
 });
 
 impl fmt::Display for PeerName {
@@ -102,6 +94,15 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
+    /// Reads `core/NAME` or `edge/NAME` with any name. That of the core of `tributary dev` is empty.
+    pub fn parse_unchecked(text: &str) -> Option<Self> {
+        match text.split_once('/')? {
+            ("core", name) => Some(PeerName::Core(name.into())),
+            ("edge", name) => Some(PeerName::Edge(name.into())),
+            _ => None,
+        }
+    }
+
     /// Checks a name without its role.
     pub fn check_short(name: &str) -> Result<(), PkiError> {
         format!("edge/{name}").parse::<PeerName>().map(drop)

@@ -10,6 +10,7 @@ use tributary_admin_proto::json::given;
 use tributary_admin_proto::{
     FinishUpgradeRequest, ForgetFailuresRequest, GetRolloutRequest, NodeRelease, RolloutStatus,
 };
+use tributary_link::pki::PeerName;
 use tributary_metadata::archive_of;
 
 use crate::client::{AdminArgs, Output, print_json};
@@ -51,7 +52,7 @@ pub struct WantedReleases {
 impl WantedReleases {
     fn has(&self, rollout: &RolloutStatus, node: &NodeRelease, release: &str) -> bool {
         let archive = archive_of(self.cores.as_ref().unwrap_or(&rollout.latest));
-        match if node.name.starts_with("core/") { &self.cores } else { &self.edges } {
+        match if is_core(node) { &self.cores } else { &self.edges } {
             Some(wanted) => release == wanted,
             None => archive.is_empty() || archive_of(release) == archive,
         }
@@ -96,9 +97,7 @@ async fn wait(admin: &AdminArgs, wanted: &WantedReleases) -> Result<()> {
         let rollout = once_reachable(timeout, || get(admin)).await?;
         timeout = RESTART_TIMEOUT;
         let is_wanted = |node, release: &str| wanted.has(&rollout, node, release);
-        let awaited = || {
-            rollout.nodes.iter().filter(|node| node.is_automatic || node.name.starts_with("core/"))
-        };
+        let awaited = || rollout.nodes.iter().filter(|node| node.is_automatic || is_core(node));
         let left: Vec<_> = awaited()
             .filter(|node| !is_wanted(node, &node.release) || !node.installing.is_empty())
             .collect();
@@ -129,6 +128,10 @@ async fn wait(admin: &AdminArgs, wanted: &WantedReleases) -> Result<()> {
         }
         sleep(ASK_EVERY).await;
     }
+}
+
+fn is_core(node: &NodeRelease) -> bool {
+    matches!(PeerName::parse_unchecked(&node.name), Some(PeerName::Core(_)))
 }
 
 fn print_rollout(rollout: &RolloutStatus, output: Output) {
