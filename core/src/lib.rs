@@ -10,6 +10,7 @@
 
 mod environment;
 mod error;
+mod joined_core;
 mod options;
 mod running;
 mod series;

@@ -10,14 +10,13 @@ use tributary_control::{Control, ControlError, CoreService, RetentionTask};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_journal::disk::{Disk, Files};
-use tributary_link::LinkServer;
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::{Clock, Shutdown};
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::{
-    Cluster, CoreLinks, CoreOptions, LinkedCore, MembershipError, RaftNode, ReplicatedStore,
-    ShardReads, maintain_membership,
+    Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
+    maintain_membership,
 };
 use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};
@@ -25,6 +24,7 @@ use tributary_table::{TableMetrics, TableService};
 
 use crate::environment::{Environment, Executor};
 use crate::error::CoreError;
+use crate::joined_core::JoinedCore;
 use crate::options::Options;
 use crate::series::{Reader, local_series};
 use crate::stage::{Stage, TaskFailure};
@@ -70,50 +70,21 @@ struct Stages {
 impl Core {
     /// Finds the core's cluster, and opens its data. A core without data waits until it has joined or bootstrapped a cluster.
     pub async fn start<D: Disk + Clone>(
-        environment: Environment<D>,
+        mut environment: Environment<D>,
         options: Options,
     ) -> Result<Core, CoreError> {
-        let Environment {
-            disk,
-            clock,
-            identity,
-            link,
-            backup,
-            restore_from,
-            notifier,
-            query_executor,
-            rule_executor,
-        } = environment;
-        let (files, mut stages) = (Arc::new(disk.clone()), Stages::default());
-        let links = link.as_ref().zip(identity.as_ref()).map(|(link, identity)| CoreLinks {
-            endpoint: link.endpoint.clone(),
-            identity: identity.link.clone(),
-            protocol_errors: link.protocol_errors.clone(),
-        });
-        let backup_url = backup.as_ref().map(|bucket| bucket.url().to_owned()).unwrap_or_default();
-        let member = with_identity(
-            CoreOptions { backup_url, ..options.member },
-            identity.as_deref(),
-            links.is_some(),
-        );
-        let (settings, levels) = (member.settings, member.levels);
-        let linked = LinkedCore::open(files.clone(), member, links.clone()).await?;
-        // Cores that start at the same time ask each other for the membership.
-        if let Some(link) = link {
-            let server = LinkServer::new(link.endpoint, (link.middleware)(linked.clone()));
-            stages.link.spawn("the link", |shutdown| server.run(shutdown));
-        }
-        let node = linked.join(clock.clone()).await?;
-
+        let mut stages = Stages::default();
+        let files = Arc::new(environment.disk.clone());
+        let clock = environment.clock.clone();
+        let joined = JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
+        let disk = &environment.disk;
         let cluster =
-            open_store(&disk, options.store, node, clock.clone(), &mut stages.store).await?;
-        let ca = identity.as_deref().map(NodeIdentity::issuer);
-        let backups = Backups::new(cluster.clone(), backup, options.backup, ca.clone());
-        match Box::pin(backups.finish_restore(restore_from.as_ref())).await {
-            // The other shards work, and the cluster status keeps reporting this one.
-            Err(BackupError::NoTables { .. }) => {}
-            restored => restored?,
-        }
+            open_store(disk, options.store, joined.node.clone(), clock.clone(), &mut stages.store)
+                .await?;
+
+        let ca = environment.identity.as_deref().map(NodeIdentity::issuer);
+        let backups = Backups::new(cluster.clone(), environment.backup, options.backup, ca.clone());
+        finish_restore(&backups, environment.restore_from.as_ref()).await?;
         let (scrubber, scrub) = Scrubber::new(
             cluster.store().clone(),
             files.clone(),
@@ -126,45 +97,24 @@ impl Core {
         let observed = backups.clone();
         let backup_problem = Arc::new(move || observed.problem());
         let control = Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
-        if links.is_none() && control.settings.get() != settings {
-            control.settings.change(control.settings.get(), settings, true).await?;
-        }
-        if let Some(identity) = identity {
+        joined.apply_settings(&control).await?;
+        if let Some(identity) = environment.identity {
             finish_bootstrap(&identity, &control, &*files).await?;
-            let endpoint = links.as_ref().map(|links| links.endpoint.clone());
-            stages.link.spawn_endless(
-                "the renewal of the certificates",
-                renew_certificates(identity, control.clone(), endpoint),
-            );
+            let renewal = renew_certificates(identity, control.clone(), joined.endpoint());
+            stages.link.spawn_endless("the renewal of the certificates", renewal);
         }
 
         let edge_options =
             tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
-        let (own_edge, edge) = Edge::open(
-            edge_options.clone(),
-            BootIdentity::random(),
-            files.clone(),
-            clock.clone(),
-            Arc::new(cluster.clone()),
-        )
-        .await?;
-        stages.edge.spawn("the built-in edge", |shutdown| own_edge.run(shutdown));
-
+        let edge =
+            start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge).await?;
         let mut series = local_series(&cluster, options.series, clock.clone());
-        if let Some(links) = links {
-            let reader = Reader { series: series.clone(), executor: query_executor };
-            linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
+        if let Some(member) = joined.edge_member() {
+            let reader = Reader { series: series.clone(), executor: environment.query_executor };
+            joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
             series = series.with_others(ShardReads::new(cluster.clone()));
-            let member = EdgeMember {
-                name: links.identity.name().clone(),
-                region: String::new(),
-                levels,
-                signed_off_ms: None,
-            };
-            stages.services.spawn_finite(
-                "the registration of the built-in edge",
-                register_edge(cluster.clone(), edge.id().to_string(), member),
-            );
+            let registration = register_edge(cluster.clone(), edge.id().to_string(), member);
+            stages.services.spawn_finite("the registration of the built-in edge", registration);
         }
         let handle = CoreHandle {
             cluster,
@@ -185,7 +135,7 @@ impl Core {
             edge_options,
             table_options: options.table,
             drain_delay: options.drain_delay,
-            evaluation: Some((notifier, rule_executor)),
+            evaluation: Some((environment.notifier, environment.rule_executor)),
         })
     }
 
@@ -318,23 +268,28 @@ async fn open_store(
     Ok(cluster)
 }
 
-fn with_identity(
-    mut member: CoreOptions,
-    identity: Option<&NodeIdentity>,
-    has_link: bool,
-) -> CoreOptions {
-    let Some(identity) = identity else { return member };
-    member.key = identity.link.key().to_string();
-    if has_link {
-        let credentials = identity.credentials();
-        member.name = identity.link.name().short().into();
-        member.bootstraps = identity.is_bootstrapping();
-        member.peers.extend(credentials.cores.into_iter().map(|core| core.link));
-        if member.zone.is_empty() {
-            member.zone = credentials.location;
-        }
+/// Fills the shards, if the data folder was prepared for a restore that has not finished.
+async fn finish_restore(backups: &Backups, source: Option<&Bucket>) -> Result<(), CoreError> {
+    match Box::pin(backups.finish_restore(source)).await {
+        // The other shards work, and the cluster status keeps reporting this one.
+        Err(BackupError::NoTables { .. }) => Ok(()),
+        restored => Ok(restored?),
     }
-    member
+}
+
+async fn start_edge(
+    options: &tributary_edge::Options,
+    files: Arc<dyn Files>,
+    clock: &Arc<dyn Clock>,
+    cluster: &Cluster,
+    stage: &mut Stage,
+) -> Result<EdgeHandle, CoreError> {
+    let identity = BootIdentity::random();
+    let shards = Arc::new(cluster.clone());
+    let (edge, handle) =
+        Edge::open(options.clone(), identity, files, clock.clone(), shards).await?;
+    stage.spawn("the built-in edge", |shutdown| edge.run(shutdown));
+    Ok(handle)
 }
 
 /// Makes the first operator key of a new cluster. After a crash in between, the next start makes another one.

@@ -1,0 +1,95 @@
+//! The first step of a core's start: it opens its link, and finds its cluster.
+
+use std::sync::Arc;
+
+use tributary_control::{Control, ControlError};
+use tributary_identity::NodeIdentity;
+use tributary_journal::disk::Disk;
+use tributary_link::LinkServer;
+use tributary_link::quinn::Endpoint;
+use tributary_metadata::{EdgeMember, Settings};
+use tributary_proto::link::Levels;
+use tributary_raft::{CoreLinks, CoreOptions, LinkedCore, MembershipError, RaftNode};
+
+use crate::environment::Environment;
+use crate::stage::Stage;
+
+/// A core that is a member of a cluster, and has not opened its data yet.
+pub(crate) struct JoinedCore {
+    pub(crate) linked: Arc<LinkedCore>,
+    pub(crate) node: Arc<RaftNode>,
+    /// It is `None` if no other node can reach this core.
+    links: Option<CoreLinks>,
+    /// The settings in the core's configuration.
+    settings: Settings,
+    levels: Levels,
+}
+
+impl JoinedCore {
+    /// Takes the link out of `environment`, and serves it in `stage`. A core without data waits
+    /// until it has joined or bootstrapped a cluster.
+    pub(crate) async fn join<D: Disk + Clone>(
+        environment: &mut Environment<D>,
+        mut member: CoreOptions,
+        stage: &mut Stage,
+    ) -> Result<Self, MembershipError> {
+        let link = environment.link.take();
+        let identity = environment.identity.as_deref();
+        let links = link.as_ref().zip(identity).map(|(link, identity)| CoreLinks {
+            endpoint: link.endpoint.clone(),
+            identity: identity.link.clone(),
+            protocol_errors: link.protocol_errors.clone(),
+        });
+        member.backup_url =
+            environment.backup.as_ref().map(|bucket| bucket.url().to_owned()).unwrap_or_default();
+        let member = with_identity(member, identity, links.is_some());
+        let CoreOptions { settings, levels, .. } = member;
+        let disk = Arc::new(environment.disk.clone());
+        let linked = LinkedCore::open(disk, member, links.clone()).await?;
+        // Cores that start at the same time ask each other for the membership.
+        if let Some(link) = link {
+            let server = LinkServer::new(link.endpoint, (link.middleware)(linked.clone()));
+            stage.spawn("the link", |shutdown| server.run(shutdown));
+        }
+        let node = linked.join(environment.clock.clone()).await?;
+        Ok(JoinedCore { linked, node, links, settings, levels })
+    }
+
+    /// Applies the configured settings, if the core has no link. Any other cluster keeps its own.
+    pub(crate) async fn apply_settings(&self, control: &Control) -> Result<(), ControlError> {
+        let in_use = control.settings.get();
+        if self.links.is_none() && in_use != self.settings {
+            control.settings.change(in_use, self.settings, true).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn endpoint(&self) -> Option<Endpoint> {
+        self.links.as_ref().map(|links| links.endpoint.clone())
+    }
+
+    /// The built-in edge as the cluster metadata should list it. It is `None` without a link.
+    pub(crate) fn edge_member(&self) -> Option<EdgeMember> {
+        let name = self.links.as_ref()?.identity.name().clone();
+        Some(EdgeMember { name, region: String::new(), levels: self.levels, signed_off_ms: None })
+    }
+}
+
+fn with_identity(
+    mut member: CoreOptions,
+    identity: Option<&NodeIdentity>,
+    has_link: bool,
+) -> CoreOptions {
+    let Some(identity) = identity else { return member };
+    member.key = identity.link.key().to_string();
+    if has_link {
+        let credentials = identity.credentials();
+        member.name = identity.link.name().short().into();
+        member.bootstraps = identity.is_bootstrapping();
+        member.peers.extend(credentials.cores.into_iter().map(|core| core.link));
+        if member.zone.is_empty() {
+            member.zone = credentials.location;
+        }
+    }
+    member
+}
