@@ -8,6 +8,7 @@ mod import;
 mod keys;
 mod progress;
 mod rule_checks;
+mod rule_files;
 mod rules;
 mod slos;
 mod table;
@@ -16,6 +17,7 @@ mod tenants;
 use anyhow::Result;
 use clap::Subcommand;
 use cluster::{cores, edges, settings, shards, status, tokens, upgrade};
+pub use rule_files::read_matching;
 
 #[derive(Subcommand)]
 pub enum Command {

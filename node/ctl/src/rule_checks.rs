@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use tributary_config::{read_file, read_matching};
 use tributary_rules::unit_test::{TestFile, TestOutcome};
 use tributary_rules::{FileChange, parse_file};
+
+use crate::rule_files::{read_file, read_matching};
 
 /// Reads and checks rule files. Returns each with its number of rules, or prints all mistakes.
 pub(crate) fn check(paths: &[PathBuf]) -> Result<Vec<(FileChange, usize)>> {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use tributary_admin_proto::{ObjectivesFile, RulesOfTenant};
-use tributary_config::read_file;
 
+use crate::rule_files::read_file;
 use crate::rules::TenantArgs;
 
 /// What holds until a file is applied.

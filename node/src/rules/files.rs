@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use tokio::signal::unix::Signal;
 use tracing::{error, info};
 use tributary_access::Permission;
-use tributary_config::read_matching;
+use tributary_ctl::read_matching;
 use tributary_http::{Methods, Routes};
 use tributary_model::Tenant;
 use tributary_rules::Rules;

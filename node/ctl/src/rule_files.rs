@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use tributary_rules::FileChange;
 
 /// The name of a file is its path as it was given.
-pub fn read_file(path: &Path) -> Result<FileChange> {
+pub(crate) fn read_file(path: &Path) -> Result<FileChange> {
     let text =
         std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(FileChange { name: path.strip_prefix("./").unwrap_or(path).display().to_string(), text })
