@@ -6,8 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tributary_model::Tenant;
-use tributary_receivers::Signal;
+use tributary_model::{Signal, Tenant};
 
 use crate::entry::Audience;
 use crate::message::edits::Edits;

@@ -8,8 +8,7 @@ use std::io::Read;
 
 use bytes::{Buf, BufMut, Bytes};
 use flate2::bufread::GzDecoder;
-use tributary_model::Tenant;
-use tributary_receivers::Signal;
+use tributary_model::{Signal, Tenant};
 
 const FORMAT: u8 = 1;
 /// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the receivers' limit.

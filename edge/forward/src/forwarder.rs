@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use tributary_journal::disk::{DiskError, Files};
 use tributary_journal::log::{Index, LogError};
-use tributary_model::Tenant;
+use tributary_model::{Signal, Tenant};
 use tributary_proto::{Gauge, Metric, Shutdown};
-use tributary_receivers::{IngestError, LARGE_BYTES, Signal};
+use tributary_receivers::{IngestError, LARGE_BYTES};
 
 use crate::destination::Destination;
 use crate::entry::{Audience, Entry};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use tributary_model::{Encoding, Tenant};
+use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::off_runtime_if_large;
-use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError, Signal};
+use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::forwarder::ForwarderHandle;

@@ -1,8 +1,7 @@
 //! The entry point of the fuzz target for forwarded requests.
 
 use bytes::Bytes;
-use tributary_model::Threshold;
-use tributary_receivers::Signal;
+use tributary_model::{Signal, Threshold};
 
 use crate::message::span::select_spans;
 use crate::message::{count_items, json, split};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use tributary_journal::log::Index;
+use tributary_model::Signal;
 use tributary_proto::{Counter, Gauge, Metric};
-use tributary_receivers::Signal;
 
 use crate::destination::Cause;
 

@@ -9,8 +9,8 @@ use flate2::write::GzEncoder;
 use futures::{StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
+use tributary_model::Signal;
 use tributary_proto::off_runtime_if_large;
-use tributary_receivers::Signal;
 
 use crate::destination::{Compression, Destination, Export, Outcome};
 use crate::entry::Entry;

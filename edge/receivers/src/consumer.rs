@@ -6,13 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tributary_access::Access;
-use tributary_model::{Encoding, Tenant};
+use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::Clock;
 
 use crate::ingest_error::IngestError;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
-use crate::signal::Signal;
 use crate::source_offsets::SourceOffset;
 
 /// Takes the OTLP requests that the receivers have authorized, read and decompressed.

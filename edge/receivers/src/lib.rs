@@ -20,12 +20,10 @@ mod memory_limits;
 mod metrics;
 #[cfg(feature = "server")]
 pub mod serving;
-mod signal;
 mod source_offsets;
 
 pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess};
 pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
-pub use signal::Signal;
 pub use source_offsets::{SourceOffset, SourceOffsets};

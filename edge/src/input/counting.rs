@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use tributary_model::{Duration, Tenant};
+use tributary_model::{Duration, Signal, Tenant};
 use tributary_otlp::items;
 use tributary_proto::Counter;
 use tributary_receivers::{
-    Consumed, Consumer, Context, ExportRequest, IngestError, PartialSuccess, Signal,
+    Consumed, Consumer, Context, ExportRequest, IngestError, PartialSuccess,
 };
 
 use crate::input::answer::TraceAnswer;

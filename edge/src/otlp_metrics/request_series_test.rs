@@ -3,10 +3,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tributary_access::{Access, Limits};
 use tributary_model::codec::Reader;
-use tributary_model::{Labels, Layout, SampleValue, TOTAL_UNITS, Tenant};
+use tributary_model::{Labels, Layout, SampleValue, Signal, TOTAL_UNITS, Tenant};
 use tributary_otlp::GroupTable;
 use tributary_otlp::metrics::InvalidMetrics;
-use tributary_receivers::Signal;
 
 use super::request_series::RequestSeries;
 use super::tenant_metrics::TenantMetrics;

@@ -22,6 +22,7 @@ mod metadata;
 mod otlp_metrics;
 mod sample;
 mod sample_value;
+mod signal;
 mod spans;
 mod tenant;
 mod text;
@@ -40,6 +41,7 @@ pub use metadata::Metadata;
 pub use otlp_metrics::OtlpMetrics;
 pub use sample::{Point, SeriesId, keep_first_values, points_bytes};
 pub use sample_value::{SampleExemplar, SampleValue};
+pub use signal::Signal;
 pub use spans::attribute_sum::AttributeSum;
 pub use spans::delta::{Delta, SPAN_WEIGHT, TOTAL_UNITS};
 pub use spans::exemplar::{

@@ -24,12 +24,10 @@ use tracing::{debug, warn};
 use tributary_config::{InitialOffset, MessageEncoding, Source};
 use tributary_edge::EdgeHandle;
 use tributary_forward::Forwarding;
-use tributary_model::{Encoding, Limit, Tenant};
+use tributary_model::{Encoding, Limit, Signal, Tenant};
 use tributary_otlp::wire::{BrokenWire, each_message};
 use tributary_proto::{Shutdown, off_runtime, off_runtime_if_large};
-use tributary_receivers::{
-    Consumer, ExportRequest, IngestError, Signal, SourceOffset, SourceOffsets,
-};
+use tributary_receivers::{Consumer, ExportRequest, IngestError, SourceOffset, SourceOffsets};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::client::settings;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use madsim::rand::{Rng, thread_rng};
 use tributary_edge::{EdgeHandle, TraceAnswer, TraceRequest};
 use tributary_forward::Forwarding;
-use tributary_model::{Encoding, Tenant};
-use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError, Signal};
+use tributary_model::{Encoding, Signal, Tenant};
+use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError};
 
 use crate::bug::InjectedBug;
 use crate::cluster::Life;

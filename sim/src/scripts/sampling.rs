@@ -11,8 +11,8 @@ use prost::Message;
 use tokio::time::sleep;
 use tributary_access::{RegistryChange, TenantSpec};
 use tributary_metadata::MetadataCommand;
-use tributary_model::{Encoding, Percentage, SamplingPolicy, TailSampling, Tenant};
-use tributary_receivers::{Consumer, ExportRequest, Signal};
+use tributary_model::{Encoding, Percentage, SamplingPolicy, Signal, TailSampling, Tenant};
+use tributary_receivers::{Consumer, ExportRequest};
 
 use super::steps::until;
 use crate::clock::now_ms;

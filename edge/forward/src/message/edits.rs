@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use tributary_model::Signal;
 use tributary_otlp::wire::BrokenWire;
-use tributary_receivers::Signal;
 
 use super::filter::{Filter, ResourceFilter, with_text};
 use super::schema::{self, Kind, Schema};

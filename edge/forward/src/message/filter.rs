@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
-use tributary_model::SamplingPolicy;
-use tributary_receivers::Signal;
+use tributary_model::{SamplingPolicy, Signal};
 
 use super::wire::{fields, value, values};
 

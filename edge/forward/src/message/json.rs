@@ -6,8 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use tributary_model::Signal;
 use tributary_otlp::{JsonError, json_text};
-use tributary_receivers::Signal;
 
 use super::schema::{self, Kind, Schema, enum_value};
 use super::wire::{put_message, put_nested};

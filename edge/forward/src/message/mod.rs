@@ -8,10 +8,9 @@
 //! ```
 
 use bytes::Bytes;
-use tributary_model::Encoding;
+use tributary_model::{Encoding, Signal};
 use tributary_otlp::items;
 use tributary_otlp::wire::BrokenWire;
-use tributary_receivers::Signal;
 use wire::{fields, put_message};
 
 pub(crate) mod edits;

@@ -1,7 +1,7 @@
 //! The fields of OTLP's messages for traces, logs and metrics, with their names in JSON.
 
 use Kind::{Attribute, Base64, Double, Fixed32, Fixed64, Id, Message, Text, Value, Varint, ZigZag};
-use tributary_receivers::Signal;
+use tributary_model::Signal;
 
 pub(super) type Schema = &'static [Field];
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::{Duration, Limit, TailSampling, Threshold};
-use tributary_receivers::{IngestError, Signal};
+use tributary_model::{Duration, Limit, Signal, TailSampling, Threshold};
+use tributary_receivers::IngestError;
 
 use super::record::{Decision, Summary, hash};
 use crate::message::filter::Filter;

@@ -9,8 +9,8 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 use tributary_journal::log::{Index, LogError};
+use tributary_model::Signal;
 use tributary_proto::off_runtime_if_large;
-use tributary_receivers::Signal;
 
 use super::record::Record;
 use super::tenant::TenantSampler;

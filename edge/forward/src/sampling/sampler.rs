@@ -11,9 +11,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
-use tributary_model::{Tenant, Threshold};
+use tributary_model::{Signal, Tenant, Threshold};
 use tributary_proto::{Metric, Shutdown};
-use tributary_receivers::Signal;
 
 use super::environment::{Environment, SamplerOptions, Usage};
 use super::record::Decision;

@@ -15,10 +15,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_access::{Access, TenantRegistry, TenantSpec};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{Encoding, Tenant, Threshold};
+use tributary_model::{Encoding, Signal, Tenant, Threshold};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_proto::{Clock, DecisionRelay, Shutdown};
-use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError, Signal};
+use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
 
 use super::record::Decision;
 use crate::*;

@@ -12,9 +12,9 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use tributary_model::Signal;
 
 use crate::serving::options::Cors;
-use crate::signal::Signal;
 
 /// The headers that OTLP requests need. They are always allowed.
 const OTLP_HEADERS: [&str; 10] = [

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderMap;
 use tributary_access::{KeyPolicy, Permission, Scope};
-use tributary_model::{Encoding, Tenant};
+use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::off_runtime_if_large;
 
 use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
@@ -16,7 +16,6 @@ use super::response::ExportResponse;
 use crate::consumer::{Consumer, Context, ExportRequest};
 use crate::memory_limits::LARGE_BYTES;
 use crate::metrics::ReceiverMetrics;
-use crate::signal::Signal;
 
 #[derive(Clone)]
 pub(crate) struct ExportHandler {

@@ -6,10 +6,9 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use prost::Message;
 use serde_json::json;
-use tributary_model::Encoding;
+use tributary_model::{Encoding, Signal};
 
 use crate::consumer::PartialSuccess;
-use crate::signal::Signal;
 
 /// An `Export*ServiceResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tributary_edge::{Options, TraceRequest};
 use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::Signal;
 use tributary_proto::Clock;
-use tributary_receivers::{Consumer, ExportRequest, Signal, SourceOffset};
+use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
 
 use super::world::{FLUSHED, World, numbered_request};
 

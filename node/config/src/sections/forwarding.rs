@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 use tributary_forward::{AttributeEdits, Compression, Edits, Filter};
-use tributary_model::Tenant;
-use tributary_receivers::Signal;
+use tributary_model::{Signal, Tenant};
 
 use super::client_tls::ClientTls;
 use super::kafka::Kafka;

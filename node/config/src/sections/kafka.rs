@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tributary_model::Tenant;
-use tributary_receivers::Signal;
+use tributary_model::{Signal, Tenant};
 
 use super::client_tls::ClientTls;
 use crate::checks::Checks;

@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use prost::Message;
 use tonic::{Code, Status};
-use tributary_model::Encoding;
+use tributary_model::{Encoding, Signal};
 
 use crate::serving::body::{Body, Coding, DecodedBody, Unpacker};
 use crate::serving::http as otlp_http;
@@ -21,7 +21,6 @@ use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::service::{CallOutcome, Service, catch_panic};
 use crate::serving::status::RpcStatus;
-use crate::signal::Signal;
 
 mod frame;
 pub mod health;

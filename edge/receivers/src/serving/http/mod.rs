@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 pub(crate) use tasks::Tasks;
 use tokio::time::timeout;
 use tributary_journal::injected_bugs::{self, InjectedBug};
-use tributary_model::Encoding;
+use tributary_model::{Encoding, Signal};
 
 use crate::serving::body::{Body, Coding, DecodedBody};
 use crate::serving::export::Origin;
@@ -22,7 +22,6 @@ use crate::serving::reject_reason::RejectReason;
 use crate::serving::response::ExportResponse;
 use crate::serving::service::{CallOutcome, Service, catch_panic};
 use crate::serving::status::RpcStatus;
-use crate::signal::Signal;
 
 mod tasks;
 

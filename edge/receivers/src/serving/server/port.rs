@@ -1,6 +1,6 @@
 //! The two ports of the receivers.
 
-use crate::signal::Signal;
+use tributary_model::Signal;
 
 /// The protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
