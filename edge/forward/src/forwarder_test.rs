@@ -3,10 +3,11 @@ use std::sync::Mutex;
 use async_trait::async_trait;
 use tokio::time::sleep;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_otlp::json_to_protobuf;
 use tributary_proto::MetricValue;
 
 use super::*;
-use crate::message::{count_items, json};
+use crate::message::count_items;
 use crate::{Cause, Export, Exporter, Outcome};
 
 /// It rejects requests that contain the word "poison".
@@ -111,8 +112,7 @@ fn options(clients_wait: bool) -> Options {
 
 fn entry(tenant: &str, text: &str) -> Entry {
     let request = serde_json::json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": {"stringValue": text}}]}]}]});
-    let body =
-        Bytes::from(json::to_protobuf(Signal::Logs, request.to_string().as_bytes()).unwrap());
+    let body = Bytes::from(json_to_protobuf(Signal::Logs, request.to_string().as_bytes()).unwrap());
     let tenant = Tenant::new(tenant).unwrap();
     Entry {
         signal: Signal::Logs,

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use tributary_model::{Encoding, Signal, Tenant};
+use tributary_otlp::json_to_protobuf;
 use tributary_proto::off_runtime_if_large;
 use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::forwarder::ForwarderHandle;
-use crate::message::{count_items, json};
+use crate::message::count_items;
 use crate::sampling::SamplerHandle;
 
 #[derive(Clone)]
@@ -97,7 +98,7 @@ impl Forwarding {
         let (plain, gzip) = match request.encoding {
             Encoding::Protobuf => (request.body.clone(), request.gzip.clone()),
             Encoding::Json => (
-                json::to_protobuf(signal, &request.body).map_err(IngestError::BadData)?.into(),
+                json_to_protobuf(signal, &request.body).map_err(IngestError::BadData)?.into(),
                 None,
             ),
         };

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use tributary_model::{Signal, Threshold};
+use tributary_otlp::json_to_protobuf;
 
 use crate::message::span::select_spans;
-use crate::message::{count_items, json, split};
+use crate::message::{count_items, split};
 use crate::sampling::policies::Policies;
 use crate::sampling::record::Record;
 use crate::{AttributeEdits, Edits};
@@ -23,7 +24,7 @@ pub fn check(input: &[u8]) {
         only: Vec::new(),
     };
     for signal in Signal::ALL {
-        let request = json::to_protobuf(signal, input).unwrap_or_else(|_| input.into());
+        let request = json_to_protobuf(signal, input).unwrap_or_else(|_| input.into());
         let (Ok(items), Ok(edited)) =
             (count_items(signal, &request), edits.apply(signal, &request))
         else {

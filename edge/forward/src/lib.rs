@@ -15,7 +15,7 @@
 //! - [`Forwarder`] owns the queue and runs the senders. [`Forwarding`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
 //! - [`Sampler`] holds traces back until it is known whether they are kept, and then appends them to the queue.
 //! - [`Exporter`] is the interface to the network.
-//! - `message` has the logic without IO: it converts, edits and splits encoded messages without building them in memory.
+//! - `message` has the logic without IO: it edits and splits encoded messages without building them in memory.
 
 mod destination;
 mod entry;
@@ -34,5 +34,4 @@ pub use forwarder::{Forwarder, ForwarderHandle, OpenError, Options, Undelivered}
 pub use forwarding::Forwarding;
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
-pub use message::json::to_protobuf as json_to_protobuf;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};

@@ -11,14 +11,19 @@
 //! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the [`GroupIndex`] of an edge's
 //!   [`GroupTable`].
 //! - [`metrics`] translates OTLP metrics to the series of Prometheus.
+//! - [`json_to_protobuf`] converts a request by its [`schema`]. [`fields`] reads and writes encoded
+//!   messages field by field.
 
 mod config;
+pub mod fields;
 mod group_table;
 pub mod items;
 mod json;
+mod json_to_protobuf;
 pub mod metrics;
 pub mod pod;
 mod request_deltas;
+pub mod schema;
 mod text;
 mod walker;
 mod window_deltas;
@@ -30,6 +35,7 @@ pub use group_table::{
     TenantLimits,
 };
 pub use json::{FieldName, JsonError, json_text};
+pub use json_to_protobuf::json_to_protobuf;
 pub use request_deltas::{Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

@@ -2,10 +2,9 @@
 
 use futures::FutureExt;
 use tributary_access::Volume;
-use tributary_forward::json_to_protobuf;
 use tributary_model::{Encoding, Signal};
-use tributary_otlp::RequestDeltas;
 use tributary_otlp::metrics::InvalidMetrics;
+use tributary_otlp::{RequestDeltas, json_to_protobuf};
 use tributary_receivers::{Consumed, ExportRequest, IngestError, PartialSuccess};
 
 use super::request_series::RequestSeries;

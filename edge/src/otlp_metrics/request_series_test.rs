@@ -19,8 +19,7 @@ fn read(rules: Value, metrics: Value) -> Result<RequestSeries, InvalidMetrics> {
     let resource = json!({"attributes": attributes(&[("service.name", "cart"), ("service.namespace", "shop"), ("host.name", "a")])});
     let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": metrics}]}]});
     let request =
-        tributary_forward::json_to_protobuf(Signal::Metrics, request.to_string().as_bytes())
-            .unwrap();
+        tributary_otlp::json_to_protobuf(Signal::Metrics, request.to_string().as_bytes()).unwrap();
     let tenant = TenantMetrics::new(
         serde_json::from_value(rules).unwrap(),
         &Labels::from_pairs([("region", "eu")]),

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use tributary_model::Signal;
+use tributary_otlp::fields::{fields, put_level, put_message, put_nested, value, values};
+use tributary_otlp::schema::{self, Kind, Schema};
 use tributary_otlp::wire::BrokenWire;
 
 use super::filter::{Filter, ResourceFilter, with_text};
-use super::schema::{self, Kind, Schema};
-use super::wire::{fields, put_level, put_message, put_nested, value, values};
 
 /// Hashes and added attributes can make a request larger. This limits a hostile one.
 const MAX_EDITED_BYTES: usize = 96 << 20;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 use tributary_model::{SamplingPolicy, Signal};
-
-use super::wire::{fields, value, values};
+use tributary_otlp::fields::{fields, value, values};
 
 /// An item matches if it meets all conditions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,9 +4,9 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tributary_otlp::json_to_protobuf;
 
 use super::edits::Edits;
-use super::json::to_protobuf;
 use super::*;
 
 const TRACE: &str = "0102030405060708090a0b0c0d0e0f10";
@@ -26,7 +26,7 @@ fn logs(records: Vec<Value>) -> Value {
 }
 
 fn encode(signal: Signal, request: &Value) -> Vec<u8> {
-    to_protobuf(signal, request.to_string().as_bytes()).unwrap()
+    json_to_protobuf(signal, request.to_string().as_bytes()).unwrap()
 }
 
 fn edit(signal: Signal, settings: Value, request: &Value) -> Vec<u8> {
@@ -130,7 +130,7 @@ fn json_of_each_kind_of_metric_keeps_its_numbers() {
 
 #[test]
 fn an_error_in_json_quotes_none_of_it() {
-    let error = to_protobuf(
+    let error = json_to_protobuf(
         Signal::Logs,
         logs(vec![json!({"timeUnixNano": "secret"})]).to_string().as_bytes(),
     )

@@ -9,16 +9,13 @@
 
 use bytes::Bytes;
 use tributary_model::{Encoding, Signal};
+use tributary_otlp::fields::{fields, put_message};
 use tributary_otlp::items;
 use tributary_otlp::wire::BrokenWire;
-use wire::{fields, put_message};
 
 pub(crate) mod edits;
 pub(crate) mod filter;
-pub(crate) mod json;
-mod schema;
 pub(crate) mod span;
-mod wire;
 
 /// The fields that lead from a request to its items.
 const PATH: [u32; 3] = [1, 2, 2];

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use tributary_model::{Threshold, TraceState};
+use tributary_otlp::fields::{fields, put_level, put_message, value};
 use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, each_message};
-
-use super::wire::{fields, put_level, put_message, value};
 
 pub(crate) type TraceId = [u8; 16];
 

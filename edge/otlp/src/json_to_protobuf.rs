@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use tributary_model::Signal;
-use tributary_otlp::{JsonError, json_text};
 
-use super::schema::{self, Kind, Schema, enum_value};
-use super::wire::{put_message, put_nested};
+use crate::fields::{put_message, put_nested};
+use crate::json::{JsonError, json_text};
+use crate::schema::{self, Kind, Schema, enum_value};
 
-pub fn to_protobuf(signal: Signal, json: &[u8]) -> Result<Vec<u8>, String> {
+pub fn json_to_protobuf(signal: Signal, json: &[u8]) -> Result<Vec<u8>, String> {
     let schema = schema::request(signal).ok_or("profiles are forwarded only as protobuf")?;
     let invalid = |error: JsonError| format!("not an OTLP {} request: {error}", signal.name());
     let mut reader = serde_json::Deserializer::from_str(json_text(json).map_err(invalid)?);

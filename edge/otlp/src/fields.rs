@@ -1,36 +1,40 @@
 //! Reads and writes protobuf field by field.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
-use tributary_otlp::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT};
+
+use crate::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT};
 
 #[derive(Clone, Copy)]
-pub(super) struct Field<'a> {
+pub struct Field<'a> {
     key: Key,
     /// The field as it was encoded, with its key.
-    pub(super) whole: &'a [u8],
+    pub whole: &'a [u8],
     /// The bytes after the key, and after the length if it has one.
-    pub(super) value: &'a [u8],
+    pub value: &'a [u8],
 }
 
 impl Field<'_> {
     /// Whether it has this number, and is a message, a text or bytes.
-    pub(super) fn is(&self, number: u32) -> bool {
+    #[inline]
+    pub fn is(&self, number: u32) -> bool {
         self.key == Key::of(number, LENGTH)
     }
 
     /// Its value, if it has this number and is a varint.
-    pub(super) fn varint(&self, number: u32) -> Option<u64> {
+    #[inline]
+    pub fn varint(&self, number: u32) -> Option<u64> {
         (self.key == Key::of(number, VARINT)).then(|| Cursor::new(self.value).varint().ok())?
     }
 
     /// Its number, if it is a message, a text or bytes.
-    pub(super) fn number(&self) -> Option<u32> {
+    #[inline]
+    pub fn number(&self) -> Option<u32> {
         Some(self.key.field()).filter(|number| self.is(*number))
     }
 }
 
 /// The fields of a message. An error is the last element.
-pub(super) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, BrokenWire>> {
+pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, BrokenWire>> {
     std::iter::from_fn(move || {
         let all = Some(std::mem::take(&mut message)).filter(|all| !all.is_empty())?;
         let mut cursor = Cursor::new(all);
@@ -49,16 +53,16 @@ pub(super) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_
 }
 
 /// The values of the fields with this number, up to the first error.
-pub(super) fn values(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+pub fn values(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     fields(message).flatten().filter(move |field| field.is(number)).map(|field| field.value)
 }
 
 /// The value of a field that is not repeated. As for all decoders, the last one counts, and a missing one is empty.
-pub(super) fn value(message: &[u8], number: u32) -> &[u8] {
+pub fn value(message: &[u8], number: u32) -> &[u8] {
     values(message, number).last().unwrap_or_default()
 }
 
-pub(super) fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
+pub fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
     encode_key(number, WireType::LengthDelimited, out);
     encode_varint(content.len() as u64, out);
     out.extend_from_slice(content);
@@ -66,7 +70,7 @@ pub(super) fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
 
 /// Writes a message of the path to the items. `put_child` writes the content of a field `number`, and returns whether it has an
 /// item. Children without one are left out. `put_other` gets each other field, with its key.
-pub(super) fn put_level<'a, E: From<BrokenWire>>(
+pub fn put_level<'a, E: From<BrokenWire>>(
     out: &mut Vec<u8>,
     message: &'a [u8],
     number: u32,
@@ -88,7 +92,7 @@ pub(super) fn put_level<'a, E: From<BrokenWire>>(
 }
 
 /// Appends a field whose content `write` appends.
-pub(super) fn put_nested<T, E>(
+pub fn put_nested<T, E>(
     out: &mut Vec<u8>,
     number: u32,
     write: impl FnOnce(&mut Vec<u8>) -> Result<T, E>,

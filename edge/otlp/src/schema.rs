@@ -3,16 +3,16 @@
 use Kind::{Attribute, Base64, Double, Fixed32, Fixed64, Id, Message, Text, Value, Varint, ZigZag};
 use tributary_model::Signal;
 
-pub(super) type Schema = &'static [Field];
+pub type Schema = &'static [Field];
 
-pub(super) struct Field {
-    pub(super) number: u32,
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
+pub struct Field {
+    pub number: u32,
+    pub name: &'static str,
+    pub kind: Kind,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
+pub enum Kind {
     Message(Schema),
     /// A `KeyValue` that edits apply to.
     Attribute,
@@ -31,7 +31,7 @@ pub(super) enum Kind {
 }
 
 /// The schema of a request. Profiles have none, because their messages still change.
-pub(super) fn request(signal: Signal) -> Option<Schema> {
+pub(crate) fn request(signal: Signal) -> Option<Schema> {
     match signal {
         Signal::Traces => Some(&TRACES),
         Signal::Metrics => Some(&METRICS),
@@ -41,7 +41,7 @@ pub(super) fn request(signal: Signal) -> Option<Schema> {
 }
 
 /// The schemas of a resource's block, of a scope's block, and of an item.
-pub(super) fn levels(signal: Signal) -> Option<[Schema; 3]> {
+pub fn levels(signal: Signal) -> Option<[Schema; 3]> {
     match signal {
         Signal::Traces => Some([&RESOURCE_SPANS, &SCOPE_SPANS, &SPAN]),
         Signal::Metrics => Some([&RESOURCE_METRICS, &SCOPE_METRICS, &METRIC]),
@@ -51,7 +51,7 @@ pub(super) fn levels(signal: Signal) -> Option<[Schema; 3]> {
 }
 
 /// The values of OTLP's enums, which some clients write by name. A severity has four, from `SEVERITY_NUMBER_INFO` to `…INFO4`.
-pub(super) fn enum_value(name: &str) -> Option<i64> {
+pub(crate) fn enum_value(name: &str) -> Option<i64> {
     let position = |prefix, names: &[&str]| {
         let name = name.strip_prefix(prefix)?;
         names.iter().position(|known| *known == name).map(|position| position as i64)
@@ -76,7 +76,7 @@ const fn field(number: u32, name: &'static str, kind: Kind) -> Field {
 }
 
 #[rustfmt::skip]
-pub(super) static RESOURCE: [Field; 3] = [
+pub static RESOURCE: [Field; 3] = [
     field(1, "attributes", Attribute), field(2, "droppedAttributesCount", Varint), field(3, "entityRefs", Message(&ENTITY)),
 ];
 #[rustfmt::skip]
@@ -90,11 +90,11 @@ static SCOPE: [Field; 4] = [
     field(4, "droppedAttributesCount", Varint),
 ];
 #[rustfmt::skip]
-pub(super) static KEY_VALUE: [Field; 2] = [
+pub(crate) static KEY_VALUE: [Field; 2] = [
     field(1, "key", Text), field(2, "value", Value),
 ];
 #[rustfmt::skip]
-pub(super) static ANY_VALUE: [Field; 7] = [
+pub(crate) static ANY_VALUE: [Field; 7] = [
     field(1, "stringValue", Text), field(2, "boolValue", Varint), field(3, "intValue", Varint),
     field(4, "doubleValue", Double), field(5, "arrayValue", Message(&ARRAY)), field(6, "kvlistValue", Message(&KEY_VALUES)),
     field(7, "bytesValue", Base64),
