@@ -14,6 +14,7 @@
 
 mod budget;
 mod client;
+mod client_tls;
 mod connect;
 pub mod frame;
 pub mod pki;
@@ -26,6 +27,7 @@ pub mod tcp;
 mod tls;
 
 pub use client::{Link, LinkError};
+pub use client_tls::ClientTls;
 pub use protocol_errors::ProtocolErrors;
 pub use quinn;
 pub use server::{LinkServer, LinkService, PeerIdentity};

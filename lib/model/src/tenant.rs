@@ -20,6 +20,8 @@ impl Tenant {
     pub const MAX_BYTES: usize = 64;
     /// The name of the tenant that has the cluster's own metrics.
     pub const SYSTEM: &str = "system";
+    /// The text that stands for the tenant of a request in the value of a configured header.
+    pub const PLACEHOLDER: &str = "${tenant}";
     const DEFAULT: &str = "default";
 
     pub fn new(name: &str) -> Result<Self, InvalidTenant> {

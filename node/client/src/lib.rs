@@ -1,8 +1,7 @@
 //! What `tributary ctl` and a joining node both need in order to talk to the admin port of a core, and the
-//! HTTP client with which both reach other servers.
+//! secrets that both read.
 
 mod connect;
-pub mod http_client;
 pub mod placeholders;
 mod registration;
 mod secret;

@@ -1,9 +1,7 @@
 //! Fills in the secrets that a configuration names.
 
 use anyhow::{Context, Result, bail};
-
-/// In the value of a header, it stands for the tenant of the request.
-pub const TENANT: &str = "${tenant}";
+use tributary_model::Tenant;
 
 /// Replaces `${env:NAME}` and `${file:PATH}`. Errors quote no value.
 pub fn fill_in(mut text: &str) -> Result<String> {
@@ -17,8 +15,8 @@ pub fn fill_in(mut text: &str) -> Result<String> {
             Some(("file", path)) => {
                 std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?
             }
-            None if placeholder == "tenant" => TENANT.into(),
-            _ => bail!("the placeholders are ${{env:NAME}}, ${{file:PATH}} and {TENANT}"),
+            None if placeholder == "tenant" => Tenant::PLACEHOLDER.into(),
+            _ => bail!("the placeholders are ${{env:NAME}}, ${{file:PATH}} and ${{tenant}}"),
         };
         filled.extend([before, value.trim()]);
         text = after;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
+use tributary_link::ClientTls;
 use tributary_model::SpanProcessing;
 
 use crate::yaml::quoted;
@@ -75,6 +76,14 @@ impl Checks {
             let error = error.to_string();
             let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
             self.invalid(field, quoted(pattern), format!("a regular expression ({reason})"));
+        }
+    }
+
+    /// Checks the field `tls` of a server that the node connects to.
+    pub(crate) fn client_tls(&mut self, tls: &ClientTls) {
+        if tls.certificate_file.is_empty() != tls.key_file.is_empty() {
+            let accepted = "both certificate_file and key_file, or neither";
+            self.invalid("tls", "only one of them", accepted);
         }
     }
 

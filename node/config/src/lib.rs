@@ -33,7 +33,6 @@ pub use checks::InvalidValue;
 pub use error::Error;
 pub use machine::Machine;
 pub use sections::backup::Backup;
-pub use sections::client_tls::ClientTls;
 pub use sections::cluster::Cluster;
 pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
 pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};

@@ -19,10 +19,10 @@ use reqwest::{Client, Proxy};
 use tonic::Code;
 use tributary_config::{Destination, Protocol};
 use tributary_forward::{Cause, Export, Exporter, Outcome};
+use tributary_model::Tenant;
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
 
-use tributary_client::http_client::{self, describe};
-use tributary_client::placeholders::TENANT;
+use tributary_http_client::{self as http_client, describe};
 
 /// A request may take this long, and the time that its body needs on a slow link which other requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -102,7 +102,7 @@ impl OtlpExporter {
             request = request.header(encoding, "gzip");
         }
         self.headers.iter().fold(request, |request, (name, value)| {
-            request.header(name, value.replace(TENANT, tenant.as_str()))
+            request.header(name, value.replace(Tenant::PLACEHOLDER, tenant.as_str()))
         })
     }
 }

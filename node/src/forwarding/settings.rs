@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
-use tributary_config::{ClientTls, Config, Destination, Kafka};
+use tributary_config::{Config, Destination, Kafka};
 use tributary_forward::{Compression, Exporter, ForwarderHandle};
+use tributary_link::ClientTls;
 use tributary_model::Tenant;
 
 use super::exporter::OtlpExporter;

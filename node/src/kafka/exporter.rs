@@ -13,9 +13,9 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use tributary_config::{Destination, Kafka};
 use tributary_forward::{Compression, Export, Exporter, Outcome};
+use tributary_model::Tenant;
 
 use super::client::{LastError, explain, settings};
-use tributary_client::placeholders::TENANT;
 
 /// Room for the headers and the framing of a message.
 const FRAMING_BYTES: u64 = 64 << 10;
@@ -62,7 +62,10 @@ pub(crate) fn exporter(config: &Destination, kafka: &Kafka) -> Result<Arc<dyn Ex
 impl Exporter for KafkaExporter {
     async fn export(&self, Export { signal, tenant, body, .. }: &Export) -> Outcome {
         let headers = self.headers.iter().fold(OwnedHeaders::new(), |headers, (key, value)| {
-            headers.insert(Header { key, value: Some(&value.replace(TENANT, tenant.as_str())) })
+            headers.insert(Header {
+                key,
+                value: Some(&value.replace(Tenant::PLACEHOLDER, tenant.as_str())),
+            })
         });
         let record = FutureRecord::<(), _>::to(self.kafka.topic(*signal))
             .payload(&body[..])

@@ -13,10 +13,11 @@ use http::{StatusCode, Uri};
 use reqwest::{Body, RequestBuilder};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
-use tributary_config::{Alertmanager, ClientTls};
+use tributary_config::Alertmanager;
+use tributary_link::ClientTls;
 
 use super::lock;
-use tributary_client::http_client::{self, describe};
+use tributary_http_client::{self as http_client, describe};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

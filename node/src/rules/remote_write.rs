@@ -10,9 +10,9 @@ use anyhow::Result;
 use async_trait::async_trait;
 use bytes::Bytes;
 use reqwest::{Client, RequestBuilder};
-use tributary_client::http_client::{self, describe};
-use tributary_client::placeholders::{TENANT, fill_in};
+use tributary_client::placeholders::fill_in;
 use tributary_config::RemoteWrite;
+use tributary_http_client::{self as http_client, describe};
 use tributary_model::Tenant;
 use tributary_prometheus::Version;
 use tributary_query::parse_selector;
@@ -58,7 +58,7 @@ impl HttpTarget {
             .into_iter()
             .fold(self.client.post(url), |request, (name, value)| request.header(name, value));
         headers.iter().try_fold(request, |request, (name, value)| {
-            Ok(request.header(name, fill_in(value)?.replace(TENANT, tenant)))
+            Ok(request.header(name, fill_in(value)?.replace(Tenant::PLACEHOLDER, tenant)))
         })
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 use tributary_forward::{AttributeEdits, Compression, Edits, Filter};
+use tributary_link::ClientTls;
 use tributary_model::{Signal, Tenant};
 
-use super::client_tls::ClientTls;
 use super::kafka::Kafka;
 use crate::Size;
 use crate::checks::Checks;
@@ -176,7 +176,7 @@ impl Destination {
             }
             Some(_) => {}
         }
-        self.tls.check(checks);
+        checks.client_tls(&self.tls);
         if self.tls != ClientTls::default()
             && !self.endpoint.to_ascii_lowercase().starts_with("https:")
         {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tributary_link::ClientTls;
 use tributary_model::{Signal, Tenant};
 
-use super::client_tls::ClientTls;
 use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter};
 
@@ -106,7 +106,7 @@ impl Kafka {
                 checks.invalid("topics", topic, "for an entry of signals, a topic of its own, named with letters, digits, ., _ and -");
             }
         }
-        self.tls.iter().for_each(|tls| tls.check(checks));
+        self.tls.iter().for_each(|tls| checks.client_tls(tls));
         if let Some(Sasl { mechanism, password, .. }) = &self.sasl {
             if !["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()) {
                 checks.invalid(

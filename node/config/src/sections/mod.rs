@@ -1,7 +1,6 @@
 //! The sections of the configuration file, each with its defaults and its checks.
 
 pub(crate) mod backup;
-pub(crate) mod client_tls;
 pub(crate) mod cluster;
 pub(crate) mod edge;
 pub(crate) mod forwarding;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
+use tributary_link::ClientTls;
 use tributary_model::{Duration, Tenant};
 use tributary_prometheus::Version;
 
-use super::client_tls::ClientTls;
 use super::forwarding::has_only_known_placeholders;
 use super::rules::{URL, is_url};
 use crate::checks::Checks;
@@ -83,7 +83,7 @@ impl RemoteWrite {
                 checks.invalid("headers", name, "names of HTTP headers, with no other placeholders than ${env:NAME}, ${file:PATH} and ${tenant}");
             }
         }
-        self.tls.check(checks);
+        checks.client_tls(&self.tls);
         checks.within("delay", self.delay, Duration::seconds(0)..=Duration::minutes(24 * 60));
         checks.within("max_wait", self.max_wait, Duration::seconds(0)..=Duration::minutes(24 * 60));
         checks.within("resend", self.resend, Duration::seconds(0)..=Duration::minutes(60));

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use tokio::time::{Instant, sleep};
-use tributary_client::http_client::{self, describe};
-use tributary_config::ClientTls;
+use tributary_http_client::{self as http_client, describe};
+use tributary_link::ClientTls;
 
 /// The largest answer, in bytes.
 pub(super) const MAX_ANSWER_BYTES: usize = 64 << 20;

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::BodyExt;
 use reqwest::ClientBuilder;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use tributary_config::ClientTls;
+use thiserror::Error;
+use tributary_link::ClientTls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of an answer is kept.
@@ -31,13 +31,24 @@ const ADVICE: [(&str, &str); 4] = [
     ("frame with invalid size", "; the server does not speak gRPC without TLS"),
 ];
 
+/// Why the files for TLS cannot be used.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    #[error("cannot read {file}")]
+    Unreadable { file: String, source: pem::Error },
+    #[error("no certificate authority was found: name a file that has one as ca_file")]
+    NoCa,
+    #[error("cannot use {file}")]
+    UnusableKey { file: String, source: rustls::Error },
+}
+
 /// Reads the files of `tls`. The client follows no redirect, which would take secrets to another server.
-pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
+pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, TlsError> {
     let ClientTls { ca_file, certificate_file, key_file } = tls;
     let certificates = |file: &str| {
         let found: Result<Vec<_>, _> =
             CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-        found.with_context(|| format!("cannot read {file}"))
+        found.map_err(|source| TlsError::Unreadable { file: file.into(), source })
     };
     let mut roots = RootCertStore::empty();
     if is_https(url) {
@@ -46,22 +57,22 @@ pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder> {
         } else {
             certificates(ca_file)?
         });
-        ensure!(
-            !roots.is_empty(),
-            "no certificate authority was found: name a file that has one as ca_file"
-        );
+        if roots.is_empty() {
+            return Err(TlsError::NoCa);
+        }
     }
     let config = ClientConfig::builder_with_provider(tributary_link::provider())
-        .with_safe_default_protocol_versions()?
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports the default versions")
         .with_root_certificates(roots);
     let mut config = if key_file.is_empty() {
         config.with_no_client_auth()
     } else {
         let key = PrivateKeyDer::from_pem_file(key_file)
-            .with_context(|| format!("cannot read {key_file}"))?;
+            .map_err(|source| TlsError::Unreadable { file: key_file.clone(), source })?;
         config
             .with_client_auth_cert(certificates(certificate_file)?, key)
-            .with_context(|| format!("cannot use {key_file}"))?
+            .map_err(|source| TlsError::UnusableKey { file: key_file.clone(), source })?
     };
     config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
     Ok(ClientBuilder::new()
@@ -103,8 +114,18 @@ pub fn describe(error: reqwest::Error) -> String {
         return "it does not answer".into();
     }
     let step = if error.is_connect() { "cannot connect" } else { "the request has failed" };
-    let cause = anyhow::Error::from(error.without_url()).root_cause().to_string();
+    let cause = root_cause(error);
     let advice =
         ADVICE.iter().find(|(sign, _)| cause.contains(sign)).map_or("", |(_, advice)| advice);
     format!("{step}: {cause}{advice}")
+}
+
+/// The text of an error's innermost cause. It lacks the URL, which may contain a secret.
+pub fn root_cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &dyn std::error::Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
 }

@@ -2,9 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::checks::Checks;
-
-/// Files in PEM.
+/// The paths of the PEM files for a connection to a server outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientTls {
@@ -12,16 +10,4 @@ pub struct ClientTls {
     pub ca_file: String,
     pub certificate_file: String,
     pub key_file: String,
-}
-
-impl ClientTls {
-    pub(crate) fn check(&self, checks: &mut Checks) {
-        if self.certificate_file.is_empty() != self.key_file.is_empty() {
-            checks.invalid(
-                "tls",
-                "only one of them",
-                "both certificate_file and key_file, or neither",
-            );
-        }
-    }
 }
