@@ -1,6 +1,5 @@
 //! Connects the crate `forward` to the configuration file and to the network.
 
-mod exporter;
 mod settings;
 
 use std::sync::Arc;

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
-use tributary_config::{Config, Destination, Kafka};
+use tributary_client::placeholders::fill_in;
+use tributary_config::{Config, Destination, Kafka, Protocol};
+use tributary_exporter::{self as otlp, OtlpExporter};
 use tributary_forward::{Compression, Exporter, ForwarderHandle};
 use tributary_link::ClientTls;
 use tributary_model::Tenant;
 
-use super::exporter::OtlpExporter;
 use crate::kafka;
-use tributary_client::placeholders::fill_in;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -109,8 +109,18 @@ impl Settings {
 }
 
 fn exporter(config: &Destination) -> Result<Arc<dyn Exporter>> {
-    match &config.kafka {
-        Some(cluster) => kafka::exporter(config, cluster),
-        None => Ok(Arc::new(OtlpExporter::new(config)?)),
+    if let Some(cluster) = &config.kafka {
+        return kafka::exporter(config, cluster);
     }
+    let options = otlp::Options {
+        endpoint: config.endpoint.clone(),
+        protocol: match config.protocol {
+            Protocol::Grpc => otlp::Protocol::Grpc,
+            Protocol::Http => otlp::Protocol::Http,
+        },
+        headers: config.headers.clone(),
+        tls: config.tls.clone(),
+        proxy: config.proxy.clone(),
+    };
+    Ok(Arc::new(OtlpExporter::new(options)?))
 }

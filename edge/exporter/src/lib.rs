@@ -3,9 +3,9 @@
 //! OTLP says which answers are retried. Those that show a wrong address or credential are retried too, although it forbids that:
 //! they would reject all data, and an operator can correct them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -16,13 +16,13 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use reqwest::{Client, Proxy};
+use thiserror::Error;
 use tonic::Code;
-use tributary_config::{Destination, Protocol};
 use tributary_forward::{Cause, Export, Exporter, Outcome};
+use tributary_http_client::{self as http_client, TlsError, describe};
+use tributary_link::ClientTls;
 use tributary_model::Tenant;
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
-
-use tributary_http_client::{self as http_client, describe};
 
 /// A request may take this long, and the time that its body needs on a slow link which other requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,40 +32,64 @@ const PING_EVERY: Duration = Duration::from_secs(300);
 const GRPC_PREFIX_BYTES: usize = 5;
 const MAX_REASON_CHARS: usize = 300;
 
-pub(super) struct OtlpExporter {
+/// How a destination is reached. The secrets in `headers` and `proxy` must be filled in.
+pub struct Options {
+    pub endpoint: String,
+    pub protocol: Protocol,
+    /// The headers of each request. Their values may contain [`Tenant::PLACEHOLDER`].
+    pub headers: BTreeMap<String, String>,
+    pub tls: ClientTls,
+    /// The URL of a proxy. If it is empty, the environment's variables name the proxy.
+    pub proxy: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    Grpc,
+    Http,
+}
+
+/// Why an exporter cannot be created. No message quotes a value, since it may be a secret.
+#[derive(Debug, Error)]
+pub enum OptionsError {
+    #[error("the header {0} has a line break or a control character")]
+    Header(String),
+    #[error("the proxy is not a URL: a password in it has to be percent-encoded")]
+    Proxy,
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Client(#[from] reqwest::Error),
+}
+
+/// The [`Exporter`] for a server that takes OTLP.
+pub struct OtlpExporter {
     client: Client,
     endpoint: String,
     protocol: Protocol,
-    headers: Vec<(String, String)>,
+    headers: BTreeMap<String, String>,
 }
 
 impl OtlpExporter {
-    pub(super) fn new(config: &Destination) -> Result<Self> {
-        for (name, value) in &config.headers {
-            HeaderValue::try_from(value).ok().with_context(|| {
-                format!("the header {name} has a line break or a control character")
-            })?;
+    pub fn new(options: Options) -> Result<Self, OptionsError> {
+        let Options { endpoint, protocol, headers, tls, proxy } = options;
+        for (name, value) in &headers {
+            HeaderValue::try_from(value).map_err(|_| OptionsError::Header(name.clone()))?;
         }
-        let mut builder = http_client::builder(&config.endpoint, &config.tls)?
-            .http2_keep_alive_interval(PING_EVERY);
-        if config.protocol == Protocol::Grpc {
+        let mut builder =
+            http_client::builder(&endpoint, &tls)?.http2_keep_alive_interval(PING_EVERY);
+        if protocol == Protocol::Grpc {
             builder = builder.http2_prior_knowledge();
             // Without TLS there is no tunnel, and a proxy would not understand HTTP/2.
-            if !http_client::is_https(&config.endpoint) {
+            if !http_client::is_https(&endpoint) {
                 builder = builder.no_proxy();
             }
         }
-        if !config.proxy.is_empty() {
-            builder =
-                builder.proxy(Proxy::all(&config.proxy).ok().context(
-                    "the proxy is not a URL: a password in it has to be percent-encoded",
-                )?);
+        if !proxy.is_empty() {
+            builder = builder.proxy(Proxy::all(&proxy).map_err(|_| OptionsError::Proxy)?);
         }
-        let (endpoint, headers) = (
-            config.endpoint.trim_end_matches('/').into(),
-            config.headers.clone().into_iter().collect(),
-        );
-        Ok(OtlpExporter { client: builder.build()?, endpoint, protocol: config.protocol, headers })
+        let endpoint = endpoint.trim_end_matches('/').into();
+        Ok(OtlpExporter { client: builder.build()?, endpoint, protocol, headers })
     }
 
     fn request(
