@@ -17,7 +17,6 @@ pub mod demo;
 pub mod edge;
 mod forwarding;
 pub mod health;
-#[cfg_attr(not(feature = "kafka"), path = "kafka/absent.rs")]
 mod kafka;
 mod kubernetes;
 pub mod local;

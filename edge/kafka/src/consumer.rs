@@ -1,0 +1,38 @@
+//! The interface between the reader of a source and the brokers.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use crate::error::KafkaError;
+
+/// A member of a consumer group.
+///
+/// It reports its rebalances and errors to a [`SourceStatus`](crate::SourceStatus). Partitions are
+/// assigned and revoked only while [`receive`](Self::receive) is polled. After a rebalance, each
+/// partition continues from its committed offset.
+#[async_trait]
+pub trait KafkaConsumer: Send + Sync {
+    /// Waits for the next message, or returns `None` after it has reported an error. No message is
+    /// lost if the future is dropped.
+    async fn receive(&self) -> Option<KafkaMessage>;
+
+    /// Commits `next` as the first offset that is still needed. That happens in the background, and
+    /// at the latest before the partition is revoked.
+    fn commit(&self, topic: &str, partition: i32, next: u64) -> Result<(), KafkaError>;
+
+    /// Makes `offset` the next message that is received from a partition.
+    fn seek(&self, topic: &str, partition: i32, offset: u64) -> Result<(), KafkaError>;
+
+    /// Sends the last commits. It does not return while no broker responds.
+    async fn close(self: Box<Self>);
+}
+
+#[derive(Clone, Debug)]
+pub struct KafkaMessage {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: u64,
+    /// The message's timestamp, or 0 if it has none.
+    pub time_ms: i64,
+    pub body: Bytes,
+}

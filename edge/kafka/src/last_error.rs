@@ -1,0 +1,68 @@
+//! The errors that Kafka's client reports in the background. Its requests themselves only time out.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tributary_forward::Cause;
+
+/// How long an error counts as current. librdkafka reports a broken connection every 30 seconds.
+const ERROR_VALID: Duration = Duration::from_secs(45);
+
+/// An error of the client that makes data wait.
+#[derive(Clone, Debug)]
+pub struct ClientError {
+    pub cause: Cause,
+    /// What has happened, and what to check.
+    pub reason: String,
+    /// The client's own text, which only the log has.
+    pub detail: String,
+    /// Whether the client does not repeat the error while it lasts, so that it must not expire.
+    pub is_reported_once: bool,
+}
+
+/// The latest error that the client has reported.
+#[derive(Default)]
+pub struct LastError(Mutex<Option<(ClientError, Instant)>>);
+
+impl LastError {
+    /// Returns the error, unless it has expired.
+    pub fn get(&self) -> Option<ClientError> {
+        let (error, at) = self.lock().clone()?;
+        (error.is_reported_once || at.elapsed() < ERROR_VALID).then_some(error)
+    }
+
+    pub fn set(&self, error: ClientError) {
+        *self.lock() = Some((error, Instant::now()));
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.lock() = None;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(ClientError, Instant)>> {
+        self.0.lock().expect("nothing panics while it is held")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_error_that_the_client_would_repeat_expires() {
+        for is_reported_once in [false, true] {
+            let last = LastError::default();
+            last.set(ClientError {
+                cause: Cause::Connection,
+                reason: String::new(),
+                detail: String::new(),
+                is_reported_once,
+            });
+            tokio::time::advance(Duration::from_secs(30)).await;
+            assert!(last.get().is_some());
+            tokio::time::advance(ERROR_VALID).await;
+            assert_eq!(last.get().is_some(), is_reported_once);
+        }
+    }
+}

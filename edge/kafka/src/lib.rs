@@ -1,0 +1,28 @@
+//! Kafka as a source and as a destination. Each message is one OTLP request, as the Collector's
+//! Kafka exporter writes it.
+//!
+//! ```text
+//! brokers ─▶ KafkaConsumer ─▶ SourceReader ─▶ the edge's Consumer
+//! brokers ◀─ producer ◀────── the forwarding queue
+//! ```
+//!
+//! - [`SourceReader`] decides which messages are counted, and when their offsets are committed.
+//! - [`KafkaConsumer`] is its interface to the brokers, which the tests replace.
+//! - [`librdkafka`] is the binding to the client library, and the only code behind the feature of
+//!   that name. Without the feature, its functions return [`KafkaError::Unsupported`].
+
+mod consumer;
+mod error;
+mod last_error;
+#[cfg_attr(not(feature = "librdkafka"), path = "librdkafka/absent.rs")]
+pub mod librdkafka;
+mod options;
+mod source;
+mod source_status;
+
+pub use consumer::{KafkaConsumer, KafkaMessage};
+pub use error::KafkaError;
+pub use last_error::{ClientError, LastError};
+pub use options::{Brokers, ExporterOptions, Properties, Sasl, SourceOptions};
+pub use source::{SourceReader, SourceSink};
+pub use source_status::SourceStatus;

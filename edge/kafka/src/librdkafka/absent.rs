@@ -1,0 +1,26 @@
+//! Takes the place of the binding to librdkafka in a build without it.
+
+use std::sync::Arc;
+
+use tributary_forward::Exporter;
+
+use crate::consumer::KafkaConsumer;
+use crate::error::KafkaError;
+use crate::options::{ExporterOptions, Properties};
+use crate::source_status::SourceStatus;
+
+pub fn check(_: &Properties) -> Result<(), KafkaError> {
+    Err(KafkaError::Unsupported)
+}
+
+pub fn exporter(_: ExporterOptions) -> Result<Arc<dyn Exporter>, KafkaError> {
+    Err(KafkaError::Unsupported)
+}
+
+pub(crate) fn subscribe(
+    _: &Properties,
+    _: &[&str],
+    _: Arc<SourceStatus>,
+) -> Result<Box<dyn KafkaConsumer>, KafkaError> {
+    Err(KafkaError::Unsupported)
+}

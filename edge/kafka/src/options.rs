@@ -1,0 +1,130 @@
+//! The options of sources and destinations, and the properties of librdkafka that follow from them.
+
+use std::collections::BTreeMap;
+
+use tributary_forward::Compression;
+use tributary_link::ClientTls;
+use tributary_model::{Encoding, Signal, Tenant};
+
+/// Room for the headers and the framing of a message.
+const FRAMING_BYTES: u64 = 64 << 10;
+
+/// The settings of librdkafka by name.
+pub type Properties = BTreeMap<String, String>;
+
+/// How a Kafka cluster is reached. All secrets must be filled in.
+#[derive(Default)]
+pub struct Brokers {
+    pub addresses: Vec<String>,
+    pub tls: Option<ClientTls>,
+    pub sasl: Option<Sasl>,
+    /// The user's properties, which win over all others.
+    pub properties: Properties,
+}
+
+pub struct Sasl {
+    pub mechanism: String,
+    pub username: String,
+    pub password: String,
+}
+
+pub struct SourceOptions {
+    /// The name under which the journal has the source's offsets.
+    pub name: String,
+    pub brokers: Brokers,
+    /// The topic of each signal that is read.
+    pub topics: BTreeMap<Signal, String>,
+    pub tenant: Tenant,
+    /// The consumer group.
+    pub group: String,
+    pub encoding: Encoding,
+    /// Whether a partition without a committed offset is read from its end.
+    pub starts_at_latest: bool,
+}
+
+pub struct ExporterOptions {
+    pub brokers: Brokers,
+    /// The topic of each signal. All signals must have one.
+    pub topics: BTreeMap<Signal, String>,
+    /// The headers of each message. Their values may contain [`Tenant::PLACEHOLDER`].
+    pub headers: BTreeMap<String, String>,
+    pub compression: Compression,
+    /// The size of the largest request.
+    pub message_bytes: u64,
+}
+
+impl SourceOptions {
+    pub fn properties(&self) -> Properties {
+        self.brokers.properties_with(&[
+            ("group.id", &self.group),
+            ("auto.offset.reset", if self.starts_at_latest { "latest" } else { "earliest" }),
+            ("enable.auto.offset.store", "false"),
+            ("auto.commit.interval.ms", "100"),
+            ("queued.max.messages.kbytes", "16384"),
+            ("fetch.max.bytes", "4194304"),
+            ("fetch.queue.backoff.ms", "10"),
+            ("topic.metadata.refresh.interval.ms", "30000"),
+            ("statistics.interval.ms", "5000"),
+        ])
+    }
+}
+
+impl ExporterOptions {
+    pub fn properties(&self) -> Properties {
+        let compression = match self.compression {
+            Compression::AsReceived => "lz4",
+            Compression::Gzip => "gzip",
+            Compression::None => "none",
+        };
+        self.brokers.properties_with(&[
+            ("acks", "all"),
+            ("compression.type", compression),
+            ("message.max.bytes", &(self.message_bytes + FRAMING_BYTES).to_string()),
+            ("message.timeout.ms", "30000"),
+            // A missing topic has to be reported before a message times out.
+            ("topic.metadata.propagation.max.ms", "10000"),
+            // A broker refuses a batch as a whole, and the sender has already joined requests.
+            ("batch.num.messages", "1"),
+        ])
+    }
+}
+
+impl Brokers {
+    fn properties_with(&self, defaults: &[(&str, &str)]) -> Properties {
+        let protocol = match (&self.sasl, &self.tls) {
+            (None, None) => "plaintext",
+            (None, Some(_)) => "ssl",
+            (Some(_), None) => "sasl_plaintext",
+            (Some(_), Some(_)) => "sasl_ssl",
+        };
+        let brokers = self.addresses.join(",");
+        let mut all = vec![
+            ("bootstrap.servers", &*brokers),
+            ("security.protocol", protocol),
+            ("client.id", "tributary"),
+            ("socket.keepalive.enable", "true"),
+        ];
+        if let Some(tls) = &self.tls {
+            all.push((
+                "ssl.ca.location",
+                if tls.ca_file.is_empty() { "probe" } else { &tls.ca_file },
+            ));
+            if !tls.key_file.is_empty() {
+                all.extend([
+                    ("ssl.certificate.location", &*tls.certificate_file),
+                    ("ssl.key.location", &tls.key_file),
+                ]);
+            }
+        }
+        if let Some(sasl) = &self.sasl {
+            all.extend([
+                ("sasl.mechanism", &*sasl.mechanism),
+                ("sasl.username", &sasl.username),
+                ("sasl.password", &sasl.password),
+            ]);
+        }
+        all.extend(defaults);
+        let own = all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        own.chain(self.properties.clone()).collect()
+    }
+}

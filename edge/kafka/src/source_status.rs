@@ -1,0 +1,74 @@
+//! What the client and the reader of a source report: its lag, its problems and its rebalances.
+
+use std::sync::{Mutex, MutexGuard};
+
+use tributary_proto::{Counter, Gauge, Metric};
+
+use crate::last_error::LastError;
+
+#[derive(Default)]
+pub struct SourceStatus {
+    pub last_error: LastError,
+    pub(crate) accepted: Counter,
+    pub(crate) repeated: Counter,
+    pub(crate) rejected: Counter,
+    /// It changes when partitions are assigned or taken away.
+    pub(crate) rebalances: Counter,
+    partitions: Gauge,
+    lag: Gauge,
+    refusal: Mutex<Option<String>>,
+}
+
+impl SourceStatus {
+    /// Records that partitions were assigned or revoked. `partitions` is the number after that.
+    pub fn record_rebalance(&self, partitions: usize) {
+        self.rebalances.add(1);
+        self.partitions.set(partitions as u64);
+        if partitions > 0 {
+            self.last_error.clear();
+        }
+    }
+
+    pub fn set_lag(&self, messages: u64) {
+        self.lag.set(messages);
+    }
+
+    /// Why messages wait in Kafka, if they do.
+    pub fn problem(&self) -> Option<String> {
+        let of_client = || self.last_error.get().map(|error| error.reason);
+        self.refusal()
+            .clone()
+            .or_else(of_client)
+            .map(|reason| format!("messages wait in Kafka: {reason}"))
+    }
+
+    /// Why the edge takes no messages now.
+    pub(crate) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
+        self.refusal.lock().expect("nothing panics while it is held")
+    }
+
+    pub fn collect(&self) -> Vec<Metric> {
+        let outcomes = [
+            ("accepted", &self.accepted),
+            ("repeated", &self.repeated),
+            ("rejected", &self.rejected),
+        ];
+        let messages = outcomes.map(|(outcome, count)| {
+            count.labelled(
+                "tributary_source_messages_total",
+                "Messages that were read from Kafka.",
+                &[("outcome", outcome)],
+            )
+        });
+        let is_up = Gauge::default();
+        is_up.set(self.problem().is_none().into());
+        let gauges = [
+            is_up.metric("tributary_source_up", "Whether a source can be read."),
+            self.partitions
+                .metric("tributary_source_partitions", "Partitions that this node reads."),
+            self.lag
+                .metric("tributary_source_lag_messages", "Messages that wait in these partitions."),
+        ];
+        [messages, gauges].concat()
+    }
+}

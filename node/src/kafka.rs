@@ -1,0 +1,100 @@
+//! Connects the crate `kafka` to the configuration file and to the process.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use tributary_client::placeholders::fill_in;
+use tributary_config::{Config, Destination, InitialOffset, Kafka, MessageEncoding, Source};
+use tributary_edge::EdgeHandle;
+use tributary_forward::{Exporter, Forwarding};
+use tributary_kafka::{
+    Brokers, ExporterOptions, Sasl, SourceOptions, SourceReader, SourceSink, librdkafka,
+};
+use tributary_model::{Encoding, Signal, Tenant};
+
+use crate::health::ComponentHealth;
+use crate::process::Process;
+
+/// Checks the secrets and properties of the sources, before anything has started that would have to
+/// be stopped.
+pub(crate) fn check_sources(config: &Config) -> Result<()> {
+    for (name, source) in &config.sources {
+        let options = source_options(name, source);
+        let checked = options.and_then(|options| Ok(librdkafka::check(&options.properties())?));
+        checked.with_context(|| format!("the source {name}"))?;
+    }
+    Ok(())
+}
+
+impl Process {
+    /// Starts to read the sources. They stop with the receivers.
+    pub(crate) fn start_sources(
+        &mut self,
+        edge: &EdgeHandle,
+        forwarding: &Forwarding,
+    ) -> Result<()> {
+        for (name, source) in self.options.config.sources.clone() {
+            let sink = SourceSink {
+                id: edge.id(),
+                edge: Arc::new(forwarding.clone()),
+                access: forwarding.context.access.clone(),
+                counted: edge.recovered_offsets().clone(),
+            };
+            let options = source_options(&name, &source);
+            let reader = options.and_then(|options| Ok(SourceReader::open(options, sink)?));
+            let reader = reader.with_context(|| format!("the source {name}"))?;
+            let status = reader.status();
+            self.health.watch(&format!("source:{name}"), move || {
+                status.problem().map_or(ComponentHealth::Ok, ComponentHealth::degraded)
+            });
+            let status = reader.status();
+            self.registry.add(&[("source", &name)], move || status.collect());
+            self.input_stage.spawn("a source", |shutdown| reader.run(shutdown));
+        }
+        Ok(())
+    }
+}
+
+/// Creates the exporter of a destination whose secrets are filled in.
+pub(crate) fn exporter(config: &Destination, kafka: &Kafka) -> Result<Arc<dyn Exporter>> {
+    Ok(librdkafka::exporter(ExporterOptions {
+        brokers: brokers(kafka.clone()),
+        topics: topics(kafka, &Signal::ALL),
+        headers: config.headers.clone(),
+        compression: config.compression,
+        message_bytes: config.max_message().get(),
+    })?)
+}
+
+fn source_options(name: &str, source: &Source) -> Result<SourceOptions> {
+    let mut kafka = source.kafka.clone();
+    for text in kafka.secrets() {
+        *text = fill_in(text)?;
+    }
+    Ok(SourceOptions {
+        name: name.into(),
+        topics: topics(&kafka, &source.signals),
+        brokers: brokers(kafka),
+        tenant: Tenant::new(&source.tenant)?,
+        group: source.group.clone(),
+        encoding: match source.encoding {
+            MessageEncoding::OtlpProto => Encoding::Protobuf,
+            MessageEncoding::OtlpJson => Encoding::Json,
+        },
+        starts_at_latest: source.initial_offset == InitialOffset::Latest,
+    })
+}
+
+fn brokers(kafka: Kafka) -> Brokers {
+    let sasl = kafka.sasl.map(|sasl| Sasl {
+        mechanism: sasl.mechanism,
+        username: sasl.username,
+        password: sasl.password,
+    });
+    Brokers { addresses: kafka.brokers, tls: kafka.tls, sasl, properties: kafka.properties }
+}
+
+fn topics(kafka: &Kafka, signals: &[Signal]) -> BTreeMap<Signal, String> {
+    signals.iter().map(|signal| (*signal, kafka.topic(*signal).into())).collect()
+}
