@@ -260,3 +260,7 @@ impl SourceReader {
 fn is_whole(message: &[u8]) -> bool {
     each_message(message, 1, |_| Ok::<_, BrokenWire>(())).is_ok()
 }
+
+#[cfg(test)]
+#[path = "source_test.rs"]
+mod tests;

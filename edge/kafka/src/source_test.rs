@@ -1,0 +1,459 @@
+//! Tests of the reader between a topic in memory and a real edge. Time is simulated.
+
+use std::sync::{Mutex, MutexGuard};
+
+use async_trait::async_trait;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use prost::Message as _;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tributary_access::TenantRegistry;
+use tributary_edge::{BootIdentity, Edge, EdgeHandle};
+use tributary_forward::Cause;
+use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
+use tributary_model::Tenant;
+use tributary_proto::testing::TokioClock;
+use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_receivers::Consumed;
+
+use super::*;
+use crate::last_error::ClientError;
+use crate::options::Brokers;
+
+const TOPIC: &str = "spans";
+const NOW_NS: u64 = 1_700_000_000_000_000_000;
+
+#[tokio::test(start_paused = true)]
+async fn offset_is_committed_only_when_the_journal_has_the_message() {
+    let kafka = Kafka::with_spans([&["a", "b"], &["c"]]);
+    let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::default()).await;
+    settle().await;
+    assert_eq!(kafka.lock().positions, [Some(2), Some(1)], "the messages were read");
+    assert_eq!(kafka.lock().committed, [0, 0]);
+
+    node.run_edge();
+    settle().await;
+    assert_eq!(kafka.lock().committed, [2, 1]);
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    assert_eq!(node.status.accepted.get(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_wait_in_kafka_while_the_journal_cannot_sync() {
+    let kafka = Kafka::default();
+    let disk = MemoryDisk::new();
+    let node = Node::start(&kafka, &disk).await;
+    disk.fail(Fault::always(Operation::Sync).under("edge/journal"));
+    kafka.produce(0, request("a"));
+    settle().await;
+    kafka.produce(0, request("b"));
+    settle().await;
+    assert_eq!(kafka.lock().committed, [0, 0]);
+    assert!(node.status.problem().is_some_and(|problem| problem.contains("journal")));
+
+    disk.clear_faults();
+    settle().await;
+    assert_eq!(kafka.lock().committed, [2, 0]);
+    assert_eq!(node.counted(), ["a", "b"]);
+    assert_eq!(node.status.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_message_holds_back_only_the_rest_of_its_partition() {
+    let kafka = Kafka::default();
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    *node.recorder.refused.lock().unwrap() = Some("b");
+    kafka.produce(0, request("a"));
+    // This message is not joined with others, so "a" is a request of its own.
+    kafka.produce(0, truncated());
+    kafka.produce(0, request("b"));
+    kafka.produce(0, request("c"));
+    kafka.produce(1, request("d"));
+    settle().await;
+    assert_eq!(kafka.lock().committed, [2, 1]);
+    assert_eq!(node.counted(), ["a", "d"]);
+
+    *node.recorder.refused.lock().unwrap() = None;
+    settle().await;
+    assert_eq!(kafka.lock().committed, [4, 1]);
+    assert_eq!(node.counted(), ["a", "b", "c", "d"]);
+    assert_eq!(node.status.rejected.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn malformed_messages_are_skipped_and_their_neighbours_count_once() {
+    let kafka = Kafka::default();
+    // The field is complete, so the message is joined with others. Its content is invalid.
+    let invalid = Bytes::from_static(b"\x0a\x01\xff");
+    for body in [request("a"), invalid, request("b"), truncated(), request("c")] {
+        kafka.produce(0, body);
+    }
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    assert_eq!(kafka.lock().committed, [5, 0]);
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    assert_eq!(node.status.accepted.get(), 3);
+    assert_eq!(node.status.rejected.get(), 2);
+    assert_eq!(node.status.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_of_an_unknown_tenant_wait() {
+    let kafka = Kafka::with_spans([&["a"], &[]]);
+    let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::new("new").unwrap()).await;
+    node.run_edge();
+    settle().await;
+    assert_eq!(kafka.lock().committed, [0, 0]);
+    assert!(node.counted().is_empty());
+    assert!(node.status.problem().is_some_and(|problem| problem.contains("tenant")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_crash_messages_in_the_journal_are_committed_and_not_counted_again() {
+    let kafka = Kafka::with_spans([&["a", "b"], &["c"]]);
+    kafka.lock().loses_commits = true;
+    let disk = MemoryDisk::new();
+    let node = Node::start(&kafka, &disk).await;
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    node.crash(&disk).await;
+
+    kafka.lock().loses_commits = false;
+    kafka.produce(0, request("d"));
+    let node = Node::start(&kafka, &disk).await;
+    assert_eq!(node.counted(), ["d"]);
+    assert_eq!(node.status.repeated.get(), 3);
+    assert_eq!(kafka.lock().committed, [3, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_crash_messages_that_missed_the_journal_are_counted() {
+    let kafka = Kafka::with_spans([&["a", "b"], &[]]);
+    let disk = MemoryDisk::new();
+    let node = Node::open(&kafka, &disk, Tenant::default()).await;
+    settle().await;
+    assert_eq!(kafka.lock().positions[0], Some(2), "the messages were read");
+    node.crash(&disk).await;
+
+    let node = Node::start(&kafka, &disk).await;
+    assert_eq!(node.counted(), ["a", "b"]);
+    assert_eq!(kafka.lock().committed, [2, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn topic_that_was_created_again_is_read_from_its_start() {
+    let kafka = Kafka::with_spans([&["a", "b"], &[]]);
+    let disk = MemoryDisk::new();
+    Node::start(&kafka, &disk).await.crash(&disk).await;
+
+    let time_ms = kafka.lock().time_ms;
+    *kafka.lock() = Topic { time_ms, ..Topic::default() };
+    kafka.produce(0, request("c"));
+    let node = Node::start(&kafka, &disk).await;
+    assert_eq!(node.counted(), ["c"]);
+    assert_eq!(kafka.lock().committed, [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_read_before_a_rebalance_are_left_to_the_new_owner_of_their_partition() {
+    let kafka = Kafka::default();
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    kafka.produce(0, request("revoked"));
+    kafka.produce(1, request("a"));
+    kafka.produce(1, request("b"));
+    kafka.lock().rebalance = Some(Rebalance { after_messages: 2, is_assigned: [false, true] });
+    settle().await;
+    assert_eq!(node.counted(), ["a", "b"]);
+    assert_eq!(kafka.lock().committed, [0, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_a_rebalance_delivers_again_count_once() {
+    let kafka = Kafka::with_spans([&["a", "b"], &[]]);
+    kafka.lock().loses_commits = true;
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+
+    kafka.lock().loses_commits = false;
+    kafka.lock().rebalance = Some(Rebalance::ALL);
+    kafka.produce(0, request("c"));
+    settle().await;
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    assert_eq!(node.status.repeated.get(), 2);
+    assert_eq!(kafka.lock().committed, [3, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_of_the_client_is_reported_until_a_message_arrives() {
+    let kafka = Kafka::default();
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    node.status.last_error.set(ClientError {
+        cause: Cause::Address,
+        reason: "no such topic".into(),
+        detail: String::new(),
+        is_reported_once: true,
+    });
+    settle().await;
+    assert_eq!(node.status.problem().unwrap(), "messages wait in Kafka: no such topic");
+    kafka.produce(0, request("a"));
+    settle().await;
+    assert_eq!(node.status.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_closes_the_consumer_and_does_not_wait_for_silent_brokers() {
+    let kafka = Kafka::default();
+    let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::default()).await;
+    node.stop.send_replace(true);
+    let reader = timeout(2 * CLOSE_TIMEOUT, node.tasks.join_next()).await;
+    reader.expect("the reader ends").unwrap().unwrap();
+    assert!(kafka.lock().is_closing);
+}
+
+/// An edge and the reader of its source.
+struct Node {
+    /// The edge, until it runs. Requests wait in its queue meanwhile.
+    edge: Option<Edge>,
+    recorder: Arc<Recorder>,
+    status: Arc<SourceStatus>,
+    stop: watch::Sender<bool>,
+    tasks: JoinSet<()>,
+}
+
+impl Node {
+    /// Starts both, and lets them count what the topic has.
+    async fn start(kafka: &Kafka, disk: &MemoryDisk) -> Self {
+        let mut node = Node::open(kafka, disk, Tenant::default()).await;
+        node.run_edge();
+        settle().await;
+        node
+    }
+
+    /// Starts only the reader, and assigns all partitions to it.
+    async fn open(kafka: &Kafka, disk: &MemoryDisk, tenant: Tenant) -> Self {
+        let edge_options = tributary_edge::Options::default();
+        let access = edge_options.access.clone();
+        access.offer(&TenantRegistry::first().into());
+        let boot = BootId(disk.reopen().incarnation().to_le_bytes());
+        let identity = BootIdentity { edge: EdgeId([1; 16]), boot, seed: 7 };
+        let clock = Arc::new(TokioClock::starting_at_ns(NOW_NS));
+        let files = Arc::new(disk.reopen());
+        let opened = Edge::open(edge_options, identity, files, clock, Arc::new(AcceptingShard));
+        let (edge, handle) = opened.await.unwrap();
+
+        let id = handle.id();
+        let counted = handle.recovered_offsets().clone();
+        let recorder =
+            Arc::new(Recorder { edge: handle, refused: Mutex::default(), names: Mutex::default() });
+        let status = Arc::<SourceStatus>::default();
+        let reader = SourceReader {
+            options: SourceOptions {
+                name: "bus".into(),
+                brokers: Brokers::default(),
+                topics: [(Signal::Traces, TOPIC.into())].into(),
+                tenant,
+                group: "tributary".into(),
+                encoding: Encoding::Protobuf,
+                starts_at_latest: false,
+            },
+            consumer: Box::new(Member { kafka: kafka.clone(), status: status.clone() }),
+            status: status.clone(),
+            sink: SourceSink { id, edge: recorder.clone(), access, counted },
+        };
+        kafka.lock().rebalance = Some(Rebalance::ALL);
+        let (stop, shutdown) = Shutdown::channel();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(reader.run(shutdown));
+        Node { edge: Some(edge), recorder, status, stop, tasks }
+    }
+
+    fn run_edge(&mut self) {
+        let edge = self.edge.take().expect("the edge does not run yet");
+        self.tasks.spawn(edge.run(Shutdown::from_sender(&self.stop)));
+    }
+
+    /// Cuts the power, so that the disk loses what is not synced.
+    async fn crash(mut self, disk: &MemoryDisk) {
+        self.tasks.shutdown().await;
+        disk.crash(1);
+    }
+
+    /// The sorted names of the spans in all requests that the edge has accepted since its start.
+    fn counted(&self) -> Vec<String> {
+        let mut names = self.recorder.names.lock().unwrap().clone();
+        names.sort();
+        names
+    }
+}
+
+/// Records what the edge accepts. The edge's own counters would hide a message that the reader
+/// passes on twice, since the edge recognises retries.
+struct Recorder {
+    edge: EdgeHandle,
+    /// A request with a span of this name gets a retryable error.
+    refused: Mutex<Option<&'static str>>,
+    names: Mutex<Vec<String>>,
+}
+
+impl Consumer for Recorder {
+    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
+        self.edge.admit(tenant)
+    }
+
+    fn consume(&self, request: ExportRequest) -> Consumed<'_> {
+        let decoded = ExportTraceServiceRequest::decode(request.body.clone()).unwrap_or_default();
+        let scopes = decoded.resource_spans.into_iter().flat_map(|block| block.scope_spans);
+        let names = Vec::from_iter(scopes.flat_map(|scope| scope.spans).map(|span| span.name));
+        let refused = *self.refused.lock().unwrap();
+        Box::pin(async move {
+            if names.iter().any(|name| Some(name.as_str()) == refused) {
+                return Err(IngestError::Overload { waiting_bytes: 0 });
+            }
+            let partial = self.edge.consume(request).await?;
+            self.names.lock().unwrap().extend(names);
+            Ok(partial)
+        })
+    }
+}
+
+struct AcceptingShard;
+
+#[async_trait]
+impl Shards for AcceptingShard {
+    async fn count(&self) -> u16 {
+        1
+    }
+
+    async fn propose(&self, _: ShardId, _: ProducerMessage) -> Result<Ack, ProposeError> {
+        Ok(Ack::Applied)
+    }
+}
+
+#[derive(Clone, Default)]
+struct Kafka(Arc<Mutex<Topic>>);
+
+/// A topic with two partitions, and the state of its consumer group.
+#[derive(Default)]
+struct Topic {
+    messages: [Vec<KafkaMessage>; 2],
+    /// The timestamp of the last message.
+    time_ms: i64,
+    committed: [u64; 2],
+    /// The next offset that the member gets, for each partition that is assigned to it.
+    positions: [Option<u64>; 2],
+    rebalance: Option<Rebalance>,
+    loses_commits: bool,
+    is_closing: bool,
+}
+
+/// A rebalance that takes place once the member has received some more messages.
+struct Rebalance {
+    after_messages: usize,
+    is_assigned: [bool; 2],
+}
+
+impl Rebalance {
+    const ALL: Rebalance = Rebalance { after_messages: 0, is_assigned: [true; 2] };
+}
+
+impl Kafka {
+    fn with_spans(partitions: [&[&str]; 2]) -> Self {
+        let kafka = Kafka::default();
+        for (partition, names) in partitions.into_iter().enumerate() {
+            names.iter().for_each(|name| kafka.produce(partition, request(name)));
+        }
+        kafka
+    }
+
+    fn produce(&self, partition: usize, body: Bytes) {
+        let mut topic = self.lock();
+        topic.time_ms += 1;
+        let message = KafkaMessage {
+            topic: TOPIC.into(),
+            partition: partition as i32,
+            offset: topic.messages[partition].len() as u64,
+            time_ms: topic.time_ms,
+            body,
+        };
+        topic.messages[partition].push(message);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Topic> {
+        self.0.lock().unwrap()
+    }
+}
+
+/// The only member of the consumer group.
+struct Member {
+    kafka: Kafka,
+    status: Arc<SourceStatus>,
+}
+
+impl Member {
+    fn poll(&self) -> Option<KafkaMessage> {
+        let topic = &mut *self.kafka.lock();
+        if let Some(due) = topic.rebalance.take_if(|next| next.after_messages == 0) {
+            topic.positions = [0, 1].map(|at| due.is_assigned[at].then_some(topic.committed[at]));
+            self.status.record_rebalance(topic.positions.iter().flatten().count());
+        }
+        let next = |at: usize| topic.messages[at].get(topic.positions[at]? as usize);
+        let message = next(0).or_else(|| next(1))?.clone();
+        topic.positions[message.partition as usize] = Some(message.offset + 1);
+        if let Some(rebalance) = &mut topic.rebalance {
+            rebalance.after_messages -= 1;
+        }
+        Some(message)
+    }
+}
+
+#[async_trait]
+impl KafkaConsumer for Member {
+    async fn receive(&self) -> Option<KafkaMessage> {
+        loop {
+            if let Some(message) = self.poll() {
+                return Some(message);
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    fn commit(&self, _: &str, partition: i32, next: u64) -> Result<(), KafkaError> {
+        let mut topic = self.kafka.lock();
+        if !topic.loses_commits {
+            topic.committed[partition as usize] = next;
+        }
+        Ok(())
+    }
+
+    fn seek(&self, _: &str, partition: i32, offset: u64) -> Result<(), KafkaError> {
+        self.kafka.lock().positions[partition as usize] = Some(offset);
+        Ok(())
+    }
+
+    async fn close(self: Box<Self>) {
+        self.kafka.lock().is_closing = true;
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Waits until the reader and the edge have done what they can.
+async fn settle() {
+    sleep(Duration::from_secs(30)).await;
+}
+
+/// A request with one span.
+fn request(name: &str) -> Bytes {
+    let span = Span {
+        name: name.into(),
+        start_time_unix_nano: NOW_NS - 1_000_000,
+        end_time_unix_nano: NOW_NS,
+        ..Span::default()
+    };
+    let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
+    let resource_spans = vec![ResourceSpans { scope_spans, ..ResourceSpans::default() }];
+    ExportTraceServiceRequest { resource_spans }.encode_to_vec().into()
+}
+
+/// A request that lacks its last byte.
+fn truncated() -> Bytes {
+    let whole = request("truncated");
+    whole.slice(..whole.len() - 1)
+}
