@@ -9,12 +9,22 @@ use tributary_config::{Config, Destination, InitialOffset, Kafka, MessageEncodin
 use tributary_edge::EdgeHandle;
 use tributary_forward::{Exporter, Forwarding};
 use tributary_kafka::{
-    Brokers, ExporterOptions, Sasl, SourceOptions, SourceReader, SourceSink, librdkafka,
+    Brokers, ExporterOptions, KafkaError, Sasl, SourceOptions, SourceReader, SourceSink, librdkafka,
 };
 use tributary_model::{Encoding, Signal, Tenant};
 
 use crate::health::ComponentHealth;
 use crate::process::Process;
+
+/// Refuses sources and destinations with Kafka in a build without it. It reads no secret.
+pub fn check_support(config: &Config) -> Result<(), KafkaError> {
+    let is_used = !config.sources.is_empty()
+        || config.destinations.values().any(|destination| destination.kafka.is_some());
+    if is_used && !librdkafka::IS_AVAILABLE {
+        return Err(KafkaError::Unsupported);
+    }
+    Ok(())
+}
 
 /// Checks the secrets and properties of the sources, before anything has started that would have to
 /// be stopped.
@@ -97,4 +107,21 @@ fn brokers(kafka: Kafka) -> Brokers {
 
 fn topics(kafka: &Kafka, signals: &[Signal]) -> BTreeMap<Signal, String> {
     signals.iter().map(|signal| (*signal, kafka.topic(*signal).into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafka_is_refused_only_in_a_build_without_it() {
+        let is_supported =
+            |text| check_support(&Config::parse("test.yaml".as_ref(), text).unwrap()).is_ok();
+        assert!(is_supported("destinations: {a: {endpoint: 'http://a:4317'}}"));
+        for text in
+            ["sources: {a: {kafka: {brokers: [b]}}}", "destinations: {a: {kafka: {brokers: [b]}}}"]
+        {
+            assert_eq!(is_supported(text), cfg!(feature = "kafka"), "{text}");
+        }
+    }
 }

@@ -16,7 +16,7 @@ use tributary_ctl as ctl;
 use tributary_memory::{CountingAllocator, tune_for_limit};
 use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
-use tributary_node::{core, edge, local, logs, process, restore};
+use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
 use tributary_raft::MembershipError;
@@ -245,7 +245,7 @@ fn end_with_reader() {
 }
 
 fn check_config(file: &Path) -> Result<ExitCode> {
-    Config::load(file)?;
+    kafka::check_support(&Config::load(file)?)?;
     println!("{} is valid", file.display());
     Ok(ExitCode::SUCCESS)
 }

@@ -9,6 +9,9 @@ use crate::error::KafkaError;
 use crate::options::{ExporterOptions, Properties};
 use crate::source_status::SourceStatus;
 
+/// Whether this build has the binding.
+pub const IS_AVAILABLE: bool = false;
+
 pub fn check(_: &Properties) -> Result<(), KafkaError> {
     Err(KafkaError::Unsupported)
 }

@@ -11,6 +11,9 @@ use rdkafka::ClientConfig;
 use crate::error::KafkaError;
 use crate::options::Properties;
 
+/// Whether this build has the binding.
+pub const IS_AVAILABLE: bool = true;
+
 /// Checks that librdkafka accepts the properties. It opens no connection.
 pub fn check(properties: &Properties) -> Result<(), KafkaError> {
     config(properties).create_native_config()?;
