@@ -17,7 +17,7 @@
 //! - [`Edge`] opens the journal and runs. Its [`EdgeHandle`] is the [`Consumer`](tributary_receivers::Consumer) that counts spans.
 //! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
 //! - [`leave`] sends all that a stopped edge still has, and signs it off.
-//! - [`TotalsHandle`] returns the totals since the start, for a Prometheus server that scrapes them.
+//! - [`TotalsHandle`] returns the totals since the first scrape, for a Prometheus server that scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 
 mod dedup;

@@ -271,7 +271,7 @@ impl EdgeMetrics {
             self.open_bytes.metric("tributary_edge_open_bytes", "Memory of the open windows."),
             self.totals_bytes.metric(
                 "tributary_edge_totals_bytes",
-                "Memory of the totals since the start, which can be scraped.",
+                "Memory of the totals that port 8889 serves. It is 0 until the first scrape.",
             ),
         ]
     }

@@ -1,4 +1,4 @@
-//! The totals of each group since the process started, in pages, for a Prometheus server that scrapes them.
+//! The totals of each group since the first scrape, in pages, for a Prometheus server that scrapes them.
 //!
 //! ```text
 //! TotalsHandle ── tenant, cursor ──▶ sequencer: reads a page between two syncs
@@ -13,7 +13,8 @@
 //! - Groups without any spans are left out. A group that was idle for long is removed, and starts at zero if it
 //!   returns.
 //!
-//! Like all counters, totals restart at zero with the process.
+//! The totals take no memory until the first request for a page, of any tenant. They begin with the
+//! windows that are open at that moment. Like all counters, they restart with the process.
 
 use std::collections::BTreeMap;
 

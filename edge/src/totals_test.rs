@@ -29,6 +29,7 @@ impl World {
         state.apply(Index(0), Record::Boot { producer: PRODUCER }).expect("names nothing");
         let layout = Layout::default();
         state.add_layout(&layout);
+        state.keep_totals();
         World { groups, state, layout, next: 1 }
     }
 

@@ -149,7 +149,7 @@ impl EdgeHandle {
         self.metrics.collect()
     }
 
-    /// The totals of each group since the edge started.
+    /// The totals of each group since they were first read.
     pub fn totals(&self) -> &TotalsHandle {
         &self.totals
     }

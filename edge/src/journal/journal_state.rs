@@ -23,6 +23,7 @@ use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffsets;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::journal::last_flushes::LastFlushes;
 use crate::journal::record::{
     DefinitionsRecord, FlushRecord, FlushScope, GroupDefinition, JournalCheckpoint, LastSeqs,
     ProducerCheckpoint, Record, RequestRecord,
@@ -44,6 +45,8 @@ pub(crate) struct JournalState {
     is_damaged: bool,
     /// Deltas that were dropped because a damaged record may have been the flush that sent them.
     dropped_deltas: u64,
+    /// Whether flushes are added to the totals, which is so from the first scrape on.
+    keeps_totals: bool,
     pub(crate) offsets: SourceOffsets,
 }
 
@@ -56,6 +59,7 @@ struct ProducerState {
     last_seqs: LastSeqs,
     /// The watermark of its last flush.
     watermark_ms: Option<i64>,
+    last_flushes: LastFlushes,
     totals: Totals,
     /// Whether journal records written in its time are damaged, so that its batches may have gaps.
     is_damaged: bool,
@@ -81,6 +85,7 @@ impl JournalState {
             running_ms: 0,
             is_damaged: false,
             dropped_deltas: 0,
+            keeps_totals: false,
             offsets: SourceOffsets::default(),
         }
     }
@@ -245,7 +250,12 @@ impl JournalState {
         self.producer(producer).open.merge_samples(at, samples);
     }
 
-    /// A producer's totals since its process started: those of flushed windows, and the open windows.
+    /// Adds all later flushes to the totals, which take no memory until then.
+    pub(crate) fn keep_totals(&mut self) {
+        self.keeps_totals = true;
+    }
+
+    /// A producer's totals: the windows flushed since [`Self::keep_totals`], and the open windows.
     pub(crate) fn totals(&self, producer: ProducerId) -> Option<(&Totals, &WindowDeltas)> {
         self.producers.get(&producer).map(|state| (&state.totals, state.open.deltas()))
     }
@@ -269,6 +279,12 @@ impl JournalState {
         self.producers.values().map(|state| state.totals.bytes()).sum()
     }
 
+    /// The memory that groups take besides the group table and the open windows.
+    pub(crate) fn flushed_groups_bytes(&self) -> usize {
+        let last_flushes = self.producers.values().map(|state| state.last_flushes.bytes());
+        self.totals_bytes() + last_flushes.sum::<usize>()
+    }
+
     /// Sets how long the edge has run. Idle times of groups are measured by it, since the clock may step.
     pub(crate) fn set_running_time(&mut self, running: Duration) {
         self.running_ms = whole_ms(running);
@@ -276,15 +292,18 @@ impl JournalState {
 
     /// Removes the groups that received nothing for `idle`, and returns how many.
     pub(crate) fn retire(&mut self, idle: Duration) -> usize {
-        let before = WindowEnd(self.running_ms.saturating_sub(whole_ms(idle)));
+        let since_ms = self.running_ms.saturating_sub(whole_ms(idle));
         let mut used = BTreeSet::new();
         for state in self.producers.values_mut() {
             used.extend(state.open.deltas().slots());
-            state.totals.forget_before(before, |slot| used.contains(&slot));
+            state.totals.retain(|slot| {
+                used.contains(&slot) || state.last_flushes.has_since(slot, since_ms)
+            });
         }
         let producers = &self.producers;
         self.groups.retire(|slot| {
-            used.contains(&slot) || producers.values().any(|state| state.totals.has(slot))
+            used.contains(&slot)
+                || producers.values().any(|state| state.last_flushes.has_since(slot, since_ms))
         })
     }
 
@@ -324,13 +343,17 @@ impl JournalState {
 
     /// Applies the flush whose record has the index `at`. No other record may have been applied since it was prepared.
     pub(crate) fn flush(&mut self, at: Index, prepared: PreparedFlush) -> FlushedBatches {
-        let (PreparedFlush { record: flush, mut payloads }, running_ms) =
-            (prepared, self.running_ms);
+        let PreparedFlush { record: flush, mut payloads } = prepared;
+        let running_ms = self.running_ms;
+        let keeps_totals = self.keeps_totals;
         let state = self.producer(flush.producer);
         state.last_seqs = last_seqs_after(&flush);
         state.watermark_ms = Some(flush.watermark_ms);
         let taken = state.open.take(flush.scope, flush.watermark_ms);
-        state.totals.add(&taken.deltas, WindowEnd(running_ms));
+        state.last_flushes.record(&taken.deltas, running_ms);
+        if keeps_totals {
+            state.totals.add(&taken.deltas);
+        }
         let mut batches = Vec::new();
         for (&shard, &count) in &flush.batches {
             let last_seq = flush.last_seqs[usize::from(shard.0)];

@@ -2,6 +2,7 @@
 
 pub(crate) mod journal_state;
 pub(crate) mod journal_trimmer;
+mod last_flushes;
 pub(crate) mod record;
 pub(crate) mod replay;
 pub(crate) mod segment_definitions;

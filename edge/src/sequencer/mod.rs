@@ -208,6 +208,7 @@ impl Sequencer {
                     flush_due.as_mut().reset(Instant::now() + self.until_next_flush());
                 }
                 Some(request) = self.inputs.totals_requests.recv() => {
+                    self.journal_state.keep_totals();
                     request.answer(&self.journal_state, &self.groups, self.current);
                     // Take requests after each page, so that a client that reads page after page cannot block them.
                     self.take_commands(&mut waiting);
@@ -386,7 +387,7 @@ impl Sequencer {
     /// memory of open windows is as of the last observation.
     fn limit_groups(&mut self) {
         let other_bytes =
-            self.journal_state.totals_bytes() + self.metrics.open_bytes.get() as usize;
+            self.journal_state.flushed_groups_bytes() + self.metrics.open_bytes.get() as usize;
         self.groups.set_memory(self.group_limit_bytes, other_bytes);
         let used = (self.groups.bytes() + other_bytes) as f64 / self.group_limit_bytes as f64;
         self.is_group_memory_full =

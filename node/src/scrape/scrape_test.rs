@@ -65,6 +65,8 @@ impl World {
             let opened = Edge::open(options, identity, files, clock.clone(), shards);
             let (edge, handle) = opened.await.unwrap();
             running.push(tokio::spawn(edge.run(stopped.clone())));
+            // The totals begin when they are first read, and a window may end during a test.
+            handle.totals().page(&Tenant::default(), None).await.unwrap();
             scraped.add(&handle);
             edges.push(handle);
         }

@@ -45,10 +45,6 @@ impl Cells {
         self.rows.iter().map(|row| row.slot)
     }
 
-    pub(super) fn has(&self, slot: GroupIndex) -> bool {
-        self.find(slot).is_some()
-    }
-
     /// Adds a request's cell with the buckets of its spans.
     #[inline(always)]
     pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
@@ -185,7 +181,7 @@ mod tests {
         }
         cells.retain(|slot| slot.0 % 3 == 0);
         assert_eq!((cells.len(), cells.buckets), (34, 34 * 8));
-        assert!(!cells.has(GroupIndex(1)) && cells.has(GroupIndex(99)));
+        assert!(cells.find(GroupIndex(1)).is_none() && cells.find(GroupIndex(99)).is_some());
         assert_eq!(of(&cells, 99), Delta { count: 1, spans: 1, sum: 99, buckets: vec![(99, 1)] });
         assert_eq!(of(&cells, 98), Delta::default());
     }

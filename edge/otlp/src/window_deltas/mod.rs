@@ -248,26 +248,17 @@ impl<'a> BatchRow<'a> {
     }
 }
 
-/// The totals of each group since the process started, for Prometheus scrapes of the edge. They have only the buckets
-/// of the classic histogram.
+/// The totals of each group over many flushes, for Prometheus scrapes of the edge. They have only
+/// the buckets of the classic histogram.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     layouts: BTreeMap<LayoutId, Cells>,
-    /// For each group index, the time up to which windows were flushed when the group last had data.
-    last: Vec<WindowEnd>,
 }
 
 impl Totals {
-    /// Adds the deltas of a flush that took the windows up to `now`.
-    pub fn add(&mut self, flushed: &WindowDeltas, now: WindowEnd) {
+    /// Adds the deltas of a flush.
+    pub fn add(&mut self, flushed: &WindowDeltas) {
         for ((_, id), cells) in &flushed.by_window {
-            for slot in cells.slots() {
-                let at = slot.0 as usize;
-                if self.last.len() <= at {
-                    self.last.resize(at + 1, WindowEnd(i64::MIN));
-                }
-                self.last[at] = self.last[at].max(now);
-            }
             let layout = &flushed.layouts[id];
             let classic = layout.classic_buckets(layout.bounds_ns());
             self.layouts
@@ -278,28 +269,14 @@ impl Totals {
     }
 
     pub fn bytes(&self) -> usize {
-        let cells: usize = self.layouts.values().map(Cells::bytes).sum();
-        cells + self.last.capacity() * size_of::<WindowEnd>()
+        self.layouts.values().map(Cells::bytes).sum()
     }
 
-    pub fn has(&self, slot: GroupIndex) -> bool {
-        self.layouts.values().any(|cells| cells.has(slot))
-    }
-
-    /// Removes the groups that have had no data in a flush since `before`, except those for which `keep`
-    /// returns true.
-    pub fn forget_before(&mut self, before: WindowEnd, keep: impl Fn(GroupIndex) -> bool) {
-        let last = &mut self.last;
+    /// Removes the groups for which `keep` returns false.
+    pub fn retain(&mut self, keep: impl Fn(GroupIndex) -> bool) {
         for cells in self.layouts.values_mut() {
-            let stays = |slot: GroupIndex| last[slot.0 as usize] >= before || keep(slot);
-            if !cells.slots().all(stays) {
-                cells.retain(stays);
-            }
-        }
-        let layouts = &self.layouts;
-        for (slot, end) in (0..).map(GroupIndex).zip(last.iter_mut()) {
-            if !layouts.values().any(|cells| cells.has(slot)) {
-                *end = WindowEnd(i64::MIN);
+            if !cells.slots().all(&keep) {
+                cells.retain(&keep);
             }
         }
     }
@@ -430,7 +407,7 @@ mod tests {
             &mut expected,
         );
         let mut totals = Totals::default();
-        totals.add(&window_deltas.take(|end| end.0 == 10_000), WindowEnd(10_000));
+        totals.add(&window_deltas.take(|end| end.0 == 10_000));
         let slot = intern(&groups, &Tenant::new("t0").expect("valid"), 1).slot;
         let of = |totals: &Totals, open: &WindowDeltas| {
             let total =
@@ -439,9 +416,9 @@ mod tests {
         };
         assert_eq!(of(&totals, &window_deltas), Some((12, vec![(0, 2048)])));
         assert_eq!(of(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
-        totals.forget_before(WindowEnd(10_000), |_| false);
-        assert!(totals.has(slot), "it had data in that window");
-        totals.forget_before(WindowEnd(10_001), |_| false);
+        totals.retain(|kept| kept == slot);
+        assert_eq!(of(&totals, &WindowDeltas::default()), Some((5, vec![(0, 1024)])));
+        totals.retain(|kept| kept != slot);
         assert_eq!(of(&totals, &WindowDeltas::default()), None);
     }
 }

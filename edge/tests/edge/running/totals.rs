@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tributary_edge::{Options, TraceRequest};
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{SPAN_WEIGHT, Tenant};
 use tributary_receivers::IngestError;
 
-use crate::running::world::{BASE_NS, World, numbered_request};
+use crate::running::world::{BASE_NS, FLUSHED, World, numbered_request};
 
 /// The span name and the number of spans of each group.
 async fn shown(world: &World) -> Vec<(String, u64)> {
@@ -30,10 +30,40 @@ fn request(name: &str, number: u64) -> TraceRequest {
     numbered_request(BASE_NS, name, number)
 }
 
+#[tokio::test(start_paused = true)]
+async fn totals_take_memory_from_the_first_scrape_on_and_begin_with_the_open_windows() {
+    let world = World::start(Options::default()).await;
+    world.send("flushed").await.expect("is acked");
+    sleep(FLUSHED).await;
+    assert_eq!(world.metrics().totals_bytes.get(), 0);
+
+    world.send("open").await.expect("is acked");
+    assert_eq!(shown(&world).await, [("open".to_owned(), 1)]);
+    sleep(FLUSHED).await;
+    world.send("open").await.expect("is acked");
+    sleep(FLUSHED).await;
+    assert_eq!(shown(&world).await, [("open".to_owned(), 2)]);
+    assert!(world.metrics().totals_bytes.get() > 0);
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_stay_until_they_are_idle_although_nothing_is_scraped() {
+    let group_idle = Duration::from_secs(600);
+    let world = World::start(Options { group_idle, ..Options::default() }).await;
+    world.send("once").await.expect("is acked");
+    sleep(group_idle / 2).await;
+    assert_eq!(world.metrics().groups_retired.get(), 0);
+    sleep(group_idle).await;
+    assert_eq!(world.metrics().groups_retired.get(), 1);
+    world.end().await;
+}
+
 #[tokio::test]
 async fn rejected_requests_are_not_in_the_totals() {
     let disk = MemoryDisk::new();
     let world = World::start_on(Arc::new(disk.clone()), Options::default(), Duration::ZERO).await;
+    assert_eq!(shown(&world).await, []);
     world.edge.ingest(request("taken", 1)).await.expect("is taken");
     disk.fail(Fault::always(Operation::Append).under("edge/journal"));
     disk.fail(Fault::always(Operation::Sync).under("edge/journal"));
@@ -49,6 +79,7 @@ async fn rejected_requests_are_not_in_the_totals() {
 #[tokio::test]
 async fn a_repeat_shows_once() {
     let world = World::start(Options::default()).await;
+    assert_eq!(shown(&world).await, []);
     for _ in 0..3 {
         world.edge.ingest(request("once", 1)).await.expect("is answered");
     }
@@ -59,6 +90,7 @@ async fn a_repeat_shows_once() {
 #[tokio::test]
 async fn pages_and_requests_do_not_starve_each_other() {
     let world = World::start(Options::default()).await;
+    assert_eq!(shown(&world).await, []);
     let flood: Vec<_> = (0..8u64)
         .map(|client| {
             let handle = world.edge.clone();

@@ -16,6 +16,9 @@ READS = (
 
 def test_tenant_neither_sees_nor_deletes_the_data_of_another(exposed):
     (bank, bank_edge), (zoo, zoo_edge) = exposed.tenant_clients("bank"), exposed.tenant_clients("zoo")
+    # A node keeps totals from its first scrape on.
+    for node in bank, bank_edge:
+        assert node.request(SPAN_METRICS, "GET", "/metrics").status == 200
     otlp.send(bank, otlp.spans(3, "web", "GET /") + otlp.spans(1, "web", "only-of-bank"))
     otlp.send(zoo_edge, otlp.spans(5, "web", "GET /") + otlp.spans(1, "web", "only-of-zoo"))
     bank.await_total(CALLS, 4)

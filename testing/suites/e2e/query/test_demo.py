@@ -22,6 +22,8 @@ def demo(directory):
     with Server(directory, "--demo", config=config) as demo:
         demo.start()
         demo.ready_at = time.time()
+        # The node keeps totals from its first scrape on.
+        assert demo.request(SPAN_METRICS, "GET", "/metrics").status == 200
 
         def has_the_past_hour(region):
             rows = demo.api("services", match=f'{{region="{region}"}}')["data"]["services"]

@@ -22,6 +22,12 @@ def config():
     return quick(edge={"external_labels": {"region": "north"}, "dimensions": ["http.route"]})
 
 
+@pytest.fixture(scope="module", autouse=True)
+def first_scrape(server):
+    """The node keeps totals from its first scrape on, so that scrape has to precede all spans."""
+    return scrape(server)
+
+
 @pytest.fixture(scope="module")
 def scraper(server, directory):
     """A Prometheus that has scraped several different totals while spans arrived."""
@@ -73,8 +79,8 @@ def comparable(answer):
     return {key(pairs): value for pairs, value in answer.items()}
 
 
-def test_new_node_exposes_no_series(server):
-    assert series(scrape(server)) == {}
+def test_new_node_exposes_no_series(server, first_scrape):
+    assert series(first_scrape) == {}
     assert server.request(SPAN_METRICS, "GET", "/").status == 404
 
 
