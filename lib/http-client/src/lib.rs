@@ -75,11 +75,16 @@ pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, TlsError> {
             .map_err(|source| TlsError::UnusableKey { file: key_file.clone(), source })?
     };
     config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
-    Ok(ClientBuilder::new()
+    Ok(builder_with_tls(config))
+}
+
+/// The same with TLS settings that are not read from files.
+pub fn builder_with_tls(config: ClientConfig) -> ClientBuilder {
+    ClientBuilder::new()
         .tls_backend_preconfigured(config)
         .user_agent(concat!("Tributary/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT))
+        .connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// Whether the body of an answer with the status 400 shows that the URL is wrong, and not the data.

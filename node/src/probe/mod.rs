@@ -17,7 +17,6 @@
 mod metrics;
 mod options;
 mod prober;
-mod request;
 mod target;
 
 #[cfg(test)]

@@ -168,9 +168,9 @@ impl Prober {
 
 async fn probe(target: &Target, at_ms: i64, limit: Duration) -> TargetState {
     let began = Instant::now();
-    let error = match timeout(limit, target.request.send()).await {
+    let error = match timeout(limit, target.probe()).await {
         Ok(Ok(())) => None,
-        Ok(Err(error)) => Some(error.to_string()),
+        Ok(Err(error)) => Some(format!("{error:#}")),
         Err(_) => Some(format!("no answer within {limit:?}")),
     };
     TargetState {

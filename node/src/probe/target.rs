@@ -3,14 +3,25 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, ensure};
+use http::Method;
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
+use reqwest::RequestBuilder;
 use tributary_access::Fingerprint;
-use tributary_model::Labels;
-
-use super::request::ProbeRequest;
+use tributary_http_client::{self as http_client, root_cause};
+use tributary_link::ClientTls;
+use tributary_link::pki::NODE_DNS_NAME;
+use tributary_link::tcp::{Alpn, client_config};
+use tributary_model::{Labels, Signal};
 
 #[derive(Clone, Debug)]
 pub struct Target {
-    pub(super) request: ProbeRequest,
+    method: Method,
+    address: SocketAddr,
+    path: String,
+    key: Option<String>,
+    /// The CA that issued the port's certificate, if the port speaks TLS.
+    ca: Option<Fingerprint>,
     /// The labels of the target's samples: `job`, `instance` and others.
     pub labels: Labels,
 }
@@ -18,19 +29,20 @@ pub struct Target {
 impl Target {
     /// An endpoint that is expected to answer GET with a status of 2xx.
     pub fn page(job: &str, address: SocketAddr, path: &str) -> Self {
-        Target::new(job, ProbeRequest::get(address, path))
+        let labels = Labels::from_pairs([("job", job), ("instance", &address.to_string())]);
+        Target { method: Method::GET, address, path: path.into(), key: None, ca: None, labels }
     }
 
     /// An OTLP/HTTP receiver, which is expected to accept a request without spans. The probe sends such a request
     /// because the receiver would count a request that is not valid OTLP as rejected.
     pub fn receiver(job: &str, address: SocketAddr) -> Self {
-        Target::new(job, ProbeRequest::post_no_spans(address))
+        Target { method: Method::POST, ..Target::page(job, address, Signal::Traces.http_path()) }
     }
 
     /// Sends an API key with each probe, over TLS if there is a `ca`.
     pub fn with_credentials(mut self, key: &str, ca: Option<Fingerprint>) -> Self {
-        self.request.key = Some(key.into());
-        self.request.ca = ca;
+        self.key = Some(key.into());
+        self.ca = ca;
         self
     }
 
@@ -40,28 +52,67 @@ impl Target {
     }
 
     pub fn url(&self) -> String {
-        self.request.url()
+        format!("{}://{}{}", self.scheme(), self.address, self.path)
     }
 
     pub fn scheme(&self) -> &'static str {
-        self.request.scheme()
+        if self.ca.is_some() { "https" } else { "http" }
     }
 
     pub fn address(&self) -> SocketAddr {
-        self.request.address
+        self.address
     }
 
     pub fn path(&self) -> &str {
-        &self.request.path
+        &self.path
     }
 
     pub fn job(&self) -> &str {
         self.labels.get("job").unwrap_or_default()
     }
 
-    fn new(job: &str, request: ProbeRequest) -> Self {
-        let instance = request.address.to_string();
-        Target { request, labels: Labels::from_pairs([("job", job), ("instance", &instance)]) }
+    /// Succeeds if the response has a status of 2xx. The caller must set a timeout.
+    pub(super) async fn probe(&self) -> Result<()> {
+        let explain = |error: reqwest::Error| {
+            if error.is_connect() {
+                anyhow!("cannot connect to {}: {}", self.address, root_cause(error))
+            } else {
+                anyhow!("the connection failed: {}", root_cause(error))
+            }
+        };
+        let response = self.request()?.send().await.map_err(explain)?;
+        // An unread body would reset the connection, which the server may log as an error.
+        let (status, ..) = http_client::read(response).await.map_err(explain)?;
+        ensure!(status.is_success(), "server returned HTTP status {}", status.as_u16());
+        Ok(())
+    }
+
+    /// Each request has a client of its own, so that it also checks that the port accepts
+    /// connections.
+    fn request(&self) -> Result<RequestBuilder> {
+        let (builder, url) = match self.ca {
+            // A port presents the certificate of the cluster's CA only for this name.
+            Some(ca) => (
+                http_client::builder_with_tls(client_config(ca, Alpn::Http1))
+                    .resolve(NODE_DNS_NAME, self.address),
+                format!("https://{NODE_DNS_NAME}:{}{}", self.address.port(), self.path),
+            ),
+            None => (http_client::builder(&self.url(), &ClientTls::default())?, self.url()),
+        };
+        let client = builder.no_proxy().user_agent("tributary-probe").build()?;
+        let mut request = client
+            .request(self.method.clone(), url)
+            .header(HOST, self.address.to_string())
+            .header(CONNECTION, "close");
+        if self.method == Method::POST {
+            // A request without spans is an empty protobuf message.
+            request =
+                request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_LENGTH, 0);
+        }
+        if let Some(key) = &self.key {
+            request = request.header("X-API-Key", key);
+        }
+        Ok(request)
     }
 }
 
@@ -103,5 +154,54 @@ impl TargetState {
             last_probe_ms: None,
             last_duration: Duration::ZERO,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use axum::Router;
+    use axum::routing::post;
+    use http::HeaderMap;
+    use tributary_link::ServerCertificates;
+    use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, fingerprint_of};
+    use tributary_link::tcp::TlsPolicy;
+    use tributary_proto::{Clock, Shutdown, SystemClock};
+
+    use super::*;
+    use crate::process::ports::listen_anywhere;
+
+    #[tokio::test]
+    async fn probe_over_tls_sends_its_key_and_trusts_only_the_ca_of_the_cluster() {
+        let now_ms = SystemClock.now_ms();
+        let ca = CertificateAuthority::create(now_ms).unwrap();
+        let key = NodeKey::generate();
+        // The certificate of an edge is not valid for the address that is probed.
+        let name = PeerName::Edge("north".into());
+        let chain =
+            ca.server_certificate(&name, &key.public(), &[], now_ms).unwrap() + &ca.certificate;
+        let certificates = Arc::<ServerCertificates>::default();
+        certificates.set_of_cluster(&chain, &key.pem()).unwrap();
+
+        let receive = |headers: HeaderMap| async move {
+            assert_eq!(headers["x-api-key"], "secret");
+            assert_eq!(headers[CONTENT_TYPE], "application/x-protobuf");
+        };
+        let router = Router::new().route("/v1/traces", post(receive));
+        let tls = TlsPolicy::Required(certificates);
+        let options = tributary_http::Options { tls, ..Default::default() };
+        let (listener, address) = listen_anywhere().await.unwrap();
+        let (_stop, shutdown) = Shutdown::channel();
+        tokio::spawn(tributary_http::serve(vec![listener], router, options, shutdown));
+
+        let trusting = |ca: &CertificateAuthority| {
+            Target::receiver("edge", address)
+                .with_credentials("secret", fingerprint_of(&ca.certificate))
+        };
+        trusting(&ca).probe().await.unwrap();
+        let other = CertificateAuthority::create(now_ms).unwrap();
+        let error = trusting(&other).probe().await.unwrap_err().to_string();
+        assert!(error.contains("cannot connect") && error.contains("certificate"), "{error}");
     }
 }

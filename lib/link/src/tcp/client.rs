@@ -28,6 +28,13 @@ pub async fn connect(
     server_name: &'static str,
     alpn: Alpn,
 ) -> io::Result<TlsStream<TcpStream>> {
+    let config = client_config(ca, alpn);
+    let server_name = ServerName::try_from(server_name).map_err(io::Error::other)?;
+    TlsConnector::from(Arc::new(config)).connect(server_name, stream).await.map_err(explain)
+}
+
+/// The TLS settings of a client that accepts only nodes with a certificate of the `ca`.
+pub fn client_config(ca: Fingerprint, alpn: Alpn) -> ClientConfig {
     let verifier = verifier(move |ServerCertificate { own, others, name, now }| {
         let ca = others.iter().find(|other| Fingerprint::of(other) == ca);
         let ca = ca.ok_or(CertificateError::UnknownIssuer)?;
@@ -35,13 +42,12 @@ pub async fn connect(
     });
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(io::Error::other)?
+        .expect("the provider supports TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.alpn_protocols = alpn.names();
-    let server_name = ServerName::try_from(server_name).map_err(io::Error::other)?;
-    TlsConnector::from(Arc::new(config)).connect(server_name, stream).await.map_err(explain)
+    config
 }
 
 fn explain(error: io::Error) -> io::Error {

@@ -3,5 +3,5 @@
 mod client;
 mod server;
 
-pub use client::{ServerCertificate, connect, verifier};
+pub use client::{ServerCertificate, client_config, connect, verifier};
 pub use server::{Alpn, Stream, TlsAcceptor, TlsPolicy};
