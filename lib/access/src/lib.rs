@@ -9,6 +9,7 @@
 //! - The [`TenantRegistry`] lists the tenants and the hashes of all API keys. Each change raises its version.
 //! - [`Access`] holds the newest tenant registry that a process has, and an [`Account`] with the use of each tenant.
 //! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
+//! - [`ConnectionSlots`] choose the connection that a full port closes for a new one.
 //! - A [`KeyPolicy`] says whether a port requires API keys. It depends on where the node listens, never on the request.
 
 mod access;
@@ -17,6 +18,7 @@ mod active_series;
 mod authorize;
 #[cfg(test)]
 mod authorize_test;
+mod connection_slots;
 mod credentials;
 mod fair_slots;
 mod key;
@@ -31,6 +33,9 @@ mod tenant_registry;
 pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
+pub use connection_slots::{
+    ConnectionActivity, ConnectionSlot, ConnectionSlots, Evictable, SlotGuard,
+};
 pub use credentials::tenant_in;
 pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};

@@ -10,10 +10,9 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::Status;
-use tributary_access::{Access, Denied, KeyPolicy, Permission};
+use tributary_access::{Access, ConnectionActivity, Denied, KeyPolicy, Permission};
 use tributary_proto::{Clock, Counter};
 
-use crate::activity::SharedActivity;
 use crate::routes::Routes;
 
 /// Returns the permission that a request for an existing route needs, or `None` if it needs no API key.
@@ -69,7 +68,7 @@ async fn check(
     };
     match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {
         Ok(caller) => {
-            if let Some(connection) = request.extensions().get::<SharedActivity>() {
+            if let Some(connection) = request.extensions().get::<Arc<ConnectionActivity>>() {
                 connection.set_tenant(&caller.tenant);
             }
             request.extensions_mut().insert(caller);

@@ -4,7 +4,7 @@
 //! within a grace period; then their connections are closed too, so that no client can keep the process alive. When
 //! `serve` returns, all connections are closed.
 //!
-//! When all connections are taken, one is closed to make room: see [`one_to_close`]. So neither strangers nor a tenant can block a port.
+//! When all connections are taken, one is closed to make room: see [`ConnectionSlots`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{AbortHandle, JoinSet, yield_now};
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_access::{ConnectionActivity, ConnectionSlots, Evictable};
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
 use tributary_proto::Shutdown;
 
-use crate::activity::{SharedActivity, one_to_close};
 use crate::escape_request::EscapeRequest;
 use crate::write_timeout::WriteTimeout;
 
@@ -76,7 +76,7 @@ impl Default for Options {
 /// What answers one connection.
 struct Client {
     router: Router,
-    activity: SharedActivity,
+    activity: Arc<ConnectionActivity>,
 }
 
 /// Serves until shutdown, and then for at most the grace period.
@@ -92,24 +92,27 @@ pub async fn serve(
         if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
     );
     let mut connections = JoinSet::new();
-    let mut open = Vec::<(AbortHandle, SharedActivity)>::new();
+    let slots = ConnectionSlots::new();
     loop {
         tokio::select! {
             () = shutdown.requested() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             (stream, permit) = accept(&listeners, &permits) => {
-                open.retain(|(task, _)| !task.is_finished());
-                if permits.available_permits() == 0 && let Some(index) = one_to_close(&open) {
-                    open.swap_remove(index).0.abort();
+                if permits.available_permits() == 0 {
+                    slots.evict(Evictable::All);
                 }
-                let activity = SharedActivity::new();
-                let client = Client { router: router.clone(), activity: activity.clone() };
+                let slot = slots.add();
+                let client = Client { router: router.clone(), activity: slot.activity() };
                 let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
-                let task = connections.spawn(async move {
-                    connection.await;
+                connections.spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = slot.evicted() => {}
+                        () = connection => {}
+                    }
+                    drop(slot);
                     drop(permit);
                 });
-                open.push((task, activity));
             }
         }
     }
@@ -193,15 +196,19 @@ async fn converse(
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let activity = activity.clone();
-        let is_pipelined = activity.elapsed() < PIPELINED_WITHIN;
-        activity.set_busy(true);
+        let is_pipelined = activity.idle_since().elapsed() < PIPELINED_WITHIN;
+        let mut in_progress = activity.guard();
+        in_progress.protect();
         request.extensions_mut().insert(activity.clone());
         let response = router.call(request);
         async move {
             if is_pipelined {
                 yield_now().await;
             }
-            response.await.inspect(|_| activity.set_busy(false))
+            let response = response.await;
+            activity.responded();
+            drop(in_progress);
+            response
         }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -261,7 +268,10 @@ mod tests {
         client.write_all(request.as_bytes()).await.unwrap();
     }
 
-    async fn let_in(Path(name): Path<String>, Extension(activity): Extension<SharedActivity>) {
+    async fn let_in(
+        Path(name): Path<String>,
+        Extension(activity): Extension<Arc<ConnectionActivity>>,
+    ) {
         activity.set_tenant(&Tenant::new(&name).unwrap());
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::HeaderMap;
-use tributary_access::{KeyPolicy, Permission, Scope};
+use tributary_access::{ConnectionActivity, KeyPolicy, Permission, Scope};
 use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::off_runtime_if_large;
 
@@ -21,6 +21,8 @@ use crate::metrics::ReceiverMetrics;
 pub(crate) struct ExportHandler {
     /// The client of the connection that this clone serves.
     sender: Option<IpAddr>,
+    /// The activity of that connection.
+    activity: Option<Arc<ConnectionActivity>>,
     consumer: Arc<dyn Consumer>,
     pub(crate) context: Context,
     keys: KeyPolicy,
@@ -55,6 +57,7 @@ impl ExportHandler {
         );
         ExportHandler {
             sender: None,
+            activity: None,
             consumer,
             context,
             keys,
@@ -64,9 +67,9 @@ impl ExportHandler {
     }
 
     /// Returns the handler for one connection, once the consumer is prepared for it.
-    pub(crate) async fn connect(&self, sender: IpAddr) -> Self {
+    pub(crate) async fn connect(&self, sender: IpAddr, activity: Arc<ConnectionActivity>) -> Self {
         self.consumer.connect(sender).await;
-        ExportHandler { sender: Some(sender), ..self.clone() }
+        ExportHandler { sender: Some(sender), activity: Some(activity), ..self.clone() }
     }
 
     pub(crate) fn metrics(&self) -> &ReceiverMetrics {
@@ -78,6 +81,9 @@ impl ExportHandler {
         let Context { access, clock, .. } = &self.context;
         let wanted = Permission::Data(Scope::Write);
         let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
+        if let Some(activity) = &self.activity {
+            activity.set_tenant(&tenant);
+        }
         self.consumer.admit(&tenant)?;
         let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
         let is_proxied =

@@ -42,7 +42,6 @@ mod reject_reason;
 mod response;
 mod server;
 mod service;
-mod slots;
 mod status;
 
 /// The listening sockets of the receivers.

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use tributary_access::ConnectionActivity;
 use tributary_link::tcp::TlsPolicy;
 use tributary_proto::Shutdown;
 
@@ -47,8 +48,12 @@ impl Service {
     }
 
     /// Returns the service for the calls of one connection.
-    pub(crate) async fn connect(&self, sender: IpAddr) -> Arc<Self> {
-        let export_handler = self.export_handler.connect(sender).await;
+    pub(crate) async fn connect(
+        &self,
+        sender: IpAddr,
+        activity: Arc<ConnectionActivity>,
+    ) -> Arc<Self> {
+        let export_handler = self.export_handler.connect(sender, activity).await;
         Arc::new(Service { export_handler, ..self.clone() })
     }
 

@@ -161,6 +161,24 @@ async fn idle_connections_are_evicted_for_new_ones_and_busy_ones_are_not() {
 }
 
 #[tokio::test]
+async fn a_stranger_is_evicted_before_a_tenant_that_has_been_idle_for_longer() {
+    let limits = Limits { connections: 2, ..Limits::default() };
+    let rig = Rig::start(Options { limits, ..Options::default() }).await;
+    let mut known = Http2Client::connect(rig.grpc).await;
+    assert_eq!(soon(known.export(TRACES, &one_span())).await.code, Some(0));
+    let mut stranger = FrameClient::connect(rig.grpc).await;
+    soon(stranger.read_until(SETTINGS)).await;
+    // After this time, neither connection is protected.
+    tokio::time::sleep(1100 * MS).await;
+    let mut newcomer = FrameClient::connect(rig.grpc).await;
+    soon(newcomer.read_until(SETTINGS)).await;
+    assert_eq!(soon(known.export(TRACES, &one_span())).await.code, Some(0));
+    drop((stranger, newcomer));
+    known.hang_up();
+    rig.stop().await;
+}
+
+#[tokio::test]
 async fn an_evicted_client_receives_a_goaway() {
     let limits = Limits { connections: 1, ..Limits::default() };
     let rig = Rig::start(Options { limits, ..Options::default() }).await;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use h2::RecvStream;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
+use tributary_access::SlotGuard;
 
 use crate::serving::reject_reason::RejectReason;
-use crate::serving::slots::SlotGuard;
 
 pub(crate) struct Body {
     stream: BodyStream,

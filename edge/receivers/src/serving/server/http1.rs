@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
+use tributary_access::ConnectionSlot;
 use tributary_model::Encoding;
 
 use super::head::trim_head;
@@ -30,7 +31,6 @@ use crate::serving::grpc;
 use crate::serving::http::{DISCARD_TIMEOUT, Tasks, answer_http1, encoding_of, error_response};
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::service::Service;
-use crate::serving::slots::ConnectionSlot;
 
 /// The size of the read buffer in bytes. A request's head must fit into it.
 pub(crate) const BUFFER_BYTES: usize = 32 << 10;

@@ -26,6 +26,7 @@ use h2::{Ping, PingPong, Reason, RecvStream};
 use http::Request;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
+use tributary_access::ConnectionSlot;
 
 use super::flow_control::{FlowControlGrant, FlowControlWindow};
 use super::head::trim_head;
@@ -38,7 +39,6 @@ use crate::serving::grpc;
 use crate::serving::http::answer_http2;
 use crate::serving::options::Limits;
 use crate::serving::service::{CallOutcome, Service};
-use crate::serving::slots::ConnectionSlot;
 
 /// The maximum number of calls that the client has reset before h2 returned them. With more, h2
 /// closes the connection.

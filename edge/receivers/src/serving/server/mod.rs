@@ -1,6 +1,6 @@
 //! Accepts connections within the limits, detects their protocol, serves them, and closes them at shutdown.
 //!
-//! If there is no room for a new connection, an idle one is evicted (see [`super::slots`]), or the new one waits.
+//! If there is no room for a new connection, an idle one is evicted (see [`ConnectionSlots`]), or the new one waits.
 
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
@@ -15,11 +15,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
+use tributary_access::{ConnectionSlot, ConnectionSlots, Evictable};
 use tributary_link::tcp::{Alpn, TlsAcceptor};
 
 use super::options::Limits;
 use super::service::Service;
-use super::slots::{ConnectionSlot, ConnectionSlots};
 use crate::metrics::ReceiverMetrics;
 
 mod flow_control;
@@ -74,7 +74,7 @@ impl ConnectionLimiter {
                 biased;
                 admitted = &mut admitting => break admitted,
                 () = sleep(eviction_delay) => {
-                    if self.slots.evict_idle() {
+                    if self.slots.evict(Evictable::Unprotected) {
                         self.metrics.connections_displaced.add(1);
                     }
                     eviction_delay = EVICTION_INTERVAL;
@@ -191,7 +191,7 @@ impl Connection {
             Ok(_) => return,
             Err(_) => return service.metrics().connections_ended_header_timeout.add(1),
         };
-        let service = service.connect(self.sender).await;
+        let service = service.connect(self.sender, self.slot.activity()).await;
         if protocol == Protocol::Http2 {
             let Connection { port, age_jitter, grant, slot, .. } = self;
             return http2::serve(io, port, service, limits, age_jitter, grant, slot).await;
