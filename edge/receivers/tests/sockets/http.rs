@@ -409,40 +409,68 @@ async fn bodies_of_all_connections_share_one_budget() {
     rig.stop().await;
 }
 
+/// A time that no test waits for.
+const NEVER: Duration = Duration::from_secs(24 * 3600);
+
+/// Options with which only the grace period can end a connection that the client keeps open.
+fn with_only_grace(grace: Duration) -> Options {
+    let timeouts = Timeouts {
+        read: NEVER,
+        header: NEVER,
+        idle: NEVER,
+        age: NEVER,
+        leave: NEVER,
+        grace,
+        ..Timeouts::default()
+    };
+    Options { timeouts, ..small() }
+}
+
+/// Sends the head of an export, and waits until the server asks for the body.
+async fn begin_export(rig: &Rig, length: usize) -> TcpStream {
+    let mut stream = TcpStream::connect(rig.http).await.unwrap();
+    let headers = [PROTOBUF, ("Expect", "100-continue")];
+    stream.write_all(&head("POST /v1/traces", &headers, length)).await.unwrap();
+    let mut go_on = [0; 25];
+    stream.read_exact(&mut go_on).await.unwrap();
+    assert!(go_on.starts_with(b"HTTP/1.1 100 Continue"));
+    stream
+}
+
 #[tokio::test]
-async fn shutdown_finishes_requests_in_progress_and_aborts_stalled_ones() {
-    let timeouts = Timeouts { grace: Duration::from_millis(300), ..Timeouts::default() };
-    let rig = Rig::start(Options { timeouts, ..small() }).await;
+async fn shutdown_finishes_requests_in_progress_and_does_not_wait_for_idle_connections() {
+    let rig = Rig::start(with_only_grace(NEVER)).await;
     let body = spans(&[0]).encode_to_vec();
     let mut idle = TcpStream::connect(rig.http).await.unwrap();
     idle.write_all(b"POST /v1/none HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n")
         .await
         .unwrap();
     idle.read_u8().await.unwrap();
-    let mut ends = TcpStream::connect(rig.http).await.unwrap();
-    ends.write_all(&head("POST /v1/traces", &[PROTOBUF, ("Expect", "100-continue")], body.len()))
-        .await
-        .unwrap();
-    // The server asks for the body, which shows that the request has begun.
-    let mut go_on = [0; 25];
-    ends.read_exact(&mut go_on).await.unwrap();
-    assert!(go_on.starts_with(b"HTTP/1.1 100 Continue"));
-    let mut stalls = TcpStream::connect(rig.http).await.unwrap();
-    stalls.write_all(&head("POST /v1/traces", &[PROTOBUF], 10)).await.unwrap();
+    let mut ends = begin_export(&rig, body.len()).await;
 
     let at = rig.http;
-    let began = Instant::now();
     let stopping = tokio::spawn(rig.stop());
     while TcpStream::connect(at).await.is_ok() {
         tokio::task::yield_now().await;
     }
     ends.write_all(&body).await.unwrap();
     assert_eq!(reply(ends).await.status, 200);
-    stopping.await.unwrap();
-    assert!(began.elapsed() < Duration::from_secs(2));
-    let mut rest = Vec::new();
-    idle.read_to_end(&mut rest).await.unwrap();
-    let _ = stalls.read_to_end(&mut rest).await;
+    soon(stopping).await.unwrap();
+    idle.read_to_end(&mut Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn shutdown_aborts_a_stalled_request_after_the_grace_period() {
+    let grace = Duration::from_millis(300);
+    let rig = Rig::start(with_only_grace(grace)).await;
+    let mut stalls = begin_export(&rig, 10).await;
+    let began = Instant::now();
+    soon(rig.stop()).await;
+    assert!(began.elapsed() >= grace);
+    let mut response = Vec::new();
+    // The connection may end with or without an error.
+    let _ = soon(stalls.read_to_end(&mut response)).await;
+    assert!(response.is_empty(), "{response:?}");
 }
 
 #[tokio::test]
