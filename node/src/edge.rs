@@ -36,7 +36,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
-use crate::{levels, self_metrics};
+use crate::{forwarding, inputs, levels, self_metrics};
 
 /// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,17 +71,17 @@ pub async fn run(options: Options) -> Result<()> {
     let addresses = cluster.cores.in_order(&cluster.identity.credentials().cores);
     let state = state_routes(name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
-    let edge = started.context(process.folder.cannot_open())?;
-    process.start_receivers(otlp, edge.clone(), shards.clone()).await?;
-    if let Some(seed) = process.options.demo {
-        process.start_demo(seed, name, edge.clone()).await?;
+    let edge = started.context(process.folder().cannot_open())?;
+    let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone()).await?;
+    if let Some(seed) = process.options().demo {
+        inputs::start_demo(&mut process, seed, name, edge.clone()).await?;
     }
     serve(&mut process, listeners, state, edge.clone());
     await_cluster(&mut process, shards.clone());
 
     port.health.set_starting(false);
     announce_readiness(&banner(name, &process, &addresses));
-    let (joined, delay) = (process.options.joining.join.clone(), process.stop_delay());
+    let (joined, delay) = (process.options().joining.join.clone(), process.stop_delay());
     let ended = tokio::select! {
         biased;
         () = signals.received_with_delay(port.health.clone(), delay) => Ok(()),
@@ -93,7 +93,7 @@ pub async fn run(options: Options) -> Result<()> {
     if let Err(error) = ended.and(process.stop(async { Ok(()) }).await) {
         return Err(Box::pin(rejoin_after(error, &process)).await);
     }
-    let forwarded = process.undelivered.get().map_or(Ok(()), |rest| Err(rest.to_string()));
+    let forwarded = remainder.get().map_or(Ok(()), |rest| Err(rest.to_string()));
     let left = tokio::select! {
         left = Box::pin(cluster.leave(&process, async { forwarded })) => left,
         () = signals.received() => Err(anyhow!("a second signal has come, and counts that are not sent yet stay in the data folder")),
@@ -114,7 +114,7 @@ pub async fn drain(mut options: Options) -> Result<()> {
     let ports = Ports::new(&options.config.listen, options.port_offset)?;
     let (process, cluster) =
         Box::pin(open(options, ports, Health::new(Arc::new(SystemClock)))).await?;
-    let forwarding = Box::pin(process.drain_forwarder(cluster.shards.clone()));
+    let forwarding = Box::pin(forwarding::drain(&process, cluster.shards.clone()));
     Box::pin(cluster.leave(&process, forwarding.map_err(|error| format!("{error:#}")))).await?;
     println!(
         "The cores have all counts of {}. Its data folder can be deleted.",
@@ -142,8 +142,9 @@ async fn open(
     let name = identity.link.name().short().to_owned();
     follow_token(&identity, &ports, &mut options.config);
     spread_flushes(&name, &mut options.config);
+    inputs::check(&options.config)?;
     let process = Process::new(options, ports, folder, Some(identity.clone()), health)?;
-    let cores = CoreList { name, configured: process.options.config.link.cores.clone() };
+    let cores = CoreList { name, configured: process.config().link.cores.clone() };
     let (link, shards) = link_to_cores(&process, &identity, &cores).await?;
     Ok((process, ClusterLink { identity, cores, link, shards }))
 }
@@ -167,12 +168,12 @@ impl ClusterLink {
         forwarding: impl Future<Output = Result<(), String>>,
     ) -> Result<()> {
         let (options, files) =
-            (process.edge_options(DIR, &Labels::default()), process.folder.disk.clone());
-        let patience = process.options.config.edge.shutdown.timeout.get();
-        let (clock, shards) = (process.clock.clone(), self.shards.clone());
+            (process.edge_options(DIR, &Labels::default()), process.folder().disk.clone());
+        let patience = process.config().edge.shutdown.timeout.get();
+        let (clock, shards) = (process.clock(), self.shards.clone());
         tokio::select! {
             left = Box::pin(leave(options, files, clock, shards, patience, forwarding)) => Ok(left?),
-            failed = Box::pin(self.keep_credentials(&process.options.joining.join)) => Err(failed),
+            failed = Box::pin(self.keep_credentials(&process.options().joining.join)) => Err(failed),
         }
     }
 }
@@ -180,10 +181,10 @@ impl ClusterLink {
 /// Delays readiness. An edge that has just joined would refuse every API key, and exporters do not repeat such requests. And the
 /// volume of an edge that is listed as signed off may be deleted.
 fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
-    let mut registries = process.guard.access.subscribe();
+    let mut registries = process.access().subscribe();
     let reason = "the edge is new or has signed off, and no core has answered it yet";
-    let not_ready = process.health.not_ready("cluster", reason);
-    process.input_stage.spawn_finite("the wait for the cluster", async move {
+    let not_ready = process.health().not_ready("cluster", reason);
+    process.input_stage().spawn_finite("the wait for the cluster", async move {
         let _ = registries.wait_for(|registry| registry.version > 0).await;
         shards.await_signed_on().await;
         drop(not_ready);
@@ -192,11 +193,11 @@ fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
 
 /// Joins again if the cores have refused a renewal and the edge has a token. They accept that after an expiry, but not after a removal.
 async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error {
-    let Options { joining, config, .. } = &process.options;
+    let Options { joining, config, .. } = process.options();
     if !matches!(error.downcast_ref(), Some(CredentialsError::Refused(_))) || !joining.has_token() {
         return error;
     }
-    let joining = Box::pin(joining.register_anew(Role::Edge, config, &*process.folder.disk));
+    let joining = Box::pin(joining.register_anew(Role::Edge, config, &*process.folder().disk));
     match tokio::time::timeout(REJOIN_TIMEOUT, joining).await {
         Ok(Ok(())) => Rejoined.into(),
         Ok(Err(_)) | Err(_) => error,
@@ -269,13 +270,12 @@ async fn link_to_cores(
         ANSWER_TIMEOUT,
         errors.clone(),
     ));
-    process.registry.add(&[], move || errors.collect());
-    let region =
-        process.options.config.edge.external_labels.get("region").cloned().unwrap_or_default();
-    let (files, access) = (process.folder.disk.clone(), process.guard.access.clone());
+    process.registry().add(&[], move || errors.collect());
+    let region = process.config().edge.external_labels.get("region").cloned().unwrap_or_default();
+    let (files, access) = (process.folder().disk.clone(), process.access());
     let shards = RemoteShards::load(link.clone(), region, levels(), files, access).await?;
     let problem = shards.problem();
-    process.health.watch("core", move || match &*problem.borrow() {
+    process.health().watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,
         Some(problem) => ComponentHealth::degraded(format!(
             "no core accepts this edge's counts; it keeps them on disk: {problem}"
@@ -293,28 +293,29 @@ struct ServerListeners {
 
 /// Starts the HTTP servers, and the prober that checks them.
 fn serve(process: &mut Process, listeners: ServerListeners, state: Routes, edge: EdgeHandle) {
-    let (prober, _) = process.prober(edge);
-    process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
-    let state = state.merge(self_metrics::metrics_route(process.registry.clone()));
+    let (prober, _) = process.prober(edge, Vec::new());
+    process.input_stage().spawn("the prober", |shutdown| prober.run(shutdown));
+    let state = state.merge(self_metrics::metrics_route(process.registry().clone()));
     process.serve("the state port", listeners.state, state);
     process.serve_self_metrics(listeners.self_metrics);
     process.serve_span_metrics(listeners.span_metrics);
 }
 
 fn banner(name: &str, process: &Process, cores: &[String]) -> String {
-    let ports = &process.ports;
+    let endpoints = process.endpoints();
+    let ports = endpoints.ports();
     format!(
         "tributary edge {name} is ready. Data folder: {}
   OTLP         {} (gRPC), {} (HTTP){}
   own metrics  {}/metrics
   health       http://{}/health/status
   cores        {}",
-        process.options.data.display(),
-        process.address(ports.otlp_grpc),
-        process.address(ports.otlp_http),
-        if process.protection.has_tls() { ", with TLS" } else { "" },
-        process.url(ports.self_metrics),
-        process.address(ports.health),
+        process.options().data.display(),
+        endpoints.address(ports.otlp_grpc),
+        endpoints.address(ports.otlp_http),
+        if endpoints.protection().has_tls() { ", with TLS" } else { "" },
+        endpoints.url(ports.self_metrics),
+        endpoints.address(ports.health),
         cores.join(", "),
     )
 }

@@ -37,33 +37,31 @@ pub(crate) fn check_sources(config: &Config) -> Result<()> {
     Ok(())
 }
 
-impl Process {
-    /// Starts to read the sources. They stop with the receivers.
-    pub(crate) fn start_sources(
-        &mut self,
-        edge: &EdgeHandle,
-        forwarding: &Forwarding,
-    ) -> Result<()> {
-        for (name, source) in self.options.config.sources.clone() {
-            let sink = SourceSink {
-                id: edge.id(),
-                edge: Arc::new(forwarding.clone()),
-                access: forwarding.context.access.clone(),
-                counted: edge.recovered_offsets().clone(),
-            };
-            let options = source_options(&name, &source);
-            let reader = options.and_then(|options| Ok(SourceReader::open(options, sink)?));
-            let reader = reader.with_context(|| format!("the source {name}"))?;
-            let status = reader.status();
-            self.health.watch(&format!("source:{name}"), move || {
-                status.problem().map_or(ComponentHealth::Ok, ComponentHealth::degraded)
-            });
-            let status = reader.status();
-            self.registry.add(&[("source", &name)], move || status.collect());
-            self.input_stage.spawn("a source", |shutdown| reader.run(shutdown));
-        }
-        Ok(())
+/// Starts to read the sources. They stop with the receivers.
+pub(crate) fn start_sources(
+    process: &mut Process,
+    edge: &EdgeHandle,
+    forwarding: &Forwarding,
+) -> Result<()> {
+    for (name, source) in process.config().sources.clone() {
+        let sink = SourceSink {
+            id: edge.id(),
+            edge: Arc::new(forwarding.clone()),
+            access: forwarding.context.access.clone(),
+            counted: edge.recovered_offsets().clone(),
+        };
+        let options = source_options(&name, &source);
+        let reader = options.and_then(|options| Ok(SourceReader::open(options, sink)?));
+        let reader = reader.with_context(|| format!("the source {name}"))?;
+        let status = reader.status();
+        process.health().watch(&format!("source:{name}"), move || {
+            status.problem().map_or(ComponentHealth::Ok, ComponentHealth::degraded)
+        });
+        let status = reader.status();
+        process.registry().add(&[("source", &name)], move || status.collect());
+        process.input_stage().spawn("a source", |shutdown| reader.run(shutdown));
     }
+    Ok(())
 }
 
 /// Creates the exporter of a destination whose secrets are filled in.

@@ -6,7 +6,7 @@
 //! - `admin`: the admin port, which `tributary ctl` calls. [`web`]: the web UI at `/`.
 //! - `options`: turns the configuration into the options of each part. [`logs`]: the log on standard error.
 //! - `backup`: opens buckets. [`restore`]: creates a data folder from a backup.
-//! - `forwarding`, [`kafka`]: start the destinations and sources of the configuration.
+//! - `inputs`: starts the receivers of an edge, with `forwarding` and the sources of [`kafka`].
 //! - [`scrape`]: the span metrics as an endpoint that Prometheus can scrape.
 //! - [`health`], [`self_metrics`], [`probe`]: the node's own health and metrics.
 //! - [`demo`]: generated traffic of a small web shop.
@@ -18,6 +18,7 @@ pub mod demo;
 pub mod edge;
 mod forwarding;
 pub mod health;
+mod inputs;
 pub mod kafka;
 mod kubernetes;
 pub mod local;

@@ -6,20 +6,22 @@ use crate::demo::REGIONS;
 use crate::process::Process;
 
 pub(super) fn banner(command: &str, process: &Process) -> String {
-    let Process { options, ports, .. } = process;
+    let options = process.options();
+    let endpoints = process.endpoints();
+    let ports = endpoints.ports();
     let [grpc, http, admin, api_address] =
         [ports.otlp_grpc, ports.otlp_http, ports.admin, ports.api]
-            .map(|port| process.address(port));
+            .map(|port| endpoints.address(port));
     let [api, self_metrics, span_metrics] =
-        [ports.api, ports.self_metrics, ports.span_metrics].map(|port| process.url(port));
+        [ports.api, ports.self_metrics, ports.span_metrics].map(|port| endpoints.url(port));
     let (data, api_second, health) =
-        (options.data.display(), ports.api_second.port, process.address(ports.health));
+        (options.data.display(), ports.api_second.port, endpoints.address(ports.health));
     let demo = match options.demo {
         Some(_) => format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and ")),
         None => String::new(),
     };
-    let (credentials, next) = if process.protection.keys == KeyPolicy::Optional
-        && !process.protection.has_tls()
+    let (credentials, next) = if endpoints.protection().keys == KeyPolicy::Optional
+        && !endpoints.protection().has_tls()
     {
         let calls = options.config.names.naming().calls;
         let next = format!(

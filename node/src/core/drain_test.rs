@@ -14,7 +14,7 @@ async fn metrics_include_drained_edges() {
 
     let mut core = CoreProcess::open_for_test(dir.path()).await;
     core.start_local_edges(Listeners { grpc: Vec::new(), http: Vec::new() }).await.expect("starts");
-    let metrics = core.process.registry.collect();
+    let metrics = core.process.registry().collect();
     let damaged = metrics.iter().find(|metric| {
         metric.name == "tributary_edge_journal_records_damaged"
             && metric.labels == [("edge", "demo-east".to_owned())]

@@ -13,7 +13,7 @@ const NEARLY_FULL: &str = "the disk is nearly full. If that is true for most rep
 
 pub(super) fn watch_free_space(process: &mut Process, cluster: &Cluster) {
     let observed = cluster.clone();
-    process.health.watch("disk", move || {
+    process.health().watch("disk", move || {
         if observed.is_low_on_space(observed.id()) {
             ComponentHealth::degraded(NEARLY_FULL)
         } else {
@@ -21,8 +21,8 @@ pub(super) fn watch_free_space(process: &mut Process, cluster: &Cluster) {
         }
     });
     let cluster = cluster.clone();
-    let mut space = process.disk_space.clone();
-    process.input_stage.spawn_finite("the free space monitor", async move {
+    let mut space = process.disk_space();
+    process.input_stage().spawn_finite("the free space monitor", async move {
         loop {
             let DiskSpace { free_bytes, size_bytes } = *space.borrow_and_update();
             let is_low = free_bytes < MAX_RESERVE_BYTES.min(size_bytes / 20);

@@ -16,8 +16,9 @@ pub(super) fn listen(
     identity: &NodeIdentity,
     options: &mut CoreOptions,
 ) -> Result<LinkPort> {
-    let (ports, address) = (&process.ports, process.ports.link.socket());
-    if let Some(host) = &process.options.advertise {
+    let ports = process.endpoints().ports();
+    let address = ports.link.socket();
+    if let Some(host) = &process.options().advertise {
         options.address = with_port(host, ports.link.port);
     }
     let host = match (options.address.rsplit_once(':'), identity.hosts.first()) {
@@ -38,6 +39,6 @@ pub(super) fn listen(
         .with_context(|| format!("cannot listen on UDP port {address} for other nodes"))?;
     let protocol_errors = ProtocolErrors::default();
     let observed = protocol_errors.clone();
-    process.registry.add(&[], move || observed.collect());
+    process.registry().add(&[], move || observed.collect());
     Ok(LinkPort { endpoint, protocol_errors, middleware: Box::new(|service| service) })
 }

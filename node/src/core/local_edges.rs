@@ -17,8 +17,8 @@ use tributary_proto::Shards;
 use tributary_receivers::serving::Listeners;
 
 use super::running::CoreProcess;
-use crate::demo;
 use crate::health::ComponentHealth;
+use crate::{demo, inputs};
 
 /// The folder of all edges other than the core's own.
 const EDGES_DIR: &str = "edges";
@@ -29,10 +29,10 @@ impl CoreProcess {
         // A core that was restarted during its drain may leave at any moment.
         if !self.cluster().is_draining() {
             let relay = self.core.handle().control.relay.clone();
-            self.process.start_receivers(otlp, self.core.handle().edge.clone(), relay).await?;
+            inputs::start(&mut self.process, otlp, self.core.handle().edge.clone(), relay).await?;
         }
-        let mut unused = self.process.folder.disk.list(EDGES_DIR).await?;
-        if let Some(seed) = self.process.options.demo {
+        let mut unused = self.process.folder().disk.list(EDGES_DIR).await?;
+        if let Some(seed) = self.process.options().demo {
             for region in demo::REGIONS {
                 let name = format!("demo-{region}");
                 self.start_demo_edge(&name, region, seed).await?;
@@ -59,8 +59,8 @@ impl CoreProcess {
     async fn start_demo_edge(&mut self, name: &str, region: &str, seed: u64) -> Result<()> {
         let labels = Labels::from_pairs([("region", region)]);
         let edge = self.start_edge(name, &format!("{EDGES_DIR}/{name}"), &labels).await?;
-        let target = self.process.start_demo(seed, region, edge).await?;
-        self.process.probe_targets.push(target);
+        let target = inputs::start_demo(&mut self.process, seed, region, edge).await?;
+        self.demo_targets.push(target);
         Ok(())
     }
 
@@ -68,12 +68,12 @@ impl CoreProcess {
     async fn drain_edge(&mut self, name: &str) {
         let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
         let process = &self.process;
-        let options = crate::options::edge(&process.options.config.edge, &dir, &Labels::default());
-        let files = process.folder.disk.clone();
-        match Edge::open_to_drain(options, files, process.clock.clone(), self.shards()).await {
+        let options = crate::options::edge(&process.config().edge, &dir, &Labels::default());
+        let files = process.folder().disk.clone();
+        match Edge::open_to_drain(options, files, process.clock(), self.shards()).await {
             Ok(edge) => {
-                let (metrics, clock) = (edge.metrics().clone(), process.clock.clone());
-                process.registry.add(&[("edge", name)], move || {
+                let (metrics, clock) = (edge.metrics().clone(), process.clock());
+                process.registry().add(&[("edge", name)], move || {
                     metrics.observe_time(clock.now_ms());
                     metrics.collect()
                 });
@@ -83,7 +83,7 @@ impl CoreProcess {
             Err(error) => {
                 warn!(dir, %error, "cannot send the remaining data of an edge of an earlier run");
                 let health = ComponentHealth::degraded(error.to_string());
-                process.health.watch(&component, move || health.clone());
+                process.health().watch(&component, move || health.clone());
             }
         }
     }

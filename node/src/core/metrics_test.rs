@@ -54,7 +54,7 @@ async fn documented_metrics_are_those_of_a_running_node() {
     core.serve(ServerListeners::default()).await.expect("serves");
     core.cluster().access().account(&Tenant::default());
     let mut exported = Labelled::new();
-    for metric in core.process.registry.collect() {
+    for metric in core.process.registry().collect() {
         let labels = exported.entry(metric.name.to_owned()).or_default();
         for (label, value) in metric.labels {
             let values = labels.entry(label.to_owned()).or_default();

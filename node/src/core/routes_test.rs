@@ -28,15 +28,15 @@ async fn documented_routes_are_those_of_a_running_core() {
     let dir = tempfile::tempdir().expect("creates a folder");
     let mut core = CoreProcess::open_for_test(dir.path()).await;
     core.serve(ServerListeners::default()).await.expect("serves");
-    let scrape = Scrape::new(scrape::Options::default(), core.process.scraped_edges.clone());
+    let scrape = Scrape::new(scrape::Options::default(), core.process.edges().scraped());
     let sections = [
         section("Ports 9090 and 8428: the API and the web UI", &core.api_table),
         section(
             "Port 8888: the node's own metrics",
-            self_metrics::routes(core.process.registry.clone()).table(),
+            self_metrics::routes(core.process.registry().clone()).table(),
         ),
         section("Port 8889: span metrics", scrape::routes(scrape).table()),
-        section("Port 13133: health", health::routes(core.process.health.clone()).table()),
+        section("Port 13133: health", health::routes(core.process.health().clone()).table()),
     ];
     core.stop().await.expect("stops");
     expect_file!["../../../docs/reference/routes.md"]

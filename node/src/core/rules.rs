@@ -16,9 +16,9 @@ const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 
 /// Starts the task that notifies the Alertmanagers, and returns them with the options of the rules.
 pub(super) fn start_notifications(process: &mut Process) -> Result<(Arc<Alertmanagers>, Options)> {
-    let config = &process.options.config;
+    let config = process.config();
     let url = match config.rules.external_url.trim_end_matches('/') {
-        "" => process.url(process.ports.api),
+        "" => process.endpoints().url(process.endpoints().ports().api),
         given => given.into(),
     };
     let external = External { url, labels: Labels::from_pairs(&config.rules.external_labels) };
@@ -31,22 +31,22 @@ pub(super) fn start_notifications(process: &mut Process) -> Result<(Arc<Alertman
         remote_write: targets.collect::<Result<_>>()?,
         naming: config.names.naming(),
         external,
-        own_alerts: config.rules.own_alerts.then(|| (process.own_tenant(), OWN_ALERTS)),
+        own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
         max_points: config.query.max_points(),
         fine_quantiles: config.query.fine_quantiles,
         wrap_query: |query| Box::pin(CountedQuery::new(query)),
     };
-    process.input_stage.spawn_endless("the notifications", alertmanagers.clone().run());
+    process.input_stage().spawn_endless("the notifications", alertmanagers.clone().run());
     let observed = alertmanagers.clone();
-    process.registry.add(&[], move || observed.collect());
+    process.registry().add(&[], move || observed.collect());
     Ok((alertmanagers, options))
 }
 
 /// Loads `rules.files` now and on each SIGHUP. Returns the route that reloads them.
 pub(super) async fn load_files(process: &mut Process, rules: Arc<Rules>) -> Result<Routes> {
-    let files = ConfiguredFiles { rules, patterns: process.options.config.rules.files.clone() };
+    let files = ConfiguredFiles { rules, patterns: process.config().rules.files.clone() };
     files.load().await.context("cannot load rules.files")?;
-    process.input_stage.spawn_endless(
+    process.input_stage().spawn_endless(
         "the reader of rules.files",
         files.clone().reload_on(signal(SignalKind::hangup())?),
     );

@@ -18,9 +18,10 @@ use super::roles::{Profile, Role};
 use super::{link, rules};
 use crate::health::Health;
 use crate::options::{self, processors};
+use crate::probe::Target;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
-use crate::{backup, health};
+use crate::{backup, health, inputs};
 
 /// On a busy processor, a thread with this nice value gets a third as much time as one that takes spans or runs Raft.
 const QUERY_NICE: i32 = 5;
@@ -35,6 +36,8 @@ pub(super) struct CoreProcess {
     pub(super) query_workers: Workers,
     /// Edges of earlier runs, which end once they have sent all data.
     pub(super) draining_stage: Stage,
+    /// The receivers of the demo's edges, which the prober checks.
+    pub(super) demo_targets: Vec<Target>,
     #[cfg(test)]
     pub(super) api_table: Vec<tributary_http::Route>,
 }
@@ -59,13 +62,14 @@ impl CoreProcess {
         } else {
             None
         };
+        inputs::check(&options.config)?;
         let mut process = Process::new(options, ports, folder, identity, health)?;
         // One for each running query, and one for each processor, which large queries use.
         let threads = tributary_api::Options::default().max_running + processors();
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
             .context("cannot start the threads for queries")?;
         let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
-        log_membership(&process.options.config, &core.handle().cluster.membership());
+        log_membership(process.config(), &core.handle().cluster.membership());
         observe(&mut process, core.handle());
         Ok(CoreProcess {
             profile,
@@ -73,6 +77,7 @@ impl CoreProcess {
             core,
             query_workers,
             draining_stage: Stage::default(),
+            demo_targets: Vec::new(),
             #[cfg(test)]
             api_table: Vec::new(),
         })
@@ -110,20 +115,20 @@ async fn start_core(
     query_workers: Workers,
 ) -> Result<Core> {
     let (notifier, rules) = rules::start_notifications(process)?;
-    let config = &process.options.config;
+    let config = process.config();
     let mut member = options::core(config, profile.shards);
-    member.access = process.guard.access.clone();
-    let of_peer = process.identity.as_ref().filter(|_| profile.has(Role::Peer));
+    member.access = process.access();
+    let of_peer = if profile.has(Role::Peer) { process.endpoints().identity() } else { None };
     let link = of_peer.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
     // On the threads of the API, a rule would wait for all running queries each time that it yields.
     let rule_workers =
         Workers::start("rules", processors(), 0).context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
-    let restore = process.options.joining.restore.as_ref();
+    let restore = process.options().joining.restore.as_ref();
     let environment = Environment {
-        disk: (*process.folder.disk).clone(),
-        clock: process.clock.clone(),
-        identity: process.identity.clone(),
+        disk: (*process.folder().disk).clone(),
+        clock: process.clock(),
+        identity: process.endpoints().identity().cloned(),
         link,
         backup: backup::configured(&config.backup)?,
         restore_from: restore.map(|from| backup::open(&from.url, &config.backup)).transpose()?,
@@ -144,7 +149,7 @@ async fn start_core(
     };
     match Box::pin(Core::start(environment, options)).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
-            Err(error).context(process.folder.cannot_open())
+            Err(error).context(process.folder().cannot_open())
         }
         started => Ok(started?),
     }
@@ -180,8 +185,8 @@ fn log_membership(config: &Config, membership: &Membership) {
 
 fn observe(process: &mut Process, core: &CoreHandle) {
     let CoreHandle { cluster, control, rule_metrics, backups, .. } = core.clone();
-    let clock = process.clock.clone();
-    process.registry.add(&[], move || {
+    let clock = process.clock();
+    process.registry().add(&[], move || {
         [
             control.collect(),
             cluster.store().collect(),
@@ -192,22 +197,22 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         .concat()
     });
     let table_metrics = core.table_metrics.clone();
-    process.registry.add(&[], move || table_metrics.collect());
+    process.registry().add(&[], move || table_metrics.collect());
     let store = core.cluster.store().clone();
-    process.health.watch("store", move || health::store(&store.failed_shards()));
+    process.health().watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);
     watch_free_space(process, &core.cluster);
     let status = core.control.status.clone();
-    let not_ready = process.health.not_ready("replicas", "the core has just started");
-    process.input_stage.spawn_finite("the wait for readiness", async move {
+    let not_ready = process.health().not_ready("replicas", "the core has just started");
+    process.input_stage().spawn_finite("the wait for readiness", async move {
         while let Some(reason) = status.reason_not_ready().await {
             not_ready.set_reason(reason);
             tokio::time::sleep(CHECK_READINESS_EVERY).await;
         }
     });
     // Load balancers send the clients of a draining core to other cores.
-    let (cluster, health) = (core.cluster.clone(), process.health.clone());
-    process.input_stage.spawn_finite("the wait for a drain", async move {
+    let (cluster, health) = (core.cluster.clone(), process.health().clone());
+    process.input_stage().spawn_finite("the wait for a drain", async move {
         cluster.await_drain().await;
         health.stop();
     });

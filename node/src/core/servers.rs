@@ -54,14 +54,15 @@ impl CoreProcess {
     /// Starts the servers, and the prober that checks them.
     pub(super) async fn serve(&mut self, listeners: ServerListeners) -> Result<()> {
         let CoreHandle { rules, edge: own_edge, .. } = self.core.handle().clone();
-        let target = self.process.own_target(self.process.ports.api, |address| {
+        let endpoints = self.process.endpoints();
+        let target = endpoints.own_target(endpoints.ports().api, |address| {
             Target::page("tributary-api", address, "/health")
         });
-        self.process.probe_targets.push(target);
-        let (prober, probes) = self.process.prober(own_edge.clone());
+        let targets = self.demo_targets.iter().cloned().chain([target]).collect();
+        let (prober, probes) = self.process.prober(own_edge.clone(), targets);
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own =
-            if self.profile.has(Role::Edge) { self.process.own_edges.clone() } else { Vec::new() };
+            if self.profile.has(Role::Edge) { self.process.edges().statuses() } else { Vec::new() };
         let edges = Arc::new(self.core.handle().control.edges.with_own(own));
         let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
@@ -72,7 +73,7 @@ impl CoreProcess {
             api = api.merge(load_files(&mut self.process, rules).await?);
         }
         let (api, counts) = RequestCounts::of(api);
-        self.process.registry.add(&[], move || counts.collect());
+        self.process.registry().add(&[], move || counts.collect());
         #[cfg(test)]
         self.api_table.extend(api.table());
 
@@ -80,43 +81,44 @@ impl CoreProcess {
         process.serve("the API", listeners.api, api);
         process.serve_self_metrics(listeners.self_metrics);
         process.serve_span_metrics(listeners.span_metrics);
-        process.input_stage.spawn("the prober", |shutdown| prober.run(shutdown));
+        process.input_stage().spawn("the prober", |shutdown| prober.run(shutdown));
         Ok(())
     }
 
     /// Starts what a core does for its installation in Kubernetes, if it has one.
     fn follow_kubernetes(&mut self) -> Result<Option<PodJoins>> {
         let process = &mut self.process;
-        let config = &process.options.config.kubernetes;
+        let config = process.config().kubernetes.clone();
         let (Some(installation), Some(identity)) =
-            (kubernetes::installation(config)?, &process.identity)
+            (kubernetes::installation(&config)?, process.endpoints().identity())
         else {
             return Ok(None);
         };
-        let not_ready = process.health.not_ready("ca", "the CA is not published yet: see the log");
+        let not_ready =
+            process.health().not_ready("ca", "the CA is not published yet: see the log");
         let (ca, instance) = (identity.credentials().ca, config.instance.clone());
         let publication = keep_ca_published(installation.clone(), ca, instance, not_ready);
-        process.input_stage.spawn_endless("the publication of the CA", publication);
+        process.input_stage().spawn_endless("the publication of the CA", publication);
         let (health, observed) = tokio::sync::watch::channel(health::ComponentHealth::Ok);
-        process.health.watch("declarations", move || observed.borrow().clone());
+        process.health().watch("declarations", move || observed.borrow().clone());
         let core = self.core.handle().clone();
         let declarer = Declarer { installation: installation.clone(), core, health };
-        process.input_stage.spawn_endless("the declarations", declarer.run());
-        Ok(Some(PodJoins::new(installation, config.edge_hosts.clone())))
+        process.input_stage().spawn_endless("the declarations", declarer.run());
+        Ok(Some(PodJoins::new(installation, config.edge_hosts)))
     }
 
     fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {
         let (CoreHandle { cluster, control, rules, .. }, process) =
             (self.core.handle().clone(), &mut self.process);
         let Protection { keys, tls } =
-            process.identity.as_ref().map_or_else(Protection::default, |identity| {
+            process.endpoints().identity().map_or_else(Protection::default, |identity| {
                 Protection::of_admin_port(
-                    &process.options.config.listen,
-                    process.ports.is_exposed(),
+                    &process.config().listen,
+                    process.endpoints().ports().is_exposed(),
                     identity.server.clone(),
                 )
             });
-        let identity = process.identity.clone();
+        let identity = process.endpoints().identity().cloned();
         let archive = Arc::new(Archive::of_this_program());
         let service = AdminService {
             api,
@@ -128,20 +130,20 @@ impl CoreProcess {
             archive,
             is_peer: self.profile.has(Role::Peer),
         };
-        let router = Guard { keys, ..process.guard.clone() }
+        let router = Guard { keys, ..process.endpoints().guard().clone() }
             .protect_grpc(service.router(pod_joins), admin::permission_of);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
         process
-            .input_stage
+            .input_stage()
             .spawn("the admin port", |shutdown| http::serve(listeners, router, grpc, shutdown));
     }
 
     fn query_api(&self, probes: probe::Handle, rules: Arc<Rules>, edges: Arc<EdgeRegistry>) -> Api {
-        let config = &self.process.options.config;
+        let config = self.process.config();
         let source = self.core.handle().series.clone();
         let storage = api::Storage {
             scrub: self.core.handle().scrub.clone(),
-            disk: Some((*self.process.folder.disk).clone()),
+            disk: Some((*self.process.folder().disk).clone()),
             naming: config.names.naming(),
             source: source.clone(),
             rules,
@@ -150,7 +152,7 @@ impl CoreProcess {
             edges,
         };
         let cluster = self.cluster().clone();
-        let ports = &self.process.ports;
+        let ports = self.process.endpoints().ports();
         let options = api::Options {
             workers: self.query_workers.clone(),
             targets: Arc::new(move || probes.report()),
@@ -183,7 +185,7 @@ impl CoreProcess {
             fine_quantiles: config.query.fine_quantiles,
             ..query::Options::default()
         });
-        let clock = self.process.clock.clone();
+        let clock = self.process.clock();
         let api = Api::new(
             options,
             engine,
@@ -193,7 +195,7 @@ impl CoreProcess {
             clock,
         );
         let metrics = api.metrics().clone();
-        self.process.registry.add(&[], move || metrics.collect());
+        self.process.registry().add(&[], move || metrics.collect());
         api
     }
 
@@ -202,10 +204,10 @@ impl CoreProcess {
         for (index, state) in probes.targets().iter().enumerate() {
             let probes = probes.clone();
             let check = move || health::target(&probes.targets()[index]);
-            self.process.health.watch(&format!("probe:{}", state.target.url()), check);
+            self.process.health().watch(&format!("probe:{}", state.target.url()), check);
         }
         let metrics = probes.metrics().clone();
-        self.process.registry.add(&[], move || metrics.collect());
+        self.process.registry().add(&[], move || metrics.collect());
     }
 
     /// The routes of the query API, and of what shares its port.
@@ -224,14 +226,14 @@ impl CoreProcess {
             tributary_control::HaPairs(self.cluster().clone()),
             access,
             Arc::new(retention),
-            process.clock.clone(),
+            process.clock(),
         );
         let metrics = remote_write.metrics().clone();
-        process.registry.add(&[], move || metrics.collect());
+        process.registry().add(&[], move || metrics.collect());
         api::routes(api)
             .merge(web::routes())
             // A Prometheus serves its own metrics on the port of its API.
-            .merge(self_metrics::metrics_route(process.registry.clone()))
+            .merge(self_metrics::metrics_route(process.registry().clone()))
             .merge(remote_write.routes())
     }
 }

@@ -3,14 +3,16 @@
 
 mod data_folder;
 mod disk_space;
-mod edges;
+mod endpoints;
 mod health_port;
 mod joining;
+mod local_edges;
 mod options;
 pub(crate) mod ports;
 mod protection;
 mod running;
 mod signals;
+mod stages;
 mod system;
 
 pub(crate) use data_folder::DataFolder;

@@ -1,28 +1,29 @@
 //! The parts that every running process has.
 
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use anyhow::Result;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tributary_access::Access;
 use tributary_admin_proto::EdgeStatus;
-use tributary_config::ListenAddress;
+use tributary_config::Config;
 use tributary_core::{Stage, TaskFailure};
-use tributary_edge::{EdgeHandle, Pods};
-use tributary_forward::Undelivered;
+use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_http::{self as http, Guard, Routes};
-use tributary_identity::{NodeIdentity, is_on_loopback};
+use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
-use tributary_model::Tenant;
-use tributary_proto::{Clock, SystemClock};
+use tributary_model::Labels;
+use tributary_proto::{Clock, Shards, SystemClock};
 
 use super::data_folder::DataFolder;
 use super::disk_space::DiskSpace;
+use super::endpoints::Endpoints;
+use super::local_edges::LocalEdges;
 use super::options::Options;
-use super::ports::{Ports, with_port};
-use super::protection::{Protection, follow_files, remind_of_open_ports};
-use crate::health::{ComponentHealth, Health};
+use super::ports::Ports;
+use super::stages::Stages;
+use crate::health::{self, ComponentHealth, Health};
 use crate::kubernetes::watch_pods;
 use crate::probe::{self, Prober, Target};
 use crate::scrape;
@@ -30,31 +31,17 @@ use crate::self_metrics::{self, Registry};
 
 const RENEWAL_OVERDUE: &str = "the renewal of the node's certificate is overdue: the log says why. The node has to reach the admin port of a core";
 
-/// A running process with its metrics, its health and its tasks. The stages stop in the order of the fields.
+/// A running process with its metrics, its health and its tasks.
 pub(crate) struct Process {
-    pub(crate) options: Options,
-    pub(crate) ports: Ports,
-    pub(crate) folder: DataFolder,
-    pub(crate) disk_space: watch::Receiver<DiskSpace>,
-    /// `None` for `tributary dev` on loopback, which needs no certificates.
-    pub(crate) identity: Option<Arc<NodeIdentity>>,
-    /// That of the ports for clients.
-    pub(crate) protection: Protection,
-    pub(crate) guard: Guard,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) registry: Registry,
-    pub(crate) health: Health,
-    /// What the prober checks besides the endpoint with the process's own metrics.
-    pub(crate) probe_targets: Vec<Target>,
-    pub(crate) scraped_edges: scrape::Edges,
-    pub(crate) own_edges: Vec<EdgeStatus>,
-    /// The receivers, the API, and all other tasks that receive requests or data.
-    pub(crate) input_stage: Stage,
-    pub(crate) edge_stage: Stage,
-    /// The destinations that still lacked data when that stage stopped.
-    pub(crate) undelivered: Arc<OnceLock<Undelivered>>,
-    /// The pods of the Kubernetes cluster, if spans get their attributes.
-    pub(crate) pods: Option<Arc<Pods>>,
+    options: Options,
+    folder: DataFolder,
+    disk_space: watch::Receiver<DiskSpace>,
+    clock: Arc<dyn Clock>,
+    endpoints: Endpoints,
+    registry: Registry,
+    health: Health,
+    edges: LocalEdges,
+    stages: Stages,
 }
 
 impl Process {
@@ -65,150 +52,138 @@ impl Process {
         identity: Option<Arc<NodeIdentity>>,
         health: Health,
     ) -> Result<Self> {
-        crate::forwarding::check(&options.config)?;
-        crate::kafka::check_sources(&options.config)?;
-        memory::respect_limit(options.config.edge.memory.soft.in_memory());
+        let config = &options.config;
+        memory::respect_limit(config.edge.memory.soft.in_memory());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let listen = &options.config.listen;
-        remind_of_open_ports(listen);
-        let mut hosts = identity.iter().flat_map(|identity| &identity.hosts);
-        if let Some(host) = hosts.find(|host| !is_on_loopback(&with_port(host, 0)))
-            && !(Protection::is_needed(listen, ports.is_exposed()) || listen.without_keys)
-        {
-            anyhow::bail!(
-                "this node serves as {host}, and would now listen on loopback without API keys: add --listen 0.0.0.0, or set listen.keys_on_loopback for a proxy"
-            );
-        }
-        let certificates =
-            identity.as_ref().map(|identity| identity.server.clone()).unwrap_or_default();
-        let mut input_stage = Stage::default();
-        if !listen.tls.certificate.is_empty() {
-            input_stage.spawn_endless(
-                "the reader of listen.tls",
-                follow_files(listen.tls.clone(), certificates.clone())?,
-            );
-        }
-        let protection = Protection::of_clients(listen, ports.is_exposed(), certificates);
-        let disk_space = DiskSpace::watch(options.data.clone(), &mut input_stage);
-        let pods = watch_pods(&options.config.kubernetes, &health, &mut input_stage)?;
-        let mut process = Process {
+        let mut stages = Stages::default();
+        let endpoints =
+            Endpoints::new(&config.listen, ports, identity, clock.clone(), &mut stages.input)?;
+        let disk_space = DiskSpace::watch(options.data.clone(), &mut stages.input);
+        let edges = LocalEdges::new(watch_pods(&config.kubernetes, &health, &mut stages.input)?);
+        let registry = Registry::default();
+        let process = Process {
             options,
-            ports,
             folder,
             disk_space,
-            identity,
-            guard: Guard {
-                access: Arc::default(),
-                keys: protection.keys,
-                clock: clock.clone(),
-                denied: Arc::default(),
-            },
-            protection,
-            health,
             clock,
-            registry: Registry::default(),
-            own_edges: Vec::new(),
-            probe_targets: Vec::new(),
-            scraped_edges: scrape::Edges::default(),
-            input_stage,
-            edge_stage: Stage::default(),
-            undelivered: Arc::default(),
-            pods,
+            endpoints,
+            registry,
+            health,
+            edges,
+            stages,
         };
         process.observe();
-        let receiver = process
-            .own_target(ports.otlp_http, |address| Target::receiver("tributary-edge", address));
-        process.probe_targets.push(receiver);
         Ok(process)
     }
 
-    fn observe(&self) {
-        self.registry.add(&[], self_metrics::process);
-        self.registry.add(&[], memory::metrics);
-        self.registry.add(&[], self_metrics::build_info);
-        let disk_space = self.disk_space.clone();
-        self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
-        let Guard { access, denied, .. } = self.guard.clone();
-        self.registry.add(&[], move || access.collect());
-        let help = "Requests denied because the API key was missing, invalid or lacked the permission. OTLP requests are not included.";
-        self.registry
-            .add(&[], move || vec![denied.metric("tributary_http_requests_denied_total", help)]);
-        if let Some(identity) = self.identity.clone() {
-            let watched = identity.clone();
-            self.registry.add(&[], move || identity.collect());
-            self.health.watch("certificate", move || {
-                if watched.is_renewal_overdue() {
-                    ComponentHealth::degraded(RENEWAL_OVERDUE)
-                } else {
-                    ComponentHealth::Ok
-                }
-            });
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.options.config
+    }
+
+    pub(crate) fn folder(&self) -> &DataFolder {
+        &self.folder
+    }
+
+    pub(crate) fn disk_space(&self) -> watch::Receiver<DiskSpace> {
+        self.disk_space.clone()
+    }
+
+    pub(crate) fn clock(&self) -> Arc<dyn Clock> {
+        self.clock.clone()
+    }
+
+    pub(crate) fn endpoints(&self) -> &Endpoints {
+        &self.endpoints
+    }
+
+    /// The tenant registry and the accounts, which all ports and edges share.
+    pub(crate) fn access(&self) -> Arc<Access> {
+        self.endpoints.guard().access.clone()
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.health
+    }
+
+    pub(crate) fn edges(&self) -> &LocalEdges {
+        &self.edges
+    }
+
+    /// The stage of all tasks that receive requests or data. It stops first.
+    pub(crate) fn input_stage(&mut self) -> &mut Stage {
+        &mut self.stages.input
+    }
+
+    /// The stage of the tasks that deliver what the input has accepted.
+    pub(crate) fn edge_stage(&mut self) -> &mut Stage {
+        &mut self.stages.edges
+    }
+
+    /// Opens an edge in the folder `dir` and starts it. `name` is the label `edge` of its metrics, and `labels` are
+    /// added to the configured external labels.
+    pub(crate) async fn start_edge(
+        &mut self,
+        name: &str,
+        dir: &str,
+        labels: &Labels,
+        shards: Arc<dyn Shards>,
+    ) -> Result<EdgeHandle, EdgeError> {
+        let (options, files) = (self.edge_options(dir, labels), self.folder.disk.clone());
+        let (edge, handle) =
+            Edge::open(options, BootIdentity::random(), files, self.clock.clone(), shards).await?;
+        self.stages.edges.spawn("an edge", |shutdown| edge.run(shutdown));
+        self.observe_edge(name, &handle);
+        Ok(handle)
+    }
+
+    pub(crate) fn edge_options(&self, dir: &str, labels: &Labels) -> tributary_edge::Options {
+        tributary_edge::Options {
+            access: self.access(),
+            pods: self.edges.pods(),
+            ..crate::options::edge(&self.options.config.edge, dir, labels)
         }
     }
 
-    /// Whether the node and its cores are all on loopback, with no API keys. Its own metrics then belong to the tenant `default`,
-    /// so that `up` can be queried at once.
-    fn is_local(&self) -> bool {
-        let cores = self.identity.iter().flat_map(|identity| identity.credentials().cores);
-        !Protection::is_needed(&self.options.config.listen, self.ports.is_exposed())
-            && !self.options.config.listen.without_keys
-            && cores.into_iter().all(|core| is_on_loopback(&core.link))
+    /// Adds a running edge to the metrics and the health of the process.
+    pub(crate) fn observe_edge(&mut self, name: &str, handle: &EdgeHandle) {
+        self.edges.add(name, handle);
+        let observed = handle.clone();
+        self.registry.add(&[("edge", name)], move || observed.collect());
+        self.watch_edge(&format!("edge:{name}"), handle.metrics().clone());
     }
 
-    /// The tenant that has the node's own metrics.
-    pub(crate) fn own_tenant(&self) -> Tenant {
-        if self.is_local() { Tenant::default() } else { Tenant::system() }
+    /// Reports the health of an edge as that of `component`.
+    pub(crate) fn watch_edge(&self, component: &str, metrics: Arc<EdgeMetrics>) {
+        let (clock, journal_limit) =
+            (self.clock.clone(), self.options.config.edge.journal.limit.get());
+        self.health.watch(component, move || {
+            metrics.observe_time(clock.now_ms());
+            health::edge(&metrics, journal_limit)
+        });
     }
 
-    /// A target on a port of this process. Beyond one machine, the node's name and role tell its series from those of other nodes.
-    pub(crate) fn own_target(
-        &self,
-        port: ListenAddress,
-        target: impl FnOnce(SocketAddr) -> Target,
-    ) -> Target {
-        let target = target(port.local());
-        let Some(identity) = self.identity.as_ref().filter(|_| !self.is_local()) else {
-            return target;
-        };
-        let ca = self.protection.has_tls().then_some(identity.ca);
-        target
-            .with_credentials(self.guard.access.probe_key(), ca)
-            .with_label("instance", &with_port(identity.link.name().short(), port.port))
-            .with_label("role", if identity.link.name().is_core() { "core" } else { "edge" })
-    }
-
-    /// The address of a port for clients, for the banner.
-    pub(crate) fn address(&self, port: ListenAddress) -> String {
-        let host = self
-            .identity
-            .as_ref()
-            .and_then(|identity| identity.hosts.first())
-            .filter(|_| !port.is_loopback());
-        with_port(host.map_or("localhost", String::as_str), port.port)
-    }
-
-    pub(crate) fn url(&self, port: ListenAddress) -> String {
-        format!(
-            "{}://{}",
-            if self.protection.has_tls() { "https" } else { "http" },
-            self.address(port)
-        )
-    }
-
-    /// Creates the prober, which stores its samples through `edge`.
-    pub(crate) fn prober(&self, edge: EdgeHandle) -> (Prober, probe::Handle) {
-        let own = self.own_target(self.ports.self_metrics, |address| {
+    /// Creates the prober of the process's own metrics, its receiver and `others`. It stores its
+    /// samples through `edge`.
+    pub(crate) fn prober(&self, edge: EdgeHandle, others: Vec<Target>) -> (Prober, probe::Handle) {
+        let endpoints = &self.endpoints;
+        let own = endpoints.own_target(endpoints.ports().self_metrics, |address| {
             Target::page("tributary", address, "/metrics")
         });
-        let options = probe::Options { tenant: self.own_tenant(), ..probe::Options::default() };
-        Prober::new(
-            options,
-            own,
-            self.probe_targets.clone(),
-            self.registry.clone(),
-            edge,
-            self.clock.clone(),
-        )
+        let receiver = endpoints.own_target(endpoints.ports().otlp_http, |address| {
+            Target::receiver("tributary-edge", address)
+        });
+        let targets = std::iter::once(receiver).chain(others).collect();
+        let options =
+            probe::Options { tenant: endpoints.own_tenant(), ..probe::Options::default() };
+        Prober::new(options, own, targets, self.registry.clone(), edge, self.clock())
     }
 
     /// Starts an HTTP server for clients.
@@ -218,9 +193,10 @@ impl Process {
         listeners: Vec<TcpListener>,
         routes: Routes,
     ) {
-        let (router, tls) = (self.guard.protect(routes), self.protection.tls.clone());
+        let router = self.endpoints.guard().protect(routes);
+        let tls = self.endpoints.protection().tls.clone();
         let options = http::Options { tls, ..http::Options::default() };
-        self.input_stage.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
+        self.stages.input.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
     }
 
     pub(crate) fn serve_self_metrics(&mut self, listeners: Vec<TcpListener>) {
@@ -231,7 +207,7 @@ impl Process {
     pub(crate) fn serve_span_metrics(&mut self, listeners: Vec<TcpListener>) {
         let naming = self.options.config.names.naming();
         let options = scrape::Options { naming, ..scrape::Options::default() };
-        let scrape = scrape::Scrape::new(options, self.scraped_edges.clone());
+        let scrape = scrape::Scrape::new(options, self.edges.scraped());
         let metrics = scrape.metrics().clone();
         self.registry.add(&[], move || metrics.collect());
         self.serve("the span metrics port", listeners, scrape::routes(scrape));
@@ -240,15 +216,12 @@ impl Process {
     /// How long the process serves on after SIGTERM. Load balancers reach only ports beyond loopback.
     pub(crate) fn stop_delay(&self) -> std::time::Duration {
         let delay = self.options.config.edge.shutdown.delay.get();
-        if self.ports.is_exposed() { delay } else { std::time::Duration::ZERO }
+        if self.endpoints.ports().is_exposed() { delay } else { std::time::Duration::ZERO }
     }
 
     /// Waits until a task ends unexpectedly.
     pub(crate) async fn failed(&mut self) -> anyhow::Error {
-        tokio::select! {
-            failure = self.input_stage.failed() => failure.into(),
-            failure = self.edge_stage.failed() => failure.into(),
-        }
+        self.stages.failed().await.into()
     }
 
     /// Stops all stages in order, even if one fails. `stop_shards` runs once the edges have stopped sending.
@@ -258,8 +231,31 @@ impl Process {
     ) -> Result<()> {
         // First, so that load balancers send no more requests.
         self.health.stop();
-        let results =
-            [self.input_stage.stop().await, self.edge_stage.stop().await, stop_shards.await];
-        Ok(results.into_iter().collect::<Result<(), _>>()?)
+        let stopped = self.stages.stop().await;
+        Ok(stopped.and(stop_shards.await)?)
+    }
+
+    fn observe(&self) {
+        self.registry.add(&[], self_metrics::process);
+        self.registry.add(&[], memory::metrics);
+        self.registry.add(&[], self_metrics::build_info);
+        let disk_space = self.disk_space.clone();
+        self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
+        let Guard { access, denied, .. } = self.endpoints.guard().clone();
+        self.registry.add(&[], move || access.collect());
+        let help = "Requests denied because the API key was missing, invalid or lacked the permission. OTLP requests are not included.";
+        self.registry
+            .add(&[], move || vec![denied.metric("tributary_http_requests_denied_total", help)]);
+        if let Some(identity) = self.endpoints.identity().cloned() {
+            let watched = identity.clone();
+            self.registry.add(&[], move || identity.collect());
+            self.health.watch("certificate", move || {
+                if watched.is_renewal_overdue() {
+                    ComponentHealth::degraded(RENEWAL_OVERDUE)
+                } else {
+                    ComponentHealth::Ok
+                }
+            });
+        }
     }
 }
