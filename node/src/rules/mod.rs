@@ -1,5 +1,6 @@
 //! The core's part in evaluating rules: the way to the Alertmanagers, and rule files on disk.
 
+#[path = "../../../core/rules/src/evaluator/alertmanagers.rs"]
 mod alertmanagers;
 mod client;
 mod files;
