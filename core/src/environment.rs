@@ -8,7 +8,6 @@ use tributary_identity::NodeIdentity;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors};
 use tributary_proto::Clock;
-use tributary_rules::Notifier;
 
 pub struct Environment<D> {
     /// The data folder, which the caller has locked.
@@ -22,8 +21,6 @@ pub struct Environment<D> {
     pub backup: Option<Bucket>,
     /// The bucket that the data folder was prepared from, if the core is to restore a cluster.
     pub restore_from: Option<Bucket>,
-    /// Receives the alerts while this core evaluates the rules.
-    pub notifier: Arc<dyn Notifier>,
     /// Runs the reads of this core's shards for the queries of other cores.
     pub query_executor: Executor,
     pub rule_executor: Executor,
@@ -44,7 +41,7 @@ pub type Executor = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()>
 
 impl<D> Environment<D> {
     /// An environment without an identity, a link or threads of its own.
-    pub fn new(disk: D, clock: Arc<dyn Clock>, notifier: Arc<dyn Notifier>) -> Self {
+    pub fn new(disk: D, clock: Arc<dyn Clock>) -> Self {
         let inline: Executor = Arc::new(|work| work);
         Environment {
             disk,
@@ -53,7 +50,6 @@ impl<D> Environment<D> {
             link: None,
             backup: None,
             restore_from: None,
-            notifier,
             query_executor: inline.clone(),
             rule_executor: inline,
         }

@@ -18,7 +18,7 @@ use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
     maintain_membership,
 };
-use tributary_rules::{EvaluatorService, Notifier, RuleMetrics, Rules};
+use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
 use tributary_store::{ScrubHandle, Scrubber};
 use tributary_table::{TableMetrics, TableService};
 
@@ -38,8 +38,8 @@ pub struct Core {
     edge_options: tributary_edge::Options,
     table_options: Option<tributary_table::Options>,
     drain_delay: Duration,
-    /// What the evaluator of rules needs, until it is started.
-    evaluation: Option<(Arc<dyn Notifier>, Executor)>,
+    /// The threads for the evaluator of rules, until it is started.
+    rule_executor: Option<Executor>,
 }
 
 /// The parts of a running core that answer requests.
@@ -53,6 +53,7 @@ pub struct CoreHandle {
     pub series: SpanSeries,
     pub rules: Arc<Rules>,
     pub rule_metrics: Arc<RuleMetrics>,
+    pub alertmanagers: Arc<Alertmanagers>,
     pub scrub: ScrubHandle,
     pub backups: Arc<Backups>,
     pub table_metrics: Arc<TableMetrics>,
@@ -74,6 +75,9 @@ impl Core {
         options: Options,
     ) -> Result<Core, CoreError> {
         let mut stages = Stages::default();
+        // This starts early, so that the names are resolved when the first alert fires.
+        let alertmanagers = Alertmanagers::new(&options.rules);
+        stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
         let files = Arc::new(environment.disk.clone());
         let clock = environment.clock.clone();
         let joined = JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
@@ -123,6 +127,7 @@ impl Core {
             series,
             rules,
             rule_metrics: Arc::default(),
+            alertmanagers,
             scrub,
             backups,
             table_metrics: Arc::default(),
@@ -135,7 +140,7 @@ impl Core {
             edge_options,
             table_options: options.table,
             drain_delay: options.drain_delay,
-            evaluation: Some((environment.notifier, environment.rule_executor)),
+            rule_executor: Some(environment.rule_executor),
         })
     }
 
@@ -186,7 +191,8 @@ impl Core {
         }
     }
 
-    /// Stops retention and the rules ahead of the other stages, for a caller whose notifier stops before the core.
+    /// Stops retention and the rules ahead of the other stages, so that no rule is evaluated while
+    /// the caller stops its receivers and edges.
     pub async fn stop_services(&mut self) -> Result<(), TaskFailure> {
         self.stages.services.stop().await
     }
@@ -202,9 +208,11 @@ impl Core {
     }
 
     fn start_services(&mut self) {
-        let Some((notifier, executor)) = self.evaluation.take() else { return };
-        let CoreHandle { cluster, rules, series, rule_metrics, backups, .. } = self.handle.clone();
-        let evaluator = EvaluatorService { rules, source: series, notifier, metrics: rule_metrics };
+        let Some(executor) = self.rule_executor.take() else { return };
+        let CoreHandle { cluster, rules, series, rule_metrics, alertmanagers, backups, .. } =
+            self.handle.clone();
+        let evaluator =
+            EvaluatorService { rules, source: series, alertmanagers, metrics: rule_metrics };
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| {
             executor(Box::pin(evaluator.run(shutdown)))

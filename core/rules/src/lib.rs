@@ -13,7 +13,7 @@
 //! The modules are layers, and each imports only from those below it:
 //!
 //! ```text
-//! evaluator      the role of the evaluator, the tasks of rule groups, backfills, remote write to other servers
+//! evaluator      the role of the evaluator, the tasks of rule groups, backfills, notifications, remote write
 //! cluster        what any core knows and changes: files, the catalogue, saved states
 //! slo            objectives, their rules and their budgets
 //! unit_test      the tests that people write for promtool
@@ -31,6 +31,7 @@ pub mod slo;
 mod template;
 pub mod unit_test;
 
+pub use cluster::alertmanager_target::{AlertmanagerClient, AlertmanagerTarget};
 pub use cluster::backfill::{Backfill, RuleFilter};
 pub use cluster::catalogue::{BUILT_IN, ScheduledGroup};
 pub use cluster::remote_write_target::{Delivery, RemoteWriteClient, RemoteWriteTarget};
@@ -38,5 +39,5 @@ pub use cluster::{FileChange, GroupStatus, Options, Rules, RulesError};
 pub use definition::{Alerting, InvalidFile, Rule, RuleGroup, parse_file};
 pub use duration::{format_duration, parse_duration};
 pub use evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState, WrapQuery};
-pub use evaluator::{EvaluatorService, Notification, Notifier, Role, RuleMetrics};
-pub use template::{External, Template, query_link};
+pub use evaluator::{Alertmanagers, EvaluatorService, RuleMetrics};
+pub use template::{External, Template};

@@ -18,8 +18,6 @@ use tributary_metadata::ClusterMetadata;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, Clock, DAY_MS, ShardId};
 
-use crate::support::NoAlertmanager;
-
 /// The bucket and the clock, which outlive the cores.
 struct Site {
     objects: Arc<InMemory>,
@@ -56,7 +54,7 @@ impl Site {
             (64 << 10, 24 * (64 << 10));
         options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
         options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
-        let usual = Environment::new(disk, self.clock.clone(), Arc::new(NoAlertmanager));
+        let usual = Environment::new(disk, self.clock.clone());
         let core =
             Box::pin(Core::start(Environment { backup: Some(self.bucket("a")), ..usual }, options))
                 .await

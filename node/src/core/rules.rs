@@ -10,24 +10,26 @@ use tributary_model::Labels;
 use tributary_rules::{External, Options, Rules};
 
 use crate::process::Process;
-use crate::rules::{Alertmanagers, ConfiguredFiles, remote_write_target};
+use crate::rules::{ConfiguredFiles, alertmanager_target, remote_write_target};
 
 const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 
-/// Starts the task that notifies the Alertmanagers, and returns them with the options of the rules.
-pub(super) fn start_notifications(process: &mut Process) -> Result<(Arc<Alertmanagers>, Options)> {
+/// Returns the options of the rules, with the clients for Alertmanagers and remote write.
+pub(super) fn options(process: &Process) -> Result<Options> {
     let config = process.config();
     let url = match config.rules.external_url.trim_end_matches('/') {
         "" => process.endpoints().url(process.endpoints().ports().api),
         given => given.into(),
     };
     let external = External { url, labels: Labels::from_pairs(&config.rules.external_labels) };
-    let alertmanagers =
-        Arc::new(Alertmanagers::new(&config.rules.alertmanagers, external.clone())?);
+    let alertmanagers = config.rules.alertmanagers.iter().map(|target| {
+        alertmanager_target(target).with_context(|| format!("the Alertmanager {}", target.url))
+    });
     let targets = config.remote_write.iter().map(|(name, target)| {
         remote_write_target(name, target).with_context(|| format!("remote_write.{name}"))
     });
-    let options = Options {
+    Ok(Options {
+        alertmanagers: alertmanagers.collect::<Result<_>>()?,
         remote_write: targets.collect::<Result<_>>()?,
         naming: config.names.naming(),
         external,
@@ -35,11 +37,7 @@ pub(super) fn start_notifications(process: &mut Process) -> Result<(Arc<Alertman
         max_points: config.query.max_points(),
         fine_quantiles: config.query.fine_quantiles,
         wrap_query: |query| Box::pin(CountedQuery::new(query)),
-    };
-    process.input_stage().spawn_endless("the notifications", alertmanagers.clone().run());
-    let observed = alertmanagers.clone();
-    process.registry().add(&[], move || observed.collect());
-    Ok((alertmanagers, options))
+    })
 }
 
 /// Loads `rules.files` now and on each SIGHUP. Returns the route that reloads them.

@@ -114,7 +114,7 @@ async fn start_core(
     process: &mut Process,
     query_workers: Workers,
 ) -> Result<Core> {
-    let (notifier, rules) = rules::start_notifications(process)?;
+    let rules = rules::options(process)?;
     let config = process.config();
     let mut member = options::core(config, profile.shards);
     member.access = process.access();
@@ -132,7 +132,6 @@ async fn start_core(
         link,
         backup: backup::configured(&config.backup)?,
         restore_from: restore.map(|from| backup::open(&from.url, &config.backup)).transpose()?,
-        notifier,
         query_executor: Arc::new(move |read| run_query(Box::pin(CountedQuery::new(read)))),
         rule_executor: executor(rule_workers),
     };
@@ -184,7 +183,7 @@ fn log_membership(config: &Config, membership: &Membership) {
 }
 
 fn observe(process: &mut Process, core: &CoreHandle) {
-    let CoreHandle { cluster, control, rule_metrics, backups, .. } = core.clone();
+    let CoreHandle { cluster, control, rule_metrics, alertmanagers, backups, .. } = core.clone();
     let clock = process.clock();
     process.registry().add(&[], move || {
         [
@@ -193,6 +192,7 @@ fn observe(process: &mut Process, core: &CoreHandle) {
             cluster.collect_replication(),
             backups.collect(),
             rule_metrics.collect(clock.now_ms()),
+            alertmanagers.collect(),
         ]
         .concat()
     });

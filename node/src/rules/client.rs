@@ -2,51 +2,56 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::io;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result};
+use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{StatusCode, Uri};
 use reqwest::{Body, RequestBuilder};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tributary_config::Alertmanager;
+use tributary_http_client::{self as http_client, describe};
 use tributary_link::ClientTls;
+use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
 
 use super::lock;
-use tributary_http_client::{self as http_client, describe};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Client {
-    pub(super) config: Alertmanager,
+struct Client {
+    config: Alertmanager,
     url: Uri,
     /// The client of each address. `addresses` removes those that are gone.
     clients: Mutex<BTreeMap<SocketAddr, reqwest::Client>>,
 }
 
-/// The Alertmanager has refused the alerts for their content, so sending them again does not help.
-#[derive(Debug, thiserror::Error)]
-#[error("the Alertmanager refuses some alerts: {0}")]
-pub(super) struct Refused(String);
-
 pub(crate) fn alerts_url(config: &Alertmanager) -> String {
     format!("{}/api/v2/alerts", config.url.trim_end_matches('/'))
 }
 
-impl Client {
-    /// Checks that the files of the configuration can be read.
-    pub(super) fn new(config: Alertmanager) -> Result<Self> {
-        let client =
-            Client { url: alerts_url(&config).parse()?, config, clients: Mutex::default() };
-        client.request(SocketAddr::from(([0; 4], 0))).map(|_| client)
-    }
+pub(crate) fn alertmanager_target(config: &Alertmanager) -> Result<AlertmanagerTarget> {
+    let url = alerts_url(config).parse()?;
+    let client = Client { url, config: config.clone(), clients: Mutex::default() };
+    // A file that cannot be read is reported at the start.
+    drop(client.request(SocketAddr::from(([0; 4], 0)))?);
+    Ok(AlertmanagerTarget {
+        url: config.url.clone(),
+        tenants: config.tenants.clone(),
+        client: Arc::new(client),
+    })
+}
 
+#[async_trait]
+impl AlertmanagerClient for Client {
     /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds would get each alert twice.
-    pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>> {
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let port = self.url.port_u16().unwrap_or(if self.url.scheme_str() == Some("https") {
             443
         } else {
@@ -55,9 +60,9 @@ impl Client {
         let found = timeout(TIMEOUT, lookup_host((self.host(), port)))
             .await
             .unwrap_or_else(|late| Err(late.into()));
-        let mut addresses = Vec::from_iter(
-            found.with_context(|| format!("the name {} cannot be resolved", self.host()))?,
-        );
+        let mut addresses = Vec::from_iter(found.map_err(|error| {
+            io::Error::other(format!("the name {} cannot be resolved: {error}", self.host()))
+        })?);
         if addresses.iter().any(SocketAddr::is_ipv4) {
             addresses.retain(SocketAddr::is_ipv4);
         }
@@ -65,34 +70,38 @@ impl Client {
         Ok(addresses)
     }
 
-    /// Connects, and posts `body` unless `may_send` then says otherwise.
-    pub(super) async fn post(
+    async fn post(
         &self,
         address: SocketAddr,
         body: Bytes,
-        may_send: impl Future<Output = bool> + Send + 'static,
-    ) -> Result<()> {
-        let request = self
-            .request(address)?
-            .header(CONTENT_TYPE, "application/json")
-            .header(CONTENT_LENGTH, body.len());
+        may_send: BoxFuture<'static, bool>,
+    ) -> Delivery {
+        let request = match self.request(address) {
+            Ok(request) => request,
+            Err(error) => return Delivery::Failed(format!("{error:#}")),
+        };
+        let request =
+            request.header(CONTENT_TYPE, "application/json").header(CONTENT_LENGTH, body.len());
         let body = futures::stream::once(async {
             may_send.await.then_some(body).ok_or("this core no longer evaluates the rules")
         });
         let exchange =
             async { http_client::read(request.body(Body::wrap_stream(body)).send().await?).await };
-        let (status, _, text) =
-            Box::pin(exchange).await.map_err(|error| anyhow!(describe(error)))?;
+        let (status, _, text) = match Box::pin(exchange).await {
+            Ok(response) => response,
+            Err(error) => return Delivery::Failed(describe(error)),
+        };
         let text = String::from_utf8_lossy(&text).trim().to_owned();
         match status {
-            status if status.is_success() => Ok(()),
-            StatusCode::BAD_REQUEST
-            | StatusCode::PAYLOAD_TOO_LARGE
-            | StatusCode::UNPROCESSABLE_ENTITY => Err(Refused(text).into()),
-            status => bail!("it answers {status}: {text}"),
+            status if status.is_success() => Delivery::Accepted,
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Delivery::Rejected(text),
+            StatusCode::PAYLOAD_TOO_LARGE => Delivery::TooLarge(text),
+            status => Delivery::Failed(format!("it answers {status}: {text}")),
         }
     }
+}
 
+impl Client {
     /// Reads the secret each time, so that it can be changed.
     fn request(&self, address: SocketAddr) -> Result<RequestBuilder> {
         let read = |file: &str| {

@@ -165,8 +165,7 @@ impl CoreSetup {
                 ObservedService { core, machine, surroundings, voted, appended }.start()
             }),
         });
-        let usual =
-            Environment::new(disk, Arc::new(self.clock.clone()), Arc::new(observed.delivered));
+        let usual = Environment::new(disk, Arc::new(self.clock.clone()));
         Box::pin(Core::start(
             Environment { identity: Some(identity), link, backup, ..usual },
             options,
@@ -204,6 +203,7 @@ impl CoreSetup {
         options.store.log.segment_bytes = plan.log_segment_bytes;
         options.rules.own_alerts =
             plan.has(Fault::Rules).then(|| (Tenant::system(), invariants::RULES));
+        options.rules.alertmanagers = vec![self.surroundings.observed.delivered.target()];
         options
     }
 }

@@ -2,16 +2,23 @@
 //! firing after it was sent as resolved.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde_json::Value;
 use tributary_core::CoreHandle;
-use tributary_model::Tenant;
+use tributary_model::{Tenant, rfc3339};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_rules::{Notification, Notifier, Role};
+use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
 
 use super::{Violation, violated};
 use crate::clock::now_ms;
+use crate::lock;
 
 const NAME: &str = "rules are evaluated once";
 
@@ -22,21 +29,57 @@ pub(crate) const RULES: &str = "groups:
 const INTERVAL_MS: i64 = 2_000;
 const PERIOD_MS: i64 = 20_000;
 const FIRING_MS: std::ops::Range<i64> = 6_000..14_000;
+/// The Alertmanager loses its response whenever it has received a multiple of this many alerts.
+const LOSES_RESPONSE_EVERY: usize = 3;
 
-/// The notifications in the order of their arrival, each with whether its alert was resolved.
+/// The Alertmanager of all cores. It keeps the alerts in the order of their arrival.
 #[derive(Clone, Default)]
-pub(crate) struct Delivered(Arc<Mutex<Vec<(Notification, bool)>>>);
+pub(crate) struct Delivered(Arc<Mutex<Vec<ReceivedAlert>>>);
 
-impl Notifier for Delivered {
-    fn notify(&self, role: &Role, notifications: Vec<Notification>) {
-        let (role, delivered) = (role.clone(), self.clone());
-        let with_phase = |sent: Notification| (sent.clone(), sent.ends_ms <= now_ms());
-        let notifications = Vec::from_iter(notifications.into_iter().map(with_phase));
-        tokio::spawn(async move {
-            if !notifications.is_empty() && role.is_held().await {
-                delivered.0.lock().expect("nothing panics while it is held").extend(notifications);
-            }
-        });
+struct ReceivedAlert {
+    starts_ms: i64,
+    ends_ms: i64,
+    is_resolved: bool,
+}
+
+impl Delivered {
+    pub(crate) fn target(&self) -> AlertmanagerTarget {
+        AlertmanagerTarget {
+            url: "http://alertmanager:9093".into(),
+            tenants: Vec::new(),
+            client: Arc::new(self.clone()),
+        }
+    }
+}
+
+#[async_trait]
+impl AlertmanagerClient for Delivered {
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok(vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 9093))])
+    }
+
+    async fn post(
+        &self,
+        _: SocketAddr,
+        body: Bytes,
+        may_send: BoxFuture<'static, bool>,
+    ) -> Delivery {
+        if !may_send.await {
+            return Delivery::Failed("the body was not sent".into());
+        }
+        let mut received = lock(&self.0);
+        for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
+            let time_ms =
+                |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
+            let starts_ms = time_ms("startsAt");
+            let ends_ms = time_ms("endsAt");
+            received.push(ReceivedAlert { starts_ms, ends_ms, is_resolved: ends_ms <= now_ms() });
+        }
+        if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
+            Delivery::Failed("the response is lost".into())
+        } else {
+            Delivery::Accepted
+        }
     }
 }
 
@@ -76,9 +119,7 @@ pub(crate) async fn rules_run_once(
         }
     }
     let mut resolved = BTreeMap::new();
-    for (Notification { starts_ms, ends_ms, .. }, is_resolved) in
-        delivered.0.lock().expect("nothing panics while it is held").iter()
-    {
+    for ReceivedAlert { starts_ms, ends_ms, is_resolved } in lock(&delivered.0).iter() {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
         let has_its_times = starts_ms % PERIOD_MS == FIRING_MS.start
             && (!is_resolved || ends_ms - starts_ms == FIRING_MS.end - FIRING_MS.start);

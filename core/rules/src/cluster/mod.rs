@@ -1,5 +1,6 @@
 //! The rules of a cluster as any of its cores knows and changes them. Raft replicates all of it to every core, so all cores answer alike.
 
+pub(crate) mod alertmanager_target;
 pub(crate) mod backfill;
 pub(crate) mod catalogue;
 pub(crate) mod document;
@@ -16,6 +17,7 @@ use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
 use tributary_raft::{ChangeError, Cluster};
 
+use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
 use self::document::{Kind, pack, unpack};
@@ -42,6 +44,8 @@ pub struct Options {
     /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
     pub fine_quantiles: bool,
     pub wrap_query: WrapQuery,
+    /// The servers to which the evaluator sends alerts.
+    pub alertmanagers: Vec<AlertmanagerTarget>,
     /// The servers to which the evaluator sends series.
     pub remote_write: Vec<RemoteWriteTarget>,
 }
@@ -56,6 +60,7 @@ impl Default for Options {
             max_points: 25_000_000,
             fine_quantiles: true,
             wrap_query: |query| query,
+            alertmanagers: Vec::new(),
             remote_write: Vec::new(),
         }
     }

@@ -32,10 +32,11 @@ pub trait RemoteWriteClient: Send + Sync {
     async fn send(&self, body: Bytes) -> Delivery;
 }
 
+/// The outcome of a request to a target of remote write, or to an Alertmanager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
     Accepted,
-    /// The server has refused some or all of the samples, and would do so again.
+    /// The server has refused some or all of the content, and would do so again.
     Rejected(String),
     /// The server takes only smaller requests.
     TooLarge(String),

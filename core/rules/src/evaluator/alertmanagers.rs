@@ -1,42 +1,48 @@
-//! Delivers alerts to all Alertmanagers. Each address has a queue and a task of its own, so one that is down does not delay the others.
+//! Delivers alerts to all Alertmanagers. Each address has a queue and requests of its own, so one
+//! that is down does not delay the others.
 //!
 //! A queue has only the latest notification of each alert. So an Alertmanager that comes back gets the present state.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::future::{AbortHandle, abortable, join_all};
+use futures::stream::FuturesUnordered;
 use serde_json::json;
 use tokio::sync::Notify;
-use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use tracing::{info, warn};
-use tributary_config::Alertmanager;
-use tributary_model::{Labels, rfc3339};
+use tributary_model::{Labels, Tenant, rfc3339};
 use tributary_proto::{Counter, Metric};
-use tributary_rules::{External, Notification, Notifier, Role, query_link};
 
-use super::client::{Client, Refused};
-use super::lock;
+use super::notification::Notification;
+use super::role::{RoleCheck, lock};
+use crate::cluster::Options;
+use crate::cluster::alertmanager_target::AlertmanagerTarget;
+use crate::cluster::remote_write_target::Delivery;
+use crate::template::{External, query_link};
 
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped; each is repeated after a minute.
 const MAX_QUEUE_BYTES: usize = 32 << 20;
 /// A request has at least one alert, and no more than fit into so many bytes. Proxies often refuse more than 1 MiB.
 const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 
-pub(crate) struct Alertmanagers {
+/// The queues of all Alertmanagers. The evaluator fills them, and [`run`](Self::run) empties them.
+pub struct Alertmanagers {
     external: External,
-    targets: Vec<Arc<Target>>,
+    targets: Vec<Target>,
 }
 
 /// One entry of the configuration.
 struct Target {
-    client: Client,
+    config: AlertmanagerTarget,
     queues: Mutex<BTreeMap<SocketAddr, Arc<Queue>>>,
     sent: Counter,
     errors: Counter,
@@ -52,35 +58,36 @@ struct Queue {
 #[derive(Default)]
 struct Waiting {
     /// The role under which the alerts were evaluated.
-    role: Option<Role>,
+    role: Option<Arc<dyn RoleCheck>>,
     /// The JSON of each alert, by its labels.
     alerts: BTreeMap<Labels, Arc<str>>,
     bytes: usize,
 }
 
 impl Alertmanagers {
-    pub(crate) fn new(configured: &[Alertmanager], external: External) -> Result<Self> {
-        let target = |config: &Alertmanager| {
-            let client = Client::new(config.clone())
-                .with_context(|| format!("the Alertmanager {}", config.url))?;
-            let (queues, sent, errors, dropped) = Default::default();
-            Ok(Arc::new(Target { client, queues, sent, errors, dropped }))
+    pub fn new(options: &Options) -> Arc<Self> {
+        let target = |config: &AlertmanagerTarget| Target {
+            config: config.clone(),
+            queues: Mutex::default(),
+            sent: Counter::default(),
+            errors: Counter::default(),
+            dropped: Counter::default(),
         };
-        Ok(Alertmanagers {
-            external,
-            targets: configured.iter().map(target).collect::<Result<_>>()?,
+        Arc::new(Alertmanagers {
+            external: options.external.clone(),
+            targets: options.alertmanagers.iter().map(target).collect(),
         })
     }
 
-    /// Never returns.
-    pub(crate) async fn run(self: Arc<Self>) {
-        join_all(self.targets.iter().cloned().map(Target::follow_addresses)).await;
+    /// Delivers alerts, and never returns. Dropping the future cancels all requests.
+    pub async fn run(self: Arc<Self>) {
+        join_all(Vec::from_iter(self.targets.iter().map(Target::follow_addresses))).await;
         std::future::pending::<()>().await;
     }
 
-    pub(crate) fn collect(&self) -> Vec<Metric> {
-        let of_target = |target: &Arc<Target>| {
-            let labels = [("alertmanager", &*target.client.config.url)];
+    pub fn collect(&self) -> Vec<Metric> {
+        let of_target = |target: &Target| {
+            let labels = [("alertmanager", &*target.config.url)];
             [
                 target.sent.labelled("tributary_notifications_sent_total", "Alerts that an Alertmanager has accepted.", &labels),
                 target.errors.labelled("tributary_notifications_errors_total", "Attempts to reach an Alertmanager that failed.", &labels),
@@ -92,6 +99,21 @@ impl Alertmanagers {
             ]
         };
         self.targets.iter().flat_map(of_target).collect()
+    }
+
+    /// Queues notifications. Each replaces one with the same labels that still waits.
+    pub(super) fn notify(&self, role: &Arc<dyn RoleCheck>, notifications: &[Notification]) {
+        if self.targets.is_empty() {
+            return;
+        }
+        for notification in notifications {
+            let (labels, alert) = self.encode(notification);
+            for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
+                let queues = lock(&target.queues);
+                let full = queues.values().filter(|queue| !queue.push(role, &labels, &alert));
+                target.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
+            }
+        }
     }
 
     /// Returns the labels and the JSON of an alert.
@@ -109,51 +131,53 @@ impl Alertmanagers {
     }
 }
 
-impl Notifier for Alertmanagers {
-    fn notify(&self, role: &Role, notifications: Vec<Notification>) {
-        for notification in notifications.iter().filter(|_| !self.targets.is_empty()) {
-            let (labels, alert) = self.encode(notification);
-            for target in &self.targets {
-                let (tenants, queues) = (&target.client.config.tenants, lock(&target.queues));
-                if tenants.is_empty()
-                    || tenants.iter().any(|tenant| tenant == notification.tenant.as_str())
-                {
-                    let full =
-                        queues.values().filter(|queue| !queue.push(role, &labels, &alert)).count();
-                    target.dropped.add(full as u64 + u64::from(queues.is_empty()));
-                }
-            }
-        }
-    }
-}
-
 impl Target {
-    /// Keeps a task for each address of the name. While the name cannot be resolved, the addresses stay.
-    async fn follow_addresses(self: Arc<Self>) {
-        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<SocketAddr, AbortHandle>::new());
+    fn takes(&self, tenant: &Tenant) -> bool {
+        let tenants = &self.config.tenants;
+        tenants.is_empty() || tenants.iter().any(|name| name == tenant.as_str())
+    }
+
+    /// Delivers to each address of the name. While the name cannot be resolved, the addresses stay.
+    async fn follow_addresses(&self) {
+        let mut deliveries = FuturesUnordered::new();
+        let mut running = BTreeMap::<SocketAddr, AbortHandle>::new();
         let mut is_failing = false;
+        let mut resolving = pin!(self.resolve_after(None));
         loop {
-            let found = self.client.addresses().await;
+            let found = tokio::select! {
+                biased;
+                found = &mut resolving => found,
+                Some(_aborted) = deliveries.next() => continue,
+            };
             if let Ok(addresses) = &found {
                 let mut queues = lock(&self.queues);
                 queues.retain(|address, _| addresses.contains(address));
                 running
                     .extract_if(.., |address, _| !addresses.contains(address))
-                    .for_each(|(_, task)| task.abort());
+                    .for_each(|(_, delivery)| delivery.abort());
                 for address in addresses {
                     let queue = queues.entry(*address).or_default().clone();
-                    running
-                        .entry(*address)
-                        .or_insert_with(|| tasks.spawn(self.clone().deliver(*address, queue)));
+                    running.entry(*address).or_insert_with(|| {
+                        let (delivery, handle) = abortable(self.deliver(*address, queue));
+                        deliveries.push(delivery);
+                        handle
+                    });
                 }
             }
-            self.report(found.map(drop), &mut is_failing, None);
-            while tasks.try_join_next().is_some() {}
-            sleep(if running.is_empty() { RETRY_PAUSE } else { RESOLVE_EVERY }).await;
+            self.report(found.err().map(|error| error.to_string()), &mut is_failing, None);
+            let delay = if running.is_empty() { RETRY_BACKOFF } else { RESOLVE_EVERY };
+            resolving.set(self.resolve_after(Some(delay)));
         }
     }
 
-    async fn deliver(self: Arc<Self>, address: SocketAddr, queue: Arc<Queue>) {
+    async fn resolve_after(&self, delay: Option<Duration>) -> io::Result<Vec<SocketAddr>> {
+        if let Some(delay) = delay {
+            sleep(delay).await;
+        }
+        self.config.client.addresses().await
+    }
+
+    async fn deliver(&self, address: SocketAddr, queue: Arc<Queue>) {
         let mut is_failing = false;
         loop {
             let Some((role, alerts)) = queue.peek() else {
@@ -163,35 +187,43 @@ impl Target {
             let body =
                 format!("[{}]", Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(","));
             let held = role.clone();
-            let outcome =
-                self.client.post(address, body.into(), async move { held.is_held().await }).await;
-            let outcome = if role.has_ended() { Ok(()) } else { outcome };
-            let done = match &outcome {
-                Ok(()) => Some(&self.sent),
-                Err(error) if error.is::<Refused>() => Some(&self.dropped),
-                Err(_) => None,
+            let may_send = Box::pin(async move { held.is_held().await });
+            let delivery = self.config.client.post(address, body.into(), may_send).await;
+            // The counter is `None` if the request has to be repeated.
+            let (counter, failure) = match delivery {
+                // The next evaluator sends these alerts.
+                _ if role.has_ended() => {
+                    queue.remove(&alerts);
+                    continue;
+                }
+                Delivery::Accepted => (Some(&self.sent), None),
+                Delivery::Rejected(reason) | Delivery::TooLarge(reason) => {
+                    let failure = format!("the Alertmanager refuses some alerts: {reason}");
+                    (Some(&self.dropped), Some(failure))
+                }
+                Delivery::Failed(reason) => (None, Some(reason)),
             };
-            self.report(outcome, &mut is_failing, Some(address));
-            match done {
-                _ if role.has_ended() => queue.remove(&alerts),
+            self.report(failure, &mut is_failing, Some(address));
+            match counter {
                 Some(counter) => {
                     counter.add(alerts.len() as u64);
                     queue.remove(&alerts);
                 }
-                None => sleep(RETRY_PAUSE).await,
+                None => sleep(RETRY_BACKOFF).await,
             }
         }
     }
 
     /// Counts each failure, and logs the first one of a series and its end.
-    fn report(&self, outcome: Result<()>, is_failing: &mut bool, address: Option<SocketAddr>) {
-        let (url, address) = (&self.client.config.url, address.map(tracing::field::display));
-        self.errors.add(u64::from(outcome.is_err()));
-        match (std::mem::replace(is_failing, outcome.is_err()), outcome) {
-            (false, Err(error)) => {
-                warn!(url, address, "alerts cannot be sent to an Alertmanager: {error:#}");
+    fn report(&self, failure: Option<String>, is_failing: &mut bool, address: Option<SocketAddr>) {
+        let url = &self.config.url;
+        let address = address.map(tracing::field::display);
+        self.errors.add(u64::from(failure.is_some()));
+        match (std::mem::replace(is_failing, failure.is_some()), failure) {
+            (false, Some(reason)) => {
+                warn!(url, address, "alerts cannot be sent to an Alertmanager: {reason}");
             }
-            (true, Ok(())) => info!(url, address, "an Alertmanager can be reached again"),
+            (true, None) => info!(url, address, "an Alertmanager can be reached again"),
             _ => {}
         }
     }
@@ -201,9 +233,9 @@ type Encoded = (Labels, Arc<str>);
 
 impl Queue {
     /// Returns false if there is no room.
-    fn push(&self, role: &Role, labels: &Labels, alert: &Arc<str>) -> bool {
+    fn push(&self, role: &Arc<dyn RoleCheck>, labels: &Labels, alert: &Arc<str>) -> bool {
         let mut waiting = lock(&self.waiting);
-        if waiting.role.as_ref().is_none_or(Role::has_ended) {
+        if waiting.role.as_ref().is_none_or(|role| role.has_ended()) {
             *waiting = Waiting { role: Some(role.clone()), ..Waiting::default() };
         }
         if waiting.bytes > MAX_QUEUE_BYTES && !waiting.alerts.contains_key(labels) {
@@ -217,8 +249,12 @@ impl Queue {
     }
 
     /// The alerts of the next request. They stay in the queue until they are removed.
-    fn peek(&self) -> Option<(Role, Vec<Encoded>)> {
-        let (waiting, mut bytes) = (lock(&self.waiting), 0);
+    fn peek(&self) -> Option<(Arc<dyn RoleCheck>, Vec<Encoded>)> {
+        let waiting = lock(&self.waiting);
+        if waiting.alerts.is_empty() {
+            return None;
+        }
+        let mut bytes = 0;
         let alerts = waiting
             .alerts
             .iter()
@@ -227,7 +263,7 @@ impl Queue {
                 bytes <= REQUEST_BYTES.max(alert.len())
             })
             .map(|(labels, alert)| (labels.clone(), alert.clone()));
-        waiting.role.clone().filter(|_| !waiting.alerts.is_empty()).zip(Some(alerts.collect()))
+        Some((waiting.role.clone()?, alerts.collect()))
     }
 
     /// Removes alerts, unless a newer notification has replaced them.
@@ -241,3 +277,7 @@ impl Queue {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "alertmanagers_test.rs"]
+mod tests;

@@ -10,8 +10,8 @@ use tributary_model::Tenant;
 use tributary_query::Engine;
 use tributary_query::span_series::{Freshness, SpanSeries};
 
+use super::alertmanagers::Alertmanagers;
 use super::metrics::RuleMetrics;
-use super::notification::Notifier;
 use super::readiness::Absent;
 use super::role::Role;
 use crate::cluster::Rules;
@@ -30,7 +30,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct Context {
     pub(super) rules: Arc<Rules>,
     pub(super) role: Role,
-    pub(super) notifier: Arc<dyn Notifier>,
+    pub(super) alertmanagers: Arc<Alertmanagers>,
     pub(super) metrics: Arc<RuleMetrics>,
     pub(super) catalogue: watch::Sender<Arc<Catalogue>>,
     pub(super) source: SpanSeries,
@@ -59,13 +59,13 @@ impl Context {
         rules: Arc<Rules>,
         role: Role,
         source: SpanSeries,
-        notifier: Arc<dyn Notifier>,
+        alertmanagers: Arc<Alertmanagers>,
         metrics: Arc<RuleMetrics>,
     ) -> Self {
         let max_samples = rules.options.max_points / RUNNING_QUERIES;
         Context {
             role,
-            notifier,
+            alertmanagers,
             metrics,
             catalogue: watch::Sender::new(rules.catalogue()),
             source: source.with_own_share(max_samples),

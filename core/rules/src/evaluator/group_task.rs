@@ -17,7 +17,7 @@ use super::metrics::GroupMetrics;
 use super::notification::take_due;
 use super::objectives::name_incidents;
 use super::readiness::{Absent, PATIENCE_MS};
-use super::role::{Deposed, lock};
+use super::role::{Deposed, RoleCheck, lock};
 use crate::cluster::backfill::{Backfill, RuleFilter};
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::pack;
@@ -174,7 +174,8 @@ impl GroupTask {
             if self.scheduled.file == SLO_FILE {
                 name_incidents(&self.context, &mut due, last_ms).await;
             }
-            self.context.notifier.notify(&self.context.role, due);
+            let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
+            self.context.alertmanagers.notify(&role, &due);
         }
         Ok(true)
     }

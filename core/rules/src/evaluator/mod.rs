@@ -1,5 +1,6 @@
 //! The evaluator: the core that leads the Raft group of the states of rules claims the role, and runs a task for each rule group.
 
+mod alertmanagers;
 mod backfill_task;
 mod context;
 mod group_task;
@@ -21,13 +22,12 @@ use tracing::{error, info};
 use tributary_proto::Shutdown;
 use tributary_query::span_series::SpanSeries;
 
+pub use self::alertmanagers::Alertmanagers;
 use self::context::Context;
 use self::group_task::GroupTask;
 pub use self::metrics::RuleMetrics;
-pub use self::notification::{Notification, Notifier};
 use self::remote_write::{TargetTask, forget_removed_targets};
-pub use self::role::Role;
-use self::role::{Deposed, lock};
+use self::role::{Deposed, Role, RoleCheck, lock};
 use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
 
@@ -38,7 +38,7 @@ pub struct EvaluatorService {
     pub rules: Arc<Rules>,
     /// Reads all shards of the cluster.
     pub source: SpanSeries,
-    pub notifier: Arc<dyn Notifier>,
+    pub alertmanagers: Arc<Alertmanagers>,
     pub metrics: Arc<RuleMetrics>,
 }
 
@@ -58,7 +58,7 @@ impl EvaluatorService {
     }
 
     async fn evaluate_while_leading(self) {
-        let EvaluatorService { rules, source, notifier, metrics } = self;
+        let EvaluatorService { rules, source, alertmanagers, metrics } = self;
         let cluster = &rules.cluster;
         loop {
             if cluster.leads_rule_states()
@@ -70,7 +70,7 @@ impl EvaluatorService {
                     rules.clone(),
                     role.clone(),
                     source.clone(),
-                    notifier.clone(),
+                    alertmanagers.clone(),
                     metrics.clone(),
                 );
                 let mut tasks = Tasks { context: Arc::new(context), running: BTreeMap::new() };

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use tributary_model::{Labels, Tenant};
 
-use super::role::Role;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::evaluation::{AlertPhase, GroupState};
 
@@ -14,24 +13,17 @@ const RESEND_MS: i64 = 60_000;
 const VALID_REPETITIONS: i64 = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notification {
-    pub tenant: Tenant,
+pub(super) struct Notification {
+    pub(super) tenant: Tenant,
     /// With the label `tenant`, unless the tenant is `default`.
-    pub labels: Labels,
-    pub annotations: Labels,
+    pub(super) labels: Labels,
+    pub(super) annotations: Labels,
     /// When the alert began to fire.
-    pub starts_ms: i64,
+    pub(super) starts_ms: i64,
     /// When it was resolved. For a firing alert, a time in the future.
-    pub ends_ms: i64,
+    pub(super) ends_ms: i64,
     /// The query of its rule.
-    pub query: String,
-}
-
-/// Delivers notifications in the background.
-pub trait Notifier: Send + Sync + 'static {
-    /// A notification replaces one with the same tenant and labels that still waits. Before each attempt to deliver it, the notifier
-    /// has to ask [`Role::is_held`].
-    fn notify(&self, role: &Role, notifications: Vec<Notification>);
+    pub(super) query: String,
 }
 
 /// Returns the alerts that have changed or have to be repeated, and notes that they are sent.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ const LEASE: Duration = Duration::from_millis(500);
 const ENTRY_BYTES: usize = 512 << 10;
 
 #[derive(Clone)]
-pub struct Role(Arc<Shared>);
+pub(super) struct Role(Arc<Shared>);
 
 struct Shared {
     cluster: Cluster,
@@ -32,6 +33,17 @@ struct Shared {
     /// States that wait for the next entry, which is proposed by the task that has `proposing`.
     unsaved: Mutex<DocumentChanges>,
     proposing: tokio::sync::Mutex<()>,
+}
+
+/// Tells whether a role still lasts. The tests of the queues for Alertmanagers replace it.
+#[async_trait]
+pub(super) trait RoleCheck: Send + Sync {
+    /// Whether this core still evaluates the rules. This asks the cluster, unless the cluster has
+    /// just confirmed it.
+    async fn is_held(&self) -> bool;
+
+    /// Whether this core knows that it has lost the role.
+    fn has_ended(&self) -> bool;
 }
 
 /// The role has ended, so its tasks end too.
@@ -56,26 +68,6 @@ impl Role {
             unsaved,
             proposing,
         })))
-    }
-
-    /// Whether this core still evaluates the rules. Unless the cluster has just confirmed that, this asks it.
-    pub async fn is_held(&self) -> bool {
-        while !self.has_ended() {
-            if lock(&self.0.confirmed).is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
-                return true;
-            }
-            // Over a high-latency link, the confirmation itself takes longer than the lease.
-            let began = Instant::now();
-            if self.propose(DocumentChanges::new()).await.is_ok() && began.elapsed() < 10 * LEASE {
-                return !self.has_ended();
-            }
-        }
-        false
-    }
-
-    /// Whether this core knows that it has lost the role.
-    pub fn has_ended(&self) -> bool {
-        *self.0.has_ended.borrow() || self.0.cluster.rule_states().evaluator != self.0.evaluator
     }
 
     pub(super) fn end(&self) {
@@ -195,6 +187,27 @@ impl Role {
         }
         *lock(&self.0.confirmed) = Some(began);
         Ok(())
+    }
+}
+
+#[async_trait]
+impl RoleCheck for Role {
+    async fn is_held(&self) -> bool {
+        while !self.has_ended() {
+            if lock(&self.0.confirmed).is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
+                return true;
+            }
+            // Over a high-latency link, the confirmation itself takes longer than the lease.
+            let began = Instant::now();
+            if self.propose(DocumentChanges::new()).await.is_ok() && began.elapsed() < 10 * LEASE {
+                return !self.has_ended();
+            }
+        }
+        false
+    }
+
+    fn has_ended(&self) -> bool {
+        *self.0.has_ended.borrow() || self.0.cluster.rule_states().evaluator != self.0.evaluator
     }
 }
 

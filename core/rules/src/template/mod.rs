@@ -152,7 +152,7 @@ impl Answers {
 }
 
 /// The path and the parameters that open the web UI with a query, as Prometheus writes them.
-pub fn query_link(query: &str, is_table: bool) -> String {
+pub(crate) fn query_link(query: &str, is_table: bool) -> String {
     format!("/graph?g0.expr={}&g0.tab={}", gotmpl::url_encode(query), u8::from(is_table))
 }
 

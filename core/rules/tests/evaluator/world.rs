@@ -1,13 +1,19 @@
 //! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the test proposes.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::Deserialize;
 use tokio::sync::watch;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    DeltaSet, Group, GroupContent, Layout, SpanKind, StatusCode, Tenant, WindowEnd,
+    DeltaSet, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
 };
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
@@ -19,7 +25,8 @@ use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::{
-    EvaluatorService, FileChange, GroupStatus, Notification, Notifier, Options, Role, Rules,
+    AlertmanagerClient, AlertmanagerTarget, Alertmanagers, Delivery, EvaluatorService, FileChange,
+    GroupStatus, Options, Rules,
 };
 
 /// A midnight. Times in the tests are seconds after it.
@@ -31,6 +38,7 @@ pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) clock: Arc<TokioClock>,
     sent: Arc<Sent>,
+    alertmanagers: Arc<Alertmanagers>,
     /// Stops the evaluator when it is dropped.
     evaluator: Option<watch::Sender<bool>>,
     last_seqs: BTreeMap<u8, Seq>,
@@ -42,17 +50,38 @@ type Notified = Vec<(i64, Option<i64>, String)>;
 
 struct Sent(Mutex<Notified>, Arc<TokioClock>);
 
-impl Notifier for Sent {
-    fn notify(&self, _: &Role, notifications: Vec<Notification>) {
-        for Notification { starts_ms, ends_ms, annotations, .. } in notifications {
-            let ended = (ends_ms <= self.1.now_ms()).then(|| seconds(ends_ms));
-            self.0.lock().expect("no panics").push((
-                seconds(starts_ms),
-                ended,
-                annotations.to_string(),
-            ));
-        }
+#[async_trait]
+impl AlertmanagerClient for Sent {
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok(vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 9093))])
     }
+
+    async fn post(
+        &self,
+        _: SocketAddr,
+        body: Bytes,
+        may_send: BoxFuture<'static, bool>,
+    ) -> Delivery {
+        if !may_send.await {
+            return Delivery::Failed("the body was not sent".into());
+        }
+        for alert in serde_json::from_slice::<Vec<PostedAlert>>(&body).expect("a list of alerts") {
+            let starts_ms = rfc3339::parse(&alert.starts_at).expect("a time");
+            let ends_ms = rfc3339::parse(&alert.ends_at).expect("a time");
+            let ended = (ends_ms <= self.1.now_ms()).then(|| seconds(ends_ms));
+            let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
+            self.0.lock().expect("no panics").push(notified);
+        }
+        Delivery::Accepted
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PostedAlert {
+    starts_at: String,
+    ends_at: String,
+    annotations: Labels,
 }
 
 /// The spans of a service in one window.
@@ -70,7 +99,7 @@ impl World {
         Self::with_options(groups, Options::default()).await
     }
 
-    pub(crate) async fn with_options(groups: &str, rule_options: Options) -> Self {
+    pub(crate) async fn with_options(groups: &str, mut rule_options: Options) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
         let (disk, options) =
             (MemoryDisk::new(), CoreOptions { shards: 1, bootstraps: true, ..Default::default() });
@@ -87,12 +116,27 @@ impl World {
             ..Default::default()
         };
         let source = SpanSeries::new(handle, options, clock.clone());
+        let sent = Arc::new(Sent(Mutex::default(), clock.clone()));
+        let url = "http://alertmanager:9093".into();
+        rule_options.alertmanagers =
+            vec![AlertmanagerTarget { url, tenants: Vec::new(), client: sent.clone() }];
+        let alertmanagers = Alertmanagers::new(&rule_options);
+        tokio::spawn(alertmanagers.clone().run());
         let rules = Rules::new(cluster.clone(), rule_options, clock.clone());
         let no_objectives = "{ availability: off, latency: off }".into();
         rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
-        let (sent, (evaluator, last_seqs)) =
-            (Arc::new(Sent(Mutex::default(), clock.clone())), Default::default());
-        let mut world = World { rules, source, cluster, clock, sent, evaluator, last_seqs, _store };
+        let (evaluator, last_seqs) = Default::default();
+        let mut world = World {
+            rules,
+            source,
+            cluster,
+            clock,
+            sent,
+            alertmanagers,
+            evaluator,
+            last_seqs,
+            _store,
+        };
         world.apply(groups).await;
         world.start_evaluator();
         world
@@ -110,7 +154,7 @@ impl World {
             EvaluatorService {
                 rules,
                 source,
-                notifier: self.sent.clone(),
+                alertmanagers: self.alertmanagers.clone(),
                 metrics: Arc::default(),
             }
             .run(shutdown),

@@ -17,7 +17,6 @@ use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
-use tributary_rules::{Notification, Notifier, Role};
 use tributary_store::{
     DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, StoreHandle,
     TimeRange,
@@ -34,12 +33,6 @@ pub(crate) struct World {
     batches: u64,
     /// The files that the core had written at the end of the last update.
     files_written: u64,
-}
-
-struct NoAlertmanager;
-
-impl Notifier for NoAlertmanager {
-    fn notify(&self, _: &Role, _: Vec<Notification>) {}
 }
 
 impl World {
@@ -59,7 +52,7 @@ impl World {
         let mut options = Options { table: Some(table), ..Options::default() };
         options.member.shards = 1;
         let clock = Arc::new(ManualClock::at_ms(40 * DAY_MS));
-        let environment = Environment::new(disk.clone(), clock, Arc::new(NoAlertmanager));
+        let environment = Environment::new(disk.clone(), clock);
         let core = Box::pin(Core::start(environment, options)).await.expect("succeeds");
         World { core, disk, bucket, batches, files_written: 0 }
     }

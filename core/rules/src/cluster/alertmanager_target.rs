@@ -1,0 +1,37 @@
+//! An Alertmanager to which alerts are sent, and the interface by which it is reached.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::remote_write_target::Delivery;
+
+/// One entry of `rules.alertmanagers`. Each address of its name gets all of its alerts.
+#[derive(Clone)]
+pub struct AlertmanagerTarget {
+    /// The URL by which logs and metrics name it.
+    pub url: String,
+    /// The tenants whose alerts it gets. If the list is empty, it gets those of all tenants.
+    pub tenants: Vec<String>,
+    pub client: Arc<dyn AlertmanagerClient>,
+}
+
+#[async_trait]
+pub trait AlertmanagerClient: Send + Sync {
+    /// Resolves the Alertmanager's name.
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>>;
+
+    /// Posts a JSON list of alerts to one address. Connecting can take long, and another core may
+    /// become the evaluator meanwhile. So the client awaits `may_send` once it is connected, and
+    /// fails without sending the body if that is false.
+    async fn post(
+        &self,
+        address: SocketAddr,
+        body: Bytes,
+        may_send: BoxFuture<'static, bool>,
+    ) -> Delivery;
+}
