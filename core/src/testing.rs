@@ -47,7 +47,7 @@ pub fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
     })
 }
 
-pub fn join_edge(id: usize, name: &str) -> MetadataCommand {
+pub fn join_edge(id: impl ToString, name: &str) -> MetadataCommand {
     let member = EdgeMember {
         name: name.parse().expect("a valid name"),
         region: String::new(),

@@ -57,7 +57,7 @@ async fn new_evaluator_catches_up_and_notifies_only_the_end() {
     ))
     .await;
     world.until(35).await;
-    world.stop_evaluator();
+    world.stop_evaluator().await;
     world.until(600).await;
     world.start_evaluator();
     world.until(615).await;
@@ -80,7 +80,7 @@ async fn hours_without_an_evaluator_are_left_to_a_backfill() {
     ))
     .await;
     world.until(10).await;
-    world.stop_evaluator();
+    world.stop_evaluator().await;
     world.until(36_000).await;
     world.start_evaluator();
     world.until(36_010).await;
@@ -89,7 +89,7 @@ async fn hours_without_an_evaluator_are_left_to_a_backfill() {
         Vec::from_iter((0..=36_000).step_by(300).map(|at| (at, Some(at as f64))))
     );
     assert_eq!(
-        (world.rules.backfills(&Tenant::default()).len(), world.group("g").state.gaps),
+        (world.core.rules.backfills(&Tenant::default()).len(), world.group("g").state.gaps),
         (1, Vec::new())
     );
 }
@@ -109,10 +109,10 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
             group.state.of(&group.scheduled.group.rules[0]).and_then(|state| state.error.clone());
         assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{error:?}");
     }
-    world.rules.delete(&Tenant::default(), &["rules.yml".into()]).await.expect("it exists");
+    world.core.rules.delete(&Tenant::default(), &["rules.yml".into()]).await.expect("it exists");
     world.until(45).await;
     assert_eq!(world.samples("one").await, [(0, Some(1.0)), (10, Some(1.0)), (15, None)]);
-    assert!(!world.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
+    assert!(!world.core.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
 }
 
 /// Each edge has a service. That of the second one fails all the time, and this edge is partitioned from the core for a while.
@@ -167,6 +167,7 @@ async fn late_edge_resolves_no_alert_and_a_backfill_repairs_the_values() {
     assert_eq!(world.group("samples").state.gaps, []);
 
     world
+        .core
         .rules
         .backfill(&Tenant::default(), RuleFilter::default(), START_MS + 10_000, START_MS + 800_000)
         .await
@@ -192,11 +193,12 @@ async fn edge_that_stays_down_holds_alerts_for_fifteen_minutes() {
 async fn shards_refuse_the_writes_of_an_earlier_evaluator() {
     let world = World::with("").await;
     world.until(5).await;
-    let epoch = world.cluster.rule_states().evaluator.epoch;
+    let epoch = world.core.cluster.rule_states().evaluator.epoch;
     for (epoch, expected) in [(epoch - 1, Ack::ProducerClosed), (epoch, Ack::Applied)] {
         let write = RuleWrite::Samples(DeltaSet::default().encode().into());
         assert_eq!(
             world
+                .core
                 .cluster
                 .store()
                 .propose(ShardId(0), ShardCommand::FromEvaluator { epoch, write })
@@ -212,7 +214,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     let (tenant, month_s) = (Tenant::default(), 30 * 86_400);
     let objectives =
         "{ notify: true, services: { mail: { notify: false }, pay: { within: 1200ms } } }";
-    world.rules.apply_objectives(&tenant, objectives.into()).await.expect("valid");
+    world.core.rules.apply_objectives(&tenant, objectives.into()).await.expect("valid");
     let at = |service, end_s, fast, slow, failed| Spans { service, end_s, fast, slow, failed };
     let history = [
         at("pay", -month_s, 100, 100, 100),
@@ -223,11 +225,13 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         at("night", 0, 2, 0, 1),
     ];
     world.deliver(1, history, 10).await;
-    world.until(10).await;
+    // The first timestamp also waits for the built-in edge, which flushes after 12 s.
+    world.until(15).await;
 
-    let (naming, objectives) = (Naming::default(), world.rules.objectives(&tenant).unwrap());
-    let (budgets, _) =
-        slo::budgets(&world.source, &tenant, &naming, &objectives, START_MS).await.expect("reads");
+    let (naming, objectives) = (Naming::default(), world.core.rules.objectives(&tenant).unwrap());
+    let (budgets, _) = slo::budgets(&world.core.series, &tenant, &naming, &objectives, START_MS)
+        .await
+        .expect("reads");
     let of_pay = budgets.iter().filter(|budget| budget.service == "pay");
     assert_eq!(
         Vec::from_iter(of_pay.map(|budget| (budget.requests, budget.bad, budget.allowed()))),
@@ -259,16 +263,17 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
     let mut world =
         World::with("{ name: g, interval: 10s, rules: [{ alert: A, expr: vector(1) }] }").await;
     world.until(65).await;
-    world.stop_evaluator();
-    let book = world.cluster.rule_states();
-    let cluster = &world.cluster;
+    world.stop_evaluator().await;
+    let book = world.core.cluster.rule_states();
+    let cluster = &world.core.cluster;
     let states = book.states.keys().map(|key| (key.clone(), Some("damaged".into()))).collect();
     cluster.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await.unwrap();
     let group = world.group("g");
     assert!(group.state.of(&group.scheduled.group.rules[0]).unwrap().error.is_some());
 
-    assert!(world.rules.unreadable(&Tenant::default()).is_empty());
+    assert!(world.core.rules.unreadable(&Tenant::default()).is_empty());
     let files = world
+        .core
         .cluster
         .metadata()
         .rule_files
@@ -276,7 +281,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
         .map(|key| (key.clone(), Some("damaged".into())))
         .collect();
     cluster.change(MetadataCommand::PutRuleFiles { files }).await.unwrap();
-    let errors = world.rules.unreadable(&Tenant::default());
+    let errors = world.core.rules.unreadable(&Tenant::default());
     assert!(errors.iter().any(|error| error.contains("rules.yml cannot be read")), "{errors:?}");
 }
 
@@ -284,6 +289,7 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
 async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     let (mut world, tenant) = (World::with("").await, Tenant::default());
     world
+        .core
         .rules
         .apply_objectives(&tenant, "services: { fixed: { within: 1s } }".into())
         .await
@@ -291,9 +297,9 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     let at = |service, fast, slow| Spans { service, end_s: -10, fast, slow, failed: 0 };
     world.deliver(1, [at("fast", 50, 0), at("fixed", 0, 50), at("model", 0, 50)], 60).await;
     world.until(30).await;
-    let objectives = world.rules.objectives(&tenant).unwrap();
+    let objectives = world.core.rules.objectives(&tenant).unwrap();
     let (budgets, _) =
-        slo::budgets(&world.source, &tenant, &Naming::default(), &objectives, START_MS)
+        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, START_MS)
             .await
             .unwrap();
     let of_latency = budgets
@@ -303,14 +309,14 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
         Vec::from_iter(of_latency),
         [(1000, false, 0.0), (1000, false, 50.0), (5000, true, 0.0)]
     );
-    assert_eq!(world.rules.unreadable(&tenant), [""; 0]);
+    assert_eq!(world.core.rules.unreadable(&tenant), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn notifications_name_a_silent_service_and_its_incident() {
     let mut world = World::with("").await;
     let objectives = "{ notify: true, silent_for: 5m, services: { job: { silent_for: off } } }";
-    world.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
+    world.core.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
     let history =
         [("pay", -600), ("job", -600), ("cart", 0)].into_iter().flat_map(|(service, last_s)| {
             (-1800..=last_s).step_by(60).map(move |end_s| Spans {
@@ -322,7 +328,8 @@ async fn notifications_name_a_silent_service_and_its_incident() {
             })
         });
     world.deliver(1, history, 10).await;
-    world.until(10).await;
+    // The first timestamp also waits for the built-in edge, which flushes after 12 s.
+    world.until(15).await;
     let notified = world.notified();
     let expected = ["pay: It has served no request since", "pay has served no request for 5m"];
     assert!(

@@ -101,7 +101,7 @@ async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
         start: START_MS,
         end,
     };
-    let stored = world.source.select(&selection).await.unwrap().series;
+    let stored = world.core.series.select(&selection).await.unwrap().series;
     assert!(
         stored.iter().any(|series| !series.natives.is_empty()),
         "the rule has recorded histograms"
@@ -124,7 +124,7 @@ async fn no_sample_is_missing_after_lost_answers_a_late_edge_and_new_evaluators(
         deliver(&mut world, if end_s == 350 { 300 } else { end_s }, end_s).await;
         *server.is_down.lock().unwrap() = (500..650).contains(&end_s);
         if end_s % 130 == 0 {
-            world.stop_evaluator();
+            world.stop_evaluator().await;
             world.until(end_s + 3).await;
             world.start_evaluator();
         }

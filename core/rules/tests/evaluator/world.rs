@@ -11,6 +11,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tributary_core::testing::join_edge;
+use tributary_core::{Core, CoreHandle, Environment};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
     DeltaSet, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
@@ -22,27 +25,24 @@ use tributary_proto::{
 };
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_query::span_series::{self, SpanSeries};
-use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::{
-    AlertmanagerClient, AlertmanagerTarget, Alertmanagers, Delivery, EvaluatorService, FileChange,
-    GroupStatus, Options, Rules,
+    AlertmanagerClient, AlertmanagerTarget, Delivery, FileChange, GroupStatus, Options,
 };
 
 /// A midnight. Times in the tests are seconds after it.
 pub(crate) const START_MS: i64 = 20_000 * 86_400_000;
 
 pub(crate) struct World {
-    pub(crate) rules: Arc<Rules>,
-    pub(crate) source: SpanSeries,
-    pub(crate) cluster: Cluster,
+    pub(crate) core: CoreHandle,
     pub(crate) clock: Arc<TokioClock>,
+    disk: MemoryDisk,
+    rule_options: Options,
     sent: Arc<Sent>,
-    alertmanagers: Arc<Alertmanagers>,
-    /// Stops the evaluator when it is dropped.
-    evaluator: Option<watch::Sender<bool>>,
+    /// The core while it is started, but does not run its services.
+    idle: Option<Core>,
+    /// The task that runs the core otherwise, with the signal that stops it.
+    running: Option<(watch::Sender<bool>, JoinHandle<()>)>,
     last_seqs: BTreeMap<u8, Seq>,
-    _store: watch::Sender<bool>,
 }
 
 /// When each alert that was sent began, when it ended, and its annotations.
@@ -101,42 +101,26 @@ impl World {
 
     pub(crate) async fn with_options(groups: &str, mut rule_options: Options) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
-        let (disk, options) =
-            (MemoryDisk::new(), CoreOptions { shards: 1, bootstraps: true, ..Default::default() });
-        let core = LinkedCore::open(Arc::new(disk.clone()), options, None).await.expect("opens");
-        let node = core.join(clock.clone()).await.expect("bootstraps a cluster");
-        let (store, handle) =
-            ReplicatedStore::open(&disk, Default::default(), node).await.expect("opens");
-        let (cluster, (_store, shutdown)) =
-            (Cluster::new(handle.clone(), store.groups().clone()), Shutdown::channel());
-        tokio::spawn(store.run(shutdown));
-        cluster.ready().await;
-        let options = span_series::Options {
-            edge_name: Arc::new(|edge| format!("edge-{}", edge.0[0])),
-            ..Default::default()
-        };
-        let source = SpanSeries::new(handle, options, clock.clone());
         let sent = Arc::new(Sent(Mutex::default(), clock.clone()));
-        let url = "http://alertmanager:9093".into();
-        rule_options.alertmanagers =
-            vec![AlertmanagerTarget { url, tenants: Vec::new(), client: sent.clone() }];
-        let alertmanagers = Alertmanagers::new(&rule_options);
-        tokio::spawn(alertmanagers.clone().run());
-        let rules = Rules::new(cluster.clone(), rule_options, clock.clone());
-        let no_objectives = "{ availability: off, latency: off }".into();
-        rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
-        let (evaluator, last_seqs) = Default::default();
+        rule_options.alertmanagers = vec![AlertmanagerTarget {
+            url: "http://alertmanager:9093".into(),
+            tenants: Vec::new(),
+            client: sent.clone(),
+        }];
+        let disk = MemoryDisk::new();
+        let core = start_core(&disk, &clock, &rule_options).await;
         let mut world = World {
-            rules,
-            source,
-            cluster,
+            core: core.handle().clone(),
             clock,
+            disk,
+            rule_options,
             sent,
-            alertmanagers,
-            evaluator,
-            last_seqs,
-            _store,
+            idle: Some(core),
+            running: None,
+            last_seqs: BTreeMap::new(),
         };
+        let no_objectives = "{ availability: off, latency: off }".into();
+        world.core.rules.apply_objectives(&Tenant::default(), no_objectives).await.expect("valid");
         world.apply(groups).await;
         world.start_evaluator();
         world
@@ -144,26 +128,31 @@ impl World {
 
     pub(crate) async fn apply(&self, groups: &str) {
         let file = FileChange { name: "rules.yml".into(), text: format!("groups: [{groups}]") };
-        self.rules.apply(&Tenant::default(), vec![file]).await.expect("valid");
+        self.core.rules.apply(&Tenant::default(), vec![file]).await.expect("valid");
     }
 
     pub(crate) fn start_evaluator(&mut self) {
-        let (rules, source, (stop, shutdown)) =
-            (self.rules.clone(), self.source.clone(), Shutdown::channel());
-        tokio::spawn(
-            EvaluatorService {
-                rules,
-                source,
-                alertmanagers: self.alertmanagers.clone(),
-                metrics: Arc::default(),
+        let mut core = self.idle.take().expect("it is idle");
+        let (stop, shutdown) = Shutdown::channel();
+        let task = tokio::spawn(async move {
+            tokio::select! {
+                ended = Box::pin(core.run()) => panic!("the core has ended: {ended:?}"),
+                () = shutdown.requested() => {}
             }
-            .run(shutdown),
-        );
-        self.evaluator = Some(stop);
+            core.stop().await.expect("the core stops");
+        });
+        self.running = Some((stop, task));
     }
 
-    pub(crate) fn stop_evaluator(&mut self) {
-        self.evaluator.take().expect("it runs").send_replace(true);
+    /// Restarts the core without its services, so that it has its data but evaluates no rules.
+    pub(crate) async fn stop_evaluator(&mut self) {
+        let (stop, task) = self.running.take().expect("it runs");
+        stop.send_replace(true);
+        task.await.expect("no panics");
+        self.disk = self.disk.reopen();
+        let core = start_core(&self.disk, &self.clock, &self.rule_options).await;
+        self.core = core.handle().clone();
+        self.idle = Some(core);
     }
 
     pub(crate) async fn until(&self, seconds: i64) {
@@ -205,6 +194,10 @@ impl World {
                 }
             }
         }
+        if !self.last_seqs.contains_key(&edge) {
+            let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{edge}"));
+            self.core.cluster.change(join).await.expect("the edge is new");
+        }
         let seq = self.last_seqs.entry(edge).or_default();
         *seq = seq.next();
         let batch = DeltaBatch {
@@ -216,7 +209,7 @@ impl World {
             payload: set.encode().into(),
         };
         assert_eq!(
-            self.cluster.store().propose(ShardId(0), ProducerMessage::Batch(batch)).await,
+            self.core.cluster.store().propose(ShardId(0), ProducerMessage::Batch(batch)).await,
             Ok(Ack::Applied)
         );
     }
@@ -226,7 +219,7 @@ impl World {
         let matchers = parse_selector(selector).expect("valid");
         let selection =
             Selection { tenant: Tenant::default(), matchers, start: 0, end: self.clock.now_ms() };
-        let all = self.source.select(&selection).await.expect("reads").series;
+        let all = self.core.series.select(&selection).await.expect("reads").series;
         assert!(all.len() <= 1, "{all:?}");
         let points = all.iter().flat_map(|series| series.times.iter().zip(&series.values));
         points
@@ -237,7 +230,8 @@ impl World {
     }
 
     pub(crate) fn group(&self, name: &str) -> GroupStatus {
-        self.rules
+        self.core
+            .rules
             .groups(&Tenant::default())
             .into_iter()
             .find(|of| of.scheduled.group.name == name)
@@ -250,6 +244,13 @@ impl World {
         all.dedup();
         all
     }
+}
+
+async fn start_core(disk: &MemoryDisk, clock: &Arc<TokioClock>, rules: &Options) -> Core {
+    let mut options = tributary_core::Options { rules: rules.clone(), ..Default::default() };
+    options.member.shards = 1;
+    let environment = Environment::new(disk.clone(), clock.clone());
+    Box::pin(Core::start(environment, options)).await.expect("the core starts")
 }
 
 pub(crate) fn seconds(time_ms: i64) -> i64 {
