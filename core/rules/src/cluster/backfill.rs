@@ -2,21 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
 use super::catalogue::ScheduledGroup;
 use crate::definition::Rule;
 use crate::evaluation::Gap;
 
 /// The names that a rule must have. An empty one stands for any.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleFilter {
     pub file: String,
     pub group: String,
     pub rule: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backfill {
     pub filter: RuleFilter,
     /// Both ends are included.

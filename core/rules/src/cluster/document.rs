@@ -1,14 +1,34 @@
-//! The documents that Raft replicates for the rules: compressed JSON, under keys that begin with a kind and a tenant.
+//! The documents that Raft replicates for the rules: compressed protobuf messages, under keys that
+//! begin with a kind and a tenant.
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use prost::Message;
+use thiserror::Error;
 use tributary_metadata::Documents;
 use tributary_model::Tenant;
 
 pub(crate) type Key = Arc<str>;
+
+/// A value that is stored as a message of `proto/documents.proto`.
+pub(crate) trait Document {
+    type Message: Message + Default;
+
+    fn to_message(&self) -> Self::Message;
+
+    fn from_message(message: Self::Message) -> Self;
+}
+
+/// A document is damaged, or is of another release that this one cannot read.
+#[derive(Debug, Error)]
+pub(crate) enum DocumentError {
+    #[error(transparent)]
+    Decompression(#[from] io::Error),
+    #[error(transparent)]
+    Decoding(#[from] prost::DecodeError),
+}
 
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
@@ -42,13 +62,15 @@ impl Kind {
     }
 }
 
-pub(crate) fn pack(content: &impl Serialize) -> Bytes {
-    let json = serde_json::to_vec(content).expect("text and numbers can be encoded");
-    zstd::bulk::compress(&json, 1).expect("there is memory").into()
+pub(crate) fn pack(content: &impl Document) -> Bytes {
+    let encoded = content.to_message().encode_to_vec();
+    zstd::bulk::compress(&encoded, 1).expect("there is memory").into()
 }
 
-/// Fails if the document is of another release, which this one cannot read.
-pub(crate) fn unpack<T: DeserializeOwned>(document: &[u8]) -> Result<T, String> {
-    let json = zstd::decode_all(document).map_err(|error| error.to_string())?;
-    serde_json::from_slice(&json).map_err(|error| error.to_string())
+pub(crate) fn unpack<T: Document>(document: &[u8]) -> Result<T, String> {
+    let read = || -> Result<T, DocumentError> {
+        let encoded = zstd::decode_all(document)?;
+        Ok(T::from_message(T::Message::decode(&*encoded)?))
+    };
+    read().map_err(|error| error.to_string())
 }

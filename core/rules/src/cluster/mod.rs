@@ -4,12 +4,12 @@ pub(crate) mod alertmanager_target;
 pub(crate) mod backfill;
 pub(crate) mod catalogue;
 pub(crate) mod document;
+mod encoding;
 pub(crate) mod remote_write_target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tracing::error;
 use tributary_metadata::{DocumentChanges, Documents, MetadataCommand, RuleChange};
@@ -21,6 +21,7 @@ use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
 use self::document::{Kind, pack, unpack};
+use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
@@ -84,13 +85,6 @@ pub enum RulesError {
 pub struct FileChange {
     pub name: String,
     pub text: String,
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredFile {
-    text: String,
-    /// Whether it comes from the configuration of `tributary dev`, and goes when that no longer names it.
-    is_configured: bool,
 }
 
 pub struct GroupStatus {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tributary_model::Tenant;
+use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
 use tributary_store::Matcher;
 
@@ -24,6 +24,19 @@ pub struct RemoteWriteTarget {
     /// Unless this is zero, each sample is sent a second time, this long after the server has acknowledged it.
     pub resend: Duration,
     pub client: Arc<dyn RemoteWriteClient>,
+}
+
+/// How far a target is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TargetPosition {
+    /// All samples up to this time were sent.
+    pub(crate) sent_ms: i64,
+    /// The end of the chunk that is being sent, with the last of its series that the target has. They are sent in the order of their labels.
+    pub(crate) chunk: Option<(i64, Option<Labels>)>,
+    /// The samples up to this time were also sent for the second time, if the target has `resend`.
+    pub(crate) settled_ms: i64,
+    /// The end of a chunk that was given up after it had begun, so that the target may have any of the samples before it.
+    pub(crate) abandoned_ms: i64,
 }
 
 #[async_trait]

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use tributary_model::{Labels, METRIC_NAME};
 
 use crate::definition::{ALERTS, ALERTS_FOR_STATE, Alerting};
@@ -19,23 +18,22 @@ const RESOLVED_KEPT_MS: i64 = 15 * 60_000;
 /// The annotation that names the edges whose data was missing.
 const LATE_EDGES: &str = "late_edges";
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Alert {
     pub labels: Labels,
     pub annotations: Labels,
-    /// JSON has no NaN.
-    value_bits: u64,
+    /// The value as bits, so that an alert with NaN equals itself.
+    pub(crate) value_bits: u64,
     pub phase: AlertPhase,
     /// When the alert became pending.
     pub active_ms: i64,
     /// Since when it fires only because of `keep_firing_for`.
     pub keep_firing_since_ms: Option<i64>,
     /// When this evaluator sent the alert last. `None` if it has changed since.
-    #[serde(skip)]
     pub(crate) sent_ms: Option<i64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlertPhase {
     Pending,
     Firing { fired_ms: i64 },

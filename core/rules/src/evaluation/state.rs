@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use super::alert::Alert;
 use crate::definition::Rule;
 
 /// The number of gaps above which the oldest two become one.
 const MAX_GAPS: usize = 16;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// The last timestamp that was evaluated.
     pub evaluated_ms: Option<i64>,
@@ -22,7 +20,7 @@ pub struct GroupState {
     pub(crate) lacks_shards_since_ms: Option<i64>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RuleState {
     pub alerts: Vec<Alert>,
     pub error: Option<String>,
@@ -32,7 +30,7 @@ pub struct RuleState {
 }
 
 /// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are included.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub from_ms: i64,
     pub to_ms: i64,

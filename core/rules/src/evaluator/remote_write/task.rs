@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use tributary_model::Labels;
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::{DAY_MS, EdgeId};
 use tributary_query::source::{Selection, SeriesSource, SourceError};
@@ -15,7 +13,7 @@ use tributary_query::source::{Selection, SeriesSource, SourceError};
 use super::metrics::TargetMetrics;
 use super::sender::Sender;
 use crate::cluster::document::{Key, Kind, pack, unpack};
-use crate::cluster::remote_write_target::RemoteWriteTarget;
+use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
 use crate::evaluator::context::Context;
 use crate::evaluator::role::{Deposed, lock};
@@ -31,24 +29,11 @@ const REQUEST_SAMPLES: usize = 2000;
 /// The requests of a round, which are sent at the same time.
 const ROUND_REQUESTS: usize = 4;
 
-/// How far a target is.
-#[derive(Clone, Serialize, Deserialize)]
-struct Position {
-    /// All samples up to this time were sent.
-    sent_ms: i64,
-    /// The end of the chunk that is being sent, with the last of its series that the target has. They are sent in the order of their labels.
-    chunk: Option<(i64, Option<Labels>)>,
-    /// The samples up to this time were also sent for the second time, if the target has `resend`.
-    settled_ms: i64,
-    /// The end of a chunk that was given up after it had begun, so that the target may have any of the samples before it.
-    abandoned_ms: i64,
-}
-
 pub(crate) struct TargetTask {
     context: Arc<Context>,
     sender: Sender,
     key: Key,
-    position: Position,
+    position: TargetPosition,
     /// The values of `sent_ms` that are not settled yet, each with the time at which it was reached.
     unsettled: VecDeque<(Instant, i64)>,
     chunk_ms: i64,
@@ -69,7 +54,7 @@ impl TargetTask {
             .get(&key)
             .and_then(|saved| unpack(saved).ok());
         let now_ms = context.now_ms();
-        let position = saved.unwrap_or(Position {
+        let position = saved.unwrap_or(TargetPosition {
             sent_ms: now_ms,
             chunk: None,
             settled_ms: now_ms,
@@ -129,7 +114,7 @@ impl TargetTask {
         until_ms: i64,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<bool, Deposed> {
-        let Position { sent_ms, abandoned_ms, .. } = self.position;
+        let TargetPosition { sent_ms, abandoned_ms, .. } = self.position;
         // A request must not have new samples of a series together with known ones, for which the target may reject it.
         let until_ms = if sent_ms < abandoned_ms { until_ms.min(abandoned_ms) } else { until_ms };
         let mut may_be_known = self.position.chunk.is_some();
@@ -257,7 +242,7 @@ pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), 
             (context.rules.cluster.rule_states(), &context.rules.options.remote_write);
         let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
             !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
-                && !unpack::<Position>(saved)
+                && !unpack::<TargetPosition>(saved)
                     .is_ok_and(|position| position.sent_ms > context.now_ms() - DAY_MS)
         });
         let removed =

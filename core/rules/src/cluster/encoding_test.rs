@@ -1,0 +1,101 @@
+//! Pins the bytes of the documents before compression. Cores keep these bytes on disk and in
+//! backups, so an expectation may change only together with the format's number.
+
+use std::fmt::Debug;
+
+use expect_test::{Expect, expect};
+
+use super::*;
+use crate::cluster::document::{pack, unpack};
+
+/// Also checks that the document is read back as it was.
+fn check<T: Document + PartialEq + Debug>(document: T, expected: Expect) {
+    let packed = pack(&document);
+    assert_eq!(unpack::<T>(&packed).unwrap(), document);
+    let bytes = zstd::decode_all(&*packed).unwrap();
+    let hex = |line: &[u8]| String::from_iter(line.iter().map(|byte| format!("{byte:02x}")));
+    expected.assert_eq(&Vec::from_iter(bytes.chunks(40).map(hex)).join("\n"));
+}
+
+#[test]
+fn files_and_thresholds_keep_their_bytes() {
+    check(
+        proto::StoredFile { text: "groups: []".into(), is_configured: true },
+        expect!["0a0a67726f7570733a205b5d1001"],
+    );
+    check(proto::StoredFile::default(), expect![""]);
+    check(Thresholds::from([("cart".into(), 5_000)]), expect!["0a090a0463617274108827"]);
+}
+
+#[test]
+fn state_of_a_rule_group_keeps_its_bytes() {
+    let alert = |phase, value: f64| Alert {
+        labels: Labels::from_pairs([("a", "1"), ("b", "2")]),
+        annotations: Labels::from_pairs([("c", "3")]),
+        value_bits: value.to_bits(),
+        phase,
+        active_ms: 1,
+        keep_firing_since_ms: Some(2),
+        sent_ms: None,
+    };
+    let rule = RuleState {
+        alerts: vec![
+            alert(AlertPhase::Pending, f64::NAN),
+            alert(AlertPhase::Firing { fired_ms: 0 }, -0.0),
+            alert(AlertPhase::Resolved { fired_ms: 3, resolved_ms: 4 }, 1.5),
+        ],
+        error: Some("error".into()),
+        late_edges: vec!["edge".into()],
+        seconds: 0.25,
+    };
+    let state = GroupState {
+        evaluated_ms: Some(0),
+        seconds: 0.5,
+        gaps: vec![Gap { from_ms: 5, to_ms: 6, reason: "reason".into() }],
+        rules: [(7, rule), (u64::MAX, RuleState::default())].into(),
+        lacks_shards_since_ms: Some(8),
+    };
+    check(
+        state,
+        expect![[r#"
+            0800150000003f1a0c080510061a06726561736f6e22a5010907000000000000001299010a290a10
+            0a060a01611201310a060a016212013212080a060a016312013319000000000000f87f200138020a
+            2b0a100a060a01611201310a060a016212013212080a060a01631201331900000000000000802001
+            280038020a2d0a100a060a01611201310a060a016212013212080a060a0163120133190000000000
+            00f83f200128033004380212056572726f721a0465646765250000803e220909ffffffffffffffff
+            2808"#]],
+    );
+    check(GroupState::default(), expect![""]);
+}
+
+#[test]
+fn backfill_keeps_its_bytes() {
+    let backfill = Backfill {
+        filter: RuleFilter { file: "f".into(), group: "g".into(), rule: "r".into() },
+        from_ms: 1,
+        to_ms: 2,
+        ordered_ms: 3,
+        permille: 4,
+        is_finished: true,
+        errors: vec!["error".into()],
+        done: [5, 6].into(),
+        position: Some((7, 8)),
+    };
+    check(
+        backfill,
+        expect![[r#"
+            0a090a01661201671a0172100118022003280430013a056572726f72421005000000000000000600
+            0000000000004a0b0907000000000000001008"#]],
+    );
+}
+
+#[test]
+fn position_of_a_target_keeps_its_bytes() {
+    let position = |chunk| TargetPosition { sent_ms: 1, chunk, settled_ms: 2, abandoned_ms: 3 };
+    check(position(None), expect!["080118022003"]);
+    check(position(Some((4, None))), expect!["08011202080418022003"]);
+    check(
+        position(Some((4, Some(Labels::from_pairs([("a", "1")]))))),
+        expect!["0801120c080412080a060a016112013118022003"],
+    );
+}
