@@ -1,12 +1,21 @@
 //! Durations in milliseconds, the unit in which rules count.
 
-use tributary_model::Duration;
+use thiserror::Error;
+use tributary_model::{Duration, InvalidDuration};
+
+#[derive(Debug, Error)]
+pub enum DurationError {
+    #[error(transparent)]
+    Invalid(#[from] InvalidDuration),
+    #[error("{0:?} is not a whole number of milliseconds")]
+    Fractional(String),
+}
 
 /// Returns milliseconds.
-pub fn parse_duration(text: &str) -> Result<i64, String> {
-    let duration = text.parse::<Duration>().map_err(|error| error.to_string())?;
+pub fn parse_duration(text: &str) -> Result<i64, DurationError> {
+    let duration = text.parse::<Duration>()?;
     if duration != Duration::ms(duration.as_ms()) {
-        return Err(format!("{text:?} is not a whole number of milliseconds"));
+        return Err(DurationError::Fractional(text.into()));
     }
     Ok(duration.as_ms() as i64)
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use tributary_rules::unit_test::{TestFile, TestOutcome};
 use tributary_rules::{FileChange, parse_file};
 
@@ -42,7 +42,7 @@ pub(crate) async fn test(paths: &[PathBuf]) -> Result<()> {
 }
 
 async fn run_tests(path: &Path) -> Result<Vec<TestOutcome>> {
-    let tests = TestFile::parse(&read_file(path)?.text).map_err(|mistake| anyhow!(mistake))?;
+    let tests = TestFile::parse(&read_file(path)?.text)?;
     let mut groups = Vec::new();
     for file in read_matching(path.parent().unwrap_or(path), &tests.rule_files)? {
         groups.extend(parse_file(&file.name, &file.text)?);

@@ -67,10 +67,7 @@ pub(crate) fn pack(content: &impl Document) -> Bytes {
     zstd::bulk::compress(&encoded, 1).expect("there is memory").into()
 }
 
-pub(crate) fn unpack<T: Document>(document: &[u8]) -> Result<T, String> {
-    let read = || -> Result<T, DocumentError> {
-        let encoded = zstd::decode_all(document)?;
-        Ok(T::from_message(T::Message::decode(&*encoded)?))
-    };
-    read().map_err(|error| error.to_string())
+pub(crate) fn unpack<T: Document>(document: &[u8]) -> Result<T, DocumentError> {
+    let encoded = zstd::decode_all(document)?;
+    Ok(T::from_message(T::Message::decode(&*encoded)?))
 }

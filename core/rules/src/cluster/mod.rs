@@ -20,12 +20,12 @@ use tributary_raft::{ChangeError, Cluster};
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, RuleFilter};
 use self::catalogue::{BUILT_IN, Catalogue, CatalogueFile, ScheduledGroup};
-use self::document::{Kind, pack, unpack};
+use self::document::{DocumentError, Kind, pack, unpack};
 use self::encoding::proto::StoredFile;
 use self::remote_write_target::RemoteWriteTarget;
 use crate::definition::{InvalidFile, RuleGroup, parse_file};
 use crate::evaluation::{GroupState, RuleState, WrapQuery};
-use crate::slo::{self, Objectives, Thresholds};
+use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
 use crate::template::External;
 
 /// The file that is made of a tenant's objectives. The document of this name holds the objectives themselves.
@@ -80,6 +80,21 @@ pub enum RulesError {
     Unreadable(String),
     #[error(transparent)]
     Change(#[from] ChangeError),
+}
+
+#[derive(Debug, Error)]
+#[error("the saved state of the rule group cannot be read, so its alerts start again ({0})")]
+pub(crate) struct UnreadableState(DocumentError);
+
+/// Why a stored file gives no rules. Another release may have accepted it.
+#[derive(Debug, Error)]
+enum UnreadableFile {
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    #[error(transparent)]
+    Objectives(#[from] InvalidObjectives),
+    #[error("{}", .0.mistakes.join("; "))]
+    Rules(InvalidFile),
 }
 
 pub struct FileChange {
@@ -162,7 +177,8 @@ impl Rules {
     }
 
     pub async fn apply_objectives(&self, tenant: &Tenant, text: String) -> Result<(), RulesError> {
-        let objectives = Objectives::parse(&text).map_err(RulesError::Invalid)?;
+        let objectives =
+            Objectives::parse(&text).map_err(|mistake| RulesError::Invalid(mistake.to_string()))?;
         let rules = slo::rule_file(&objectives, &self.options.naming);
         parse_file(SLO_FILE, &rules).map_err(|invalid| RulesError::InvalidFiles(vec![invalid]))?;
         let file = pack(&StoredFile { text, is_configured: false });
@@ -224,7 +240,7 @@ impl Rules {
         let (catalogue, backfills) = (self.catalogue(), self.backfills(tenant));
         let status = |scheduled: &Arc<ScheduledGroup>| {
             let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
-                let failed = RuleState { error: Some(error), ..RuleState::default() };
+                let failed = RuleState { error: Some(error.to_string()), ..RuleState::default() };
                 let rules = scheduled.group.rules.iter().map(|rule| (rule.id, failed.clone()));
                 GroupState { rules: rules.collect(), ..GroupState::default() }
             });
@@ -279,13 +295,14 @@ impl Rules {
         Ok(backfill)
     }
 
-    /// A rule group that was never evaluated has the default state. The error is a sentence for operators.
-    pub(crate) fn saved_state(&self, scheduled: &ScheduledGroup) -> Result<GroupState, String> {
+    /// A rule group that was never evaluated has the default state.
+    pub(crate) fn saved_state(
+        &self,
+        scheduled: &ScheduledGroup,
+    ) -> Result<GroupState, UnreadableState> {
         let book = self.cluster.rule_states();
         let saved = book.states.get(&scheduled.key).map(|state| unpack(state)).transpose();
-        saved.map(Option::unwrap_or_default).map_err(|error| {
-            format!("the saved state of the rule group cannot be read, so its alerts start again ({error})")
-        })
+        saved.map(Option::unwrap_or_default).map_err(UnreadableState)
     }
 
     pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
@@ -301,7 +318,9 @@ impl Rules {
         if known.0 != inputs {
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
                 let is_same = |file: &&Arc<CatalogueFile>| {
-                    (&file.tenant, &file.name, Ok(&file.text)) == (&tenant, &name, text.as_ref())
+                    file.tenant == tenant
+                        && file.name == name
+                        && text.as_ref().is_ok_and(|text| *text == file.text)
                 };
                 let loaded = known.1.files.iter().find(is_same).cloned();
                 loaded.unwrap_or_else(|| load(tenant, name, text))
@@ -316,20 +335,24 @@ impl Rules {
     fn texts(
         &self,
         inputs: &CatalogueInputs,
-    ) -> BTreeMap<(Tenant, String), Result<String, String>> {
+    ) -> BTreeMap<(Tenant, String), Result<String, UnreadableFile>> {
         let stored = Kind::File
             .all(&inputs.files)
             .filter(|(_, name, _)| *name != THRESHOLDS_FILE)
             .map(|(tenant, name, file)| {
-                ((tenant, name.into()), unpack::<StoredFile>(file).map(|file| file.text))
+                let file = unpack::<StoredFile>(file).map_err(UnreadableFile::Document);
+                ((tenant, name.into()), file.map(|file| file.text))
             });
         let mut texts = BTreeMap::from_iter(stored);
         for tenant in &inputs.tenants {
-            let text = texts.entry((tenant.clone(), SLO_FILE.into())).or_insert(Ok(String::new()));
-            let objectives = text.clone().and_then(|text| Objectives::parse(&text));
-            let thresholds = thresholds(&inputs.files, tenant);
-            *text = objectives
-                .map(|own| slo::rule_file(&own.with_thresholds(&thresholds), &self.options.naming));
+            let key = (tenant.clone(), SLO_FILE.into());
+            let stored = texts.remove(&key).unwrap_or(Ok(String::new()));
+            let rules = stored.and_then(|text| {
+                let thresholds = thresholds(&inputs.files, tenant);
+                let objectives = Objectives::parse(&text)?.with_thresholds(&thresholds);
+                Ok(slo::rule_file(&objectives, &self.options.naming))
+            });
+            texts.insert(key, rules);
         }
         texts.extend(
             self.options
@@ -393,16 +416,21 @@ fn no_file(tenant: &Tenant, name: &str) -> RulesError {
     ))
 }
 
-fn unreadable_objectives(error: String) -> RulesError {
+fn unreadable_objectives(error: impl std::error::Error) -> RulesError {
     RulesError::Unreadable(format!(
         "the objectives cannot be read ({error}): apply them again with 'tributary ctl slo apply'"
     ))
 }
 
-fn load(tenant: Tenant, name: String, text: Result<String, String>) -> Arc<CatalogueFile> {
-    let parse =
-        |text: String| parse_file(&name, &text).map_err(|invalid| invalid.mistakes.join("; "));
-    let (groups, error) = match text.clone().and_then(parse) {
+fn load(tenant: Tenant, name: String, text: Result<String, UnreadableFile>) -> Arc<CatalogueFile> {
+    let (text, parsed) = match text {
+        Ok(text) => {
+            let parsed = parse_file(&name, &text).map_err(UnreadableFile::Rules);
+            (text, parsed)
+        }
+        Err(error) => (String::new(), Err(error)),
+    };
+    let (groups, error) = match parsed {
         Ok(groups) => (groups, None),
         Err(error) => {
             let error = format!(
@@ -417,5 +445,5 @@ fn load(tenant: Tenant, name: String, text: Result<String, String>) -> Arc<Catal
         .into_iter()
         .map(|group| Arc::new(RuleGroup { is_silent: is_silent(&group), ..group }))
         .collect();
-    Arc::new(CatalogueFile { tenant, name, text: text.unwrap_or_default(), groups, error })
+    Arc::new(CatalogueFile { tenant, name, text, groups, error })
 }

@@ -28,7 +28,8 @@ pub struct InvalidFile {
 /// `file` is the name in errors.
 pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile> {
     let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
-    let fields = read_yaml::<Option<FileFields>>(text).map_err(|mistake| invalid(vec![mistake]))?;
+    let fields = read_yaml::<Option<FileFields>>(text)
+        .map_err(|mistake| invalid(vec![mistake.to_string()]))?;
     let (fields, mut checker) = (fields.unwrap_or_default(), Checker::default());
     checker.unknown(&fields.unknown, FileFields::FIELDS);
     let groups = fields.groups.into_iter().flatten().map(|group| checker.group(group)).collect();

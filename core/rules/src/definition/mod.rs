@@ -9,6 +9,7 @@ use tributary_model::{Labels, METRIC_NAME};
 use tributary_store::Matcher;
 
 pub use self::file::{InvalidFile, parse_file};
+pub use self::yaml::YamlError;
 pub(crate) use self::yaml::read_yaml;
 use crate::template::Template;
 

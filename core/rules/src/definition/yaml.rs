@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_saphyr::{Spanned, UserMessageFormatter};
+use thiserror::Error;
 
 pub(super) type Text = Spanned<String>;
 pub(super) type TextMap = BTreeMap<String, Spanned<Option<String>>>;
@@ -74,8 +75,12 @@ mapping!(RuleFields {
     annotations "annotations": TextMap,
 });
 
-/// The error has the path and the line of the first mistake.
-pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+/// The first mistake in a YAML text. The message has its path and its line.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct YamlError(String);
+
+pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     let mut path = String::new();
     let read = serde_saphyr::with_deserializer_from_str(text, |reader| {
         serde_path_to_error::deserialize(reader).map_err(|error| {
@@ -86,6 +91,6 @@ pub(crate) fn read_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     });
     read.map_err(|error| {
         let message = error.without_snippet().render_with_formatter(&UserMessageFormatter);
-        if path.is_empty() { message } else { format!("{path}: {message}") }
+        YamlError(if path.is_empty() { message } else { format!("{path}: {message}") })
     })
 }

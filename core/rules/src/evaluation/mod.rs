@@ -1,6 +1,7 @@
 //! What one timestamp does to a rule group: its samples, and the changes of its alerts.
 
 mod alert;
+mod error;
 mod querier;
 mod results;
 mod state;
@@ -12,12 +13,13 @@ use tributary_model::{Labels, Limit, METRIC_NAME, SampleValue};
 use tributary_query::Sample;
 
 pub use self::alert::{Alert, AlertPhase};
+pub(crate) use self::error::EvaluationError;
 pub use self::querier::WrapQuery;
 pub(crate) use self::querier::{Permits, Querier};
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
 pub use self::state::{Gap, GroupState, RuleState};
 use crate::definition::{ALERT_NAME, Alerting, Rule, RuleGroup};
-use crate::template::{Answers, Expansion, External, Scope, Template};
+use crate::template::{Answers, Expansion, ExpansionError, External, Scope, Template};
 
 /// The number of alerts above which a rule fails. They are all in the cluster metadata.
 const MAX_ALERTS: usize = 10_000;
@@ -63,7 +65,7 @@ impl GroupEvaluation {
             let samples = inputs.rule(rule, &missing, &mut state.alerts, results).await;
             alert::name_late_edges(&mut state.alerts, &missing.late_edges);
             (state.late_edges, state.seconds) = (missing.late_edges, began.elapsed().as_secs_f32());
-            state.error = samples.as_ref().err().cloned();
+            state.error = samples.as_ref().err().map(ToString::to_string);
             let Ok(samples) = samples else { continue };
             let series = self.series.entry(rule.id).or_default();
             for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
@@ -100,7 +102,7 @@ impl Inputs<'_> {
         missing: &MissingData,
         alerts: &mut Vec<Alert>,
         results: &Results,
-    ) -> Result<BTreeMap<Labels, SampleValue>, String> {
+    ) -> Result<BTreeMap<Labels, SampleValue>, EvaluationError> {
         let found = self.querier.instant(results, &rule.query, self.time_ms).await?;
         let Some(alerting) = &rule.alerting else {
             check_limit(found.len(), self.group.limit, "series")?;
@@ -161,7 +163,7 @@ impl Inputs<'_> {
         sample: &Sample,
         answers: &mut Answers,
         results: &Results,
-    ) -> Result<String, String> {
+    ) -> Result<String, ExpansionError> {
         let scope = Scope { sample, external: self.external, now_ms: self.now_ms() };
         let mut queries = 0;
         loop {
@@ -170,8 +172,10 @@ impl Inputs<'_> {
                 Expansion::Failed(error) => return Err(error),
                 Expansion::NeedsQuery(query) => {
                     queries += 1;
-                    Limit::TEMPLATE_QUERIES.check(queries).map_err(|error| error.to_string())?;
+                    Limit::TEMPLATE_QUERIES.check(queries)?;
                     let answer = self.querier.instant(results, &query, self.time_ms).await;
+                    let answer =
+                        answer.map_err(|error| ExpansionError::Execution(error.to_string()));
                     answers.insert(query, answer);
                 }
             }
@@ -184,11 +188,9 @@ impl Inputs<'_> {
     }
 }
 
-fn check_limit(found: usize, limit: usize, what: &str) -> Result<(), String> {
+fn check_limit(found: usize, limit: usize, what: &'static str) -> Result<(), EvaluationError> {
     if limit > 0 && found > limit {
-        return Err(format!(
-            "the rule has {found} {what}, and the limit is {limit}: aggregate them"
-        ));
+        return Err(EvaluationError::TooMany { found, limit, what });
     }
     Ok(())
 }
@@ -196,13 +198,11 @@ fn check_limit(found: usize, limit: usize, what: &str) -> Result<(), String> {
 /// Fails if two results have the same labels.
 pub(crate) fn by_labels<T>(
     results: impl IntoIterator<Item = (Labels, T)>,
-) -> Result<BTreeMap<Labels, T>, String> {
+) -> Result<BTreeMap<Labels, T>, EvaluationError> {
     let mut distinct = BTreeMap::new();
     for (labels, result) in results {
         if distinct.contains_key(&labels) {
-            return Err(format!(
-                "two results have the same labels once those of the rule are set: {labels}"
-            ));
+            return Err(EvaluationError::SameLabels(labels));
         }
         distinct.insert(labels, result);
     }

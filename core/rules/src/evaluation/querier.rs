@@ -13,6 +13,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::error::EvaluationError;
 use super::results::{Results, WithResults};
 
 type RunningQuery<'a> = BoxFuture<'a, Result<QueryAnswer, Error>>;
@@ -74,21 +75,16 @@ impl Querier {
         results: &Results,
         query: &str,
         time_ms: i64,
-    ) -> Result<Vec<Sample>, String> {
+    ) -> Result<Vec<Sample>, EvaluationError> {
         let answer =
             self.run(results, query, time_ms, None).await.map_err(|error| match error {
-                Error::Timeout => format!(
-                    "the query is too slow: it took more than {:?}",
-                    self.engine.options().timeout
-                ),
-                other => other.to_string(),
+                Error::Timeout => EvaluationError::Timeout(self.engine.options().timeout),
+                other => EvaluationError::Query(other),
             })?;
         match answer.value {
             Value::Vector(samples) => Ok(samples),
             Value::Scalar(time, value) => Ok(vec![Sample::float(Labels::default(), time, value)]),
-            Value::String(..) | Value::Matrix(_) => {
-                Err("the result is neither an instant vector nor a scalar".into())
-            }
+            Value::String(..) | Value::Matrix(_) => Err(EvaluationError::WrongType),
         }
     }
 

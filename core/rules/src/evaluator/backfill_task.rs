@@ -18,13 +18,13 @@ use tributary_store::{MatchOp, Matcher, TimeRange};
 
 use super::context::{Context, POLL_INTERVAL};
 use super::readiness::Absent;
-use super::role::Deposed;
+use super::role::{Deposed, WriteError};
 use crate::cluster::backfill::Backfill;
 use crate::cluster::backfill_key;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::{Kind, pack, unpack};
 use crate::definition::Rule;
-use crate::evaluation::{Points, is_close, is_stale};
+use crate::evaluation::{EvaluationError, Points, is_close, is_stale};
 
 /// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and quick.
 const FIRST_STEPS: i64 = 64;
@@ -65,11 +65,26 @@ struct BackfillTask<'a> {
     order: Backfill,
 }
 
+/// Why a backfill does not fill in a rule.
+#[derive(Debug, thiserror::Error)]
 enum Failure {
+    #[error("this core no longer evaluates the rules")]
     Deposed,
     /// A smaller chunk may succeed.
-    TooLarge(String),
-    Other(String),
+    #[error(transparent)]
+    TooLarge(Error),
+    #[error(transparent)]
+    Evaluation(#[from] EvaluationError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error("it reads {0}, which failed")]
+    InputFailed(String),
+    #[error("the rule reads its own results, so its timestamps cannot be computed together")]
+    ReadsItself,
+    #[error("the rule group was deleted")]
+    GroupDeleted,
+    #[error("the data is still incomplete, because {0}: repeat the backfill later")]
+    Incomplete(String),
 }
 
 impl From<Deposed> for Failure {
@@ -83,8 +98,8 @@ impl From<Error> for Failure {
         match error {
             Error::Timeout
             | Error::TooManySamples { .. }
-            | Error::Source(SourceError::TooMuch(_)) => Failure::TooLarge(error.to_string()),
-            other => Failure::Other(other.to_string()),
+            | Error::Source(SourceError::TooMuch(_)) => Failure::TooLarge(error),
+            other => EvaluationError::Query(other).into(),
         }
     }
 }
@@ -108,9 +123,7 @@ impl BackfillTask<'_> {
                 .copied()
                 .filter(|other| other.name == rule.name && !std::ptr::eq(*other, *rule));
             let outcome = match failed.iter().find(|failed| rule.reads(failed)) {
-                Some(input) => {
-                    Err(Failure::Other(format!("it reads {}, which failed", input.name)))
-                }
+                Some(input) => Err(Failure::InputFailed(input.name.clone())),
                 None => {
                     self.fill(group, rule, &Vec::from_iter(namesakes), (number, rules.len())).await
                 }
@@ -118,7 +131,7 @@ impl BackfillTask<'_> {
             match outcome {
                 Ok(()) => drop(self.order.done.insert(id)),
                 Err(Failure::Deposed) => return Err(Deposed),
-                Err(Failure::TooLarge(error) | Failure::Other(error)) => {
+                Err(error) => {
                     self.order.errors.push(format!("{}: {error}", rule.name));
                     self.order.errors.truncate(MAX_ERRORS);
                     failed.push(rule);
@@ -139,10 +152,7 @@ impl BackfillTask<'_> {
         (number, of): (usize, usize),
     ) -> Result<(), Failure> {
         if rule.reads(rule) {
-            return Err(Failure::Other(
-                "the rule reads its own results, so its timestamps cannot be computed together"
-                    .into(),
-            ));
+            return Err(Failure::ReadsItself);
         }
         let (group, id) = (&scheduled.group, scheduled.id_of(rule));
         let (first_ms, step) =
@@ -201,16 +211,14 @@ impl BackfillTask<'_> {
         end_ms: i64,
     ) -> Result<(), Failure> {
         if self.context.rules.catalogue().get(&scheduled.key).is_none() {
-            return Err(Failure::Other("the rule group was deleted".into()));
+            return Err(Failure::GroupDeleted);
         }
         let mut rules = scheduled.group.rules.iter().zip(&scheduled.reads_spans);
         let reads_spans = rules.any(|(other, reads)| other.id == rule.id && *reads);
         let absent = Absent::at(end_ms, reads_spans, &*self.context.freshness().await, i64::MAX);
-        absent.and_then(|absent| absent.reason()).map_or(Ok(()), |reason| {
-            Err(Failure::Other(format!(
-                "the data is still incomplete, because {reason}: repeat the backfill later"
-            )))
-        })
+        absent
+            .and_then(|absent| absent.reason())
+            .map_or(Ok(()), |reason| Err(Failure::Incomplete(reason)))
     }
 
     /// Returns the number of points in the chunk.
@@ -229,7 +237,7 @@ impl BackfillTask<'_> {
         let Value::Matrix(computed) = answer.value else {
             unreachable!("a range query returns a matrix")
         };
-        let mut wanted = recorded(rule, computed, chunk).map_err(Failure::Other)?;
+        let mut wanted = recorded(rule, computed, chunk)?;
         let points = wanted.values().map(Points::len).sum();
 
         let labels = rule
@@ -258,12 +266,8 @@ impl BackfillTask<'_> {
             replaced.extend(reconcile(wanted, &old, may_vanish, chunk.step).then_some(id));
         }
         let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
-        context
-            .role
-            .delete(tenant, &replaced, range, context.now_ms())
-            .await?
-            .map_err(Failure::Other)?;
-        context.role.store(tenant, wanted.iter(), i64::MIN).await?.map_err(Failure::Other)?;
+        context.role.delete(tenant, &replaced, range, context.now_ms()).await??;
+        context.role.store(tenant, wanted.iter(), i64::MIN).await??;
         Ok(points)
     }
 
@@ -280,16 +284,14 @@ fn recorded(
     rule: &Rule,
     computed: Vec<RangeSeries>,
     chunk: Steps,
-) -> Result<BTreeMap<Labels, Points>, String> {
+) -> Result<BTreeMap<Labels, Points>, EvaluationError> {
     let mut all = BTreeMap::<Labels, Points>::new();
     for computed in computed {
         let (points, labels) = (computed.stored_points(), rule.recorded(computed.labels));
         let series = all.entry(labels.clone()).or_default();
         for (time_ms, value) in points {
             if series.insert(time_ms, value).is_some_and(|other| !is_stale(&other)) {
-                return Err(format!(
-                    "two results have the same labels once those of the rule are set: {labels}"
-                ));
+                return Err(EvaluationError::SameLabels(labels));
             }
             series.entry(time_ms + chunk.step).or_insert(SampleValue::STALE);
         }

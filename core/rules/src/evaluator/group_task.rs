@@ -279,7 +279,7 @@ impl GroupTask {
             if self.evaluation.state.rules.values().all(|rule| rule.error.is_none())
                 && !self.absent.lacks_shards
             {
-                warn!(%tenant, file, group = group.name, error, "the results of rules could not be stored");
+                warn!(%tenant, file, group = group.name, %error, "the results of rules could not be stored");
             }
             for rule in self.evaluation.state.rules.values_mut() {
                 rule.error

@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use tributary_explain::{Period, Reader, explain};
 use tributary_model::Tenant;
+use tributary_query::source::SourceError;
 
 use super::context::Context;
 use super::notification::Notification;
 use super::role::Deposed;
-use crate::cluster::SLO_FILE;
+use crate::cluster::{RulesError, SLO_FILE};
 use crate::slo::derive_thresholds;
 
 const FIRST_DERIVATION: Duration = Duration::from_secs(20);
@@ -23,6 +25,14 @@ const INCIDENT_RANGE_MS: i64 = 3_600_000;
 /// How long a notification waits at most for its incident.
 const INCIDENT_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[derive(Debug, Error)]
+enum ThresholdsError {
+    #[error(transparent)]
+    Read(#[from] SourceError),
+    #[error(transparent)]
+    Save(#[from] RulesError),
+}
+
 pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed> {
     sleep(FIRST_DERIVATION).await;
     loop {
@@ -31,14 +41,14 @@ pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed
             catalogue.files.iter().filter(|file| file.name == SLO_FILE).map(|file| &file.tenant)
         {
             if let Err(error) = Box::pin(update_thresholds(&context, tenant)).await {
-                warn!(%tenant, error, "the default thresholds of latency objectives stay as they are");
+                warn!(%tenant, %error, "the default thresholds of latency objectives stay as they are");
             }
         }
         sleep(DERIVE_EVERY).await;
     }
 }
 
-async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), String> {
+async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), ThresholdsError> {
     let (rules, present) = (&context.rules, context.rules.thresholds(tenant));
     let derived = derive_thresholds(
         &context.source,
@@ -46,9 +56,9 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Str
         &present,
         context.now_ms(),
     );
-    let derived = derived.await.map_err(|error| error.to_string())?;
+    let derived = derived.await?;
     if derived != present {
-        rules.save_thresholds(tenant, &derived).await.map_err(|error| error.to_string())?;
+        rules.save_thresholds(tenant, &derived).await?;
     }
     Ok(())
 }

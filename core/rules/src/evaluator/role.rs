@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tributary_metadata::{DocumentChanges, Evaluator, MetadataCommand, RuleChange};
-use tributary_model::{Labels, Limit, Point, RequestSamplesBuilder, SeriesId, Tenant};
-use tributary_proto::{Ack, ShardId};
+use tributary_model::{
+    Labels, Limit, LimitExceeded, Point, RequestSamplesBuilder, SeriesId, Tenant,
+};
+use tributary_proto::{Ack, ProposeError, ShardId};
 use tributary_raft::Cluster;
 use tributary_store::{DeleteCommand, DeleteId, RuleWrite, ShardCommand, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
@@ -49,6 +52,15 @@ pub(super) trait RoleCheck: Send + Sync {
 /// The role has ended, so its tasks end too.
 #[derive(Debug)]
 pub(super) struct Deposed;
+
+/// Why some samples were not stored or deleted, although this core still has the role.
+#[derive(Debug, Error)]
+pub(super) enum WriteError {
+    #[error(transparent)]
+    TooLarge(LimitExceeded),
+    #[error(transparent)]
+    Shard(ProposeError),
+}
 
 impl Role {
     /// Takes the role from any other core.
@@ -106,7 +118,7 @@ impl Role {
         tenant: &Tenant,
         series: impl Iterator<Item = (&'a Labels, &'a Points)>,
         after_ms: i64,
-    ) -> Result<Result<(), String>, Deposed> {
+    ) -> Result<Result<(), WriteError>, Deposed> {
         let (mut samples, shards) =
             (RequestSamplesBuilder::new(tenant), self.0.cluster.store().shards());
         let mut refused = Ok(());
@@ -126,7 +138,7 @@ impl Role {
             payloads.into_iter().map(move |payload| (shard, RuleWrite::Samples(payload.into())))
         });
         let written = self.write(Vec::from_iter(writes).into_iter()).await?;
-        Ok(written.and(refused.map_err(|error| error.to_string())))
+        Ok(written.and(refused.map_err(WriteError::TooLarge)))
     }
 
     /// Deletes the samples of some series in a range of time.
@@ -136,7 +148,7 @@ impl Role {
         ids: &[SeriesId],
         range: TimeRange,
         now_ms: i64,
-    ) -> Result<Result<(), String>, Deposed> {
+    ) -> Result<Result<(), WriteError>, Deposed> {
         let shards = self.0.cluster.store().shards();
         let id = DeleteId(xxh3_128(
             format!("{} {now_ms} {range:?} {ids:?}", self.0.evaluator.epoch).as_bytes(),
@@ -153,7 +165,7 @@ impl Role {
     async fn write(
         &self,
         writes: impl Iterator<Item = (u16, RuleWrite)>,
-    ) -> Result<Result<(), String>, Deposed> {
+    ) -> Result<Result<(), WriteError>, Deposed> {
         let (store, epoch) = (self.0.cluster.store(), self.0.evaluator.epoch);
         let propose = |(shard, write)| async move {
             let command = ShardCommand::FromEvaluator { epoch, write };
@@ -168,9 +180,7 @@ impl Role {
             self.end();
             return Err(Deposed);
         }
-        Ok(answers
-            .into_iter()
-            .try_for_each(|answer| answer.map(drop).map_err(|error| error.to_string())))
+        Ok(answers.into_iter().try_for_each(|answer| answer.map(drop).map_err(WriteError::Shard)))
     }
 
     async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {

@@ -9,13 +9,14 @@ mod thresholds;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use thiserror::Error;
 use tributary_proto::DAY_MS;
 
 pub use self::budget::{Budget, PERIOD_MS, budgets};
 pub(crate) use self::rules::{SILENT_GROUP, rule_file};
 pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
-use crate::definition::read_yaml;
-use crate::duration::parse_duration;
+use crate::definition::{YamlError, read_yaml};
+use crate::duration::{DurationError, parse_duration};
 
 const FAILED: &str = "STATUS_CODE_ERROR";
 /// The threshold of a latency objective, unless one is given or derived.
@@ -52,6 +53,22 @@ pub struct Objective {
     pub notify: bool,
 }
 
+#[derive(Debug, Error)]
+pub enum InvalidObjectives {
+    #[error(transparent)]
+    Yaml(#[from] YamlError),
+    #[error("{field}: give a percentage below 100, such as 99.9, or off")]
+    Target { field: &'static str },
+    #[error("{field}: {mistake}")]
+    Duration { field: &'static str, mistake: DurationError },
+    #[error("silent_for: give a duration from 1m to 12h, or off")]
+    SilentForOutOfRange,
+    #[error("it cannot have services")]
+    NestedServices,
+    #[error("the service {name}: {mistake}")]
+    OfService { name: String, mistake: Box<InvalidObjectives> },
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Fields {
@@ -77,20 +94,24 @@ impl Default for OfService {
 }
 
 impl Objectives {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, InvalidObjectives> {
         let fields = read_yaml::<Option<Fields>>(text)?.unwrap_or_default();
         let usual = OfService::default().with(&fields)?;
         let service = |(name, fields): (&String, &Fields)| {
             let own = if fields.services.is_empty() {
                 usual.with(fields)
             } else {
-                Err("it cannot have services".into())
+                Err(InvalidObjectives::NestedServices)
             };
-            Ok((name.clone(), own.map_err(|mistake| format!("the service {name}: {mistake}"))?))
+            let name = name.clone();
+            match own {
+                Ok(own) => Ok((name, own)),
+                Err(mistake) => Err(InvalidObjectives::OfService { name, mistake: mistake.into() }),
+            }
         };
         Ok(Objectives {
             usual,
-            services: fields.services.iter().map(service).collect::<Result<_, String>>()?,
+            services: fields.services.iter().map(service).collect::<Result<_, _>>()?,
         })
     }
 
@@ -108,26 +129,26 @@ impl Objectives {
 }
 
 impl OfService {
-    fn with(self, fields: &Fields) -> Result<Self, String> {
-        let target = |field: &str, text: &Option<String>, usual| match text.as_deref() {
+    fn with(self, fields: &Fields) -> Result<Self, InvalidObjectives> {
+        let target = |field: &'static str, text: &Option<String>, usual| match text.as_deref() {
             None => Ok(usual),
             Some("off" | "false") => Ok(None),
             Some(text) => match text.trim_end_matches(['%', ' ']).parse() {
                 // Below 1, a ratio was meant.
                 Ok(percent) if percent > 1.0 && percent < 100.0 => Ok(Some(percent)),
-                _ => Err(format!("{field}: give a percentage below 100, such as 99.9, or off")),
+                _ => Err(InvalidObjectives::Target { field }),
             },
         };
-        let duration = |field: &str, text: &Option<String>, usual| match text.as_deref() {
+        let duration = |field: &'static str, text: &Option<String>, usual| match text.as_deref() {
             None => Ok(usual),
             Some("off" | "false") if field == "silent_for" => Ok(None),
-            Some(text) => {
-                parse_duration(text).map(Some).map_err(|mistake| format!("{field}: {mistake}"))
-            }
+            Some(text) => parse_duration(text)
+                .map(Some)
+                .map_err(|mistake| InvalidObjectives::Duration { field, mistake }),
         };
         let silent_for_ms = duration("silent_for", &fields.silent_for, self.silent_for_ms)?;
         if silent_for_ms.is_some_and(|ms| !(60_000..=DAY_MS / 2).contains(&ms)) {
-            return Err("silent_for: give a duration from 1m to 12h, or off".into());
+            return Err(InvalidObjectives::SilentForOutOfRange);
         }
         Ok(OfService {
             availability: target("availability", &fields.availability, self.availability)?,

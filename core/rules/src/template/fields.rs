@@ -7,6 +7,7 @@
 use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos};
 use tributary_model::Limit;
 
+use super::error::InvalidTemplate;
 use super::functions::{FIELD, PRINT};
 use super::{functions, work};
 
@@ -14,9 +15,7 @@ use super::{functions, work};
 const PRINTING: [&str; 6] = ["print", "printf", "println", "html", "js", "urlquery"];
 
 /// Also checks that all functions and variables exist.
-pub(super) fn rewrite(
-    mut template: gotmpl::Template,
-) -> std::result::Result<gotmpl::Template, String> {
+pub(super) fn rewrite(mut template: gotmpl::Template) -> Result<gotmpl::Template, InvalidTemplate> {
     for name in Vec::from_iter(template.templates().into_iter().map(str::to_owned)) {
         let Some(mut tree) = template.lookup(&name).cloned() else { continue };
         Rewriter { variables: vec!["$".into()], depth: 0 }.list(&mut tree)?;
@@ -32,7 +31,7 @@ struct Rewriter {
     depth: usize,
 }
 
-type Checked = std::result::Result<(), String>;
+type Checked = Result<(), InvalidTemplate>;
 
 impl Rewriter {
     fn list(&mut self, list: &mut ListNode) -> Checked {
@@ -65,7 +64,7 @@ impl Rewriter {
     fn pipe(&mut self, pipe: &mut PipeNode) -> Checked {
         for CommandNode { pos, args } in std::mem::take(&mut pipe.commands) {
             let count = args.len().saturating_sub(1);
-            Limit::TEMPLATE_ARGUMENTS.check(count).map_err(|error| error.to_string())?;
+            Limit::TEMPLATE_ARGUMENTS.check(count)?;
             let printing = match args.first() {
                 Some(Expr::Identifier(_, name)) => {
                     PRINTING.into_iter().find(|known| *known == &**name)
@@ -100,7 +99,7 @@ impl Rewriter {
     }
 
     /// Returns the words of a command that has the value of an expression.
-    fn words(&mut self, expression: Expr) -> std::result::Result<Vec<Expr>, String> {
+    fn words(&mut self, expression: Expr) -> Result<Vec<Expr>, InvalidTemplate> {
         let (pos, outside) = (expression.pos(), self.depth);
         self.depth += match &expression {
             Expr::Variable(.., fields) | Expr::Field(_, fields) | Expr::Chain(.., fields) => {
@@ -108,13 +107,13 @@ impl Rewriter {
             }
             _ => 1,
         };
-        Limit::TEMPLATE_NESTING.check(self.depth).map_err(|error| error.to_string())?;
+        Limit::TEMPLATE_NESTING.check(self.depth)?;
         let (mut words, fields) = match expression {
             Expr::Identifier(_, name) if !functions::exists(&name) => {
-                return Err(format!("there is no function {name}"));
+                return Err(InvalidTemplate::UnknownFunction(name.to_string()));
             }
             Expr::Variable(_, name, _) if !self.variables.iter().any(|known| *known == *name) => {
-                return Err(format!("there is no variable {name}"));
+                return Err(InvalidTemplate::UnknownVariable(name.to_string()));
             }
             Expr::Variable(_, name, fields) => {
                 (vec![Expr::Variable(pos, name, Vec::new())], fields)

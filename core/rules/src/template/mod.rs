@@ -3,6 +3,7 @@
 //! The crate `gotmpl` calls functions synchronously, but `query` has to wait for the engine. So an expansion ends at the first query
 //! whose answer it lacks, and the caller repeats it with that answer.
 
+mod error;
 mod fields;
 mod functions;
 mod humanize;
@@ -21,6 +22,7 @@ use gotmpl::parse::Node;
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
 
+pub use self::error::{ExpansionError, InvalidTemplate};
 pub(crate) use self::humanize::scientific;
 use self::values::{fail, text};
 
@@ -59,32 +61,32 @@ pub(crate) struct Scope<'a> {
 #[derive(Clone, Default)]
 pub(crate) struct Answers {
     /// The answers to their queries, by the text.
-    by_query: Arc<BTreeMap<String, Result<Value, String>>>,
+    by_query: Arc<BTreeMap<String, Result<Value, ExpansionError>>>,
     work: Arc<AtomicUsize>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Expansion {
     Text(String),
-    Failed(String),
+    Failed(ExpansionError),
     NeedsQuery(String),
 }
 
 impl Template {
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Limit::TEMPLATE_BYTES.check(text.len()).map_err(|error| error.to_string())?;
+    pub fn parse(text: &str) -> Result<Self, InvalidTemplate> {
+        Limit::TEMPLATE_BYTES.check(text.len())?;
         let parse = || {
             // The parser limits the nesting of actions, but recurses without a limit for each `else if`.
             let branches = text.matches("else").count();
-            Limit::TEMPLATE_BRANCHES.check(branches).map_err(|error| error.to_string())?;
+            Limit::TEMPLATE_BRANCHES.check(branches)?;
             let template =
                 functions::add_to(gotmpl::Template::new(NAME)).max_range_iters(MAX_ITERATIONS);
             // `gotmpl` accepts a missing `end`. The last action is then inside another one.
             let template = template.parse(&format!("{PRELUDE}{text}{{{{\"\"}}}}"));
-            let template = template.map_err(|error| describe(&error))?;
+            let template = template.map_err(|error| InvalidTemplate::Syntax(describe(&error)))?;
             match template.lookup(NAME).and_then(|tree| tree.nodes.last()) {
                 Some(Node::Action(_)) => fields::rewrite(template),
-                _ => Err("an {{ end }} is missing".into()),
+                _ => Err(InvalidTemplate::MissingEnd),
             }
         };
         Ok(Template { text: text.into(), parsed: text.contains("{{").then(parse).transpose()? })
@@ -94,24 +96,28 @@ impl Template {
         &self.text
     }
 
-    /// Expands the template for one sample, which is also the answer to each of its queries. Returns the text or the error.
+    /// Expands the template for one sample, which is also the answer to each of its queries.
     #[cfg(feature = "fuzzing")]
-    pub fn expand_for(&self, sample: &Sample) -> Result<String, String> {
+    pub fn expand_for(&self, sample: &Sample) -> Result<String, ExpansionError> {
         let (external, mut answers) = (External::default(), Answers::default());
-        for _ in 0..Limit::TEMPLATE_QUERIES.allowed {
+        let mut queries = 0;
+        loop {
             match self.expand(&Scope { sample, external: &external, now_ms: 0 }, &answers) {
                 Expansion::Text(text) => return Ok(text),
                 Expansion::Failed(error) => return Err(error),
-                Expansion::NeedsQuery(query) => answers.insert(query, Ok(vec![sample.clone()])),
+                Expansion::NeedsQuery(query) => {
+                    queries += 1;
+                    Limit::TEMPLATE_QUERIES.check(queries)?;
+                    answers.insert(query, Ok(vec![sample.clone()]));
+                }
             }
         }
-        Err("too many queries".into())
     }
 
     pub(crate) fn expand(&self, scope: &Scope<'_>, answers: &Answers) -> Expansion {
         let Some(parsed) = &self.parsed else { return Expansion::Text(self.text.clone()) };
         if let Err(error) = Limit::RULE_TEMPLATE_WORK.check(answers.work.load(Relaxed)) {
-            return Expansion::Failed(error.to_string());
+            return Expansion::Failed(error.into());
         }
         let needed = Arc::new(Mutex::new(None));
         let uses_scope = functions::OF_SCOPE.iter().any(|name| self.text.contains(name));
@@ -131,17 +137,18 @@ impl Template {
         match (needed.lock().expect("nothing panics while it is held").take(), outcome) {
             (Some(query), _) => Expansion::NeedsQuery(query),
             (None, Ok(())) => Expansion::Text(expanded.0),
-            (None, Err(error)) => Expansion::Failed(
-                Limit::TEMPLATE_BYTES
-                    .check(expanded.0.len())
-                    .map_or_else(|exceeded| exceeded.to_string(), |()| describe(&error)),
-            ),
+            (None, Err(error)) => {
+                Expansion::Failed(match Limit::TEMPLATE_BYTES.check(expanded.0.len()) {
+                    Ok(()) => ExpansionError::Execution(describe(&error)),
+                    Err(exceeded) => exceeded.into(),
+                })
+            }
         }
     }
 }
 
 impl Answers {
-    pub(crate) fn insert(&mut self, query: String, answer: Result<Vec<Sample>, String>) {
+    pub(crate) fn insert(&mut self, query: String, answer: Result<Vec<Sample>, ExpansionError>) {
         let sample = |sample: &Sample| {
             let value = Value::Float(sample.value);
             Value::from_entries([("Labels".into(), map(&sample.labels)), ("Value".into(), value)])
@@ -168,11 +175,11 @@ fn bind(
     let path = text(after_scheme.find('/').map_or("", |at| &after_scheme[at..]));
     let query = move |arguments: &[Value]| {
         let [query] = functions::texts("query", arguments)?;
-        let answer = answers.by_query.get(query).cloned().unwrap_or_else(|| {
+        let Some(answer) = answers.by_query.get(query) else {
             *needed.lock().expect("nothing panics while it is held") = Some(query.into());
-            Err(String::new())
-        });
-        answer.map_err(fail)
+            return Err(fail("the query has not run yet"));
+        };
+        answer.clone().map_err(fail)
     };
     template
         .func("query", query)
@@ -263,6 +270,8 @@ mod tests {
         for template in ["{{ nothing 1 }}", "{{ $none }}", "{{ if 1 }}", "{{ $labels.a-b }}"] {
             assert!(Template::parse(template).is_err(), "{template}");
         }
+        let unclosed = Template::parse("{{ if 1 }}").err().map(|error| error.to_string());
+        assert_eq!(unclosed.as_deref(), Some("an {{ end }} is missing"));
         for template in
             ["{{ .Valeu }}", "{{ humanize $labels.job }}", "{{ range 99999 }}long text{{ end }}"]
         {
@@ -290,7 +299,7 @@ mod tests {
         ] {
             let outcome = expand(&template);
             assert!(
-                matches!(&outcome, Expansion::Failed(reason) if reason.contains(limit)),
+                matches!(&outcome, Expansion::Failed(reason) if reason.to_string().contains(limit)),
                 "{template}: {outcome:?}"
             );
         }

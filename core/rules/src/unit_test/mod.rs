@@ -1,10 +1,11 @@
 //! Runs the unit tests that people write for `promtool test rules`, with this engine and this evaluation.
 
+mod failure;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::evaluation::Permits;
 use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -12,9 +13,10 @@ use tokio::time::Instant;
 use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
 use tributary_query::{Engine, notation};
 
-use crate::definition::{ALERT_NAME, RuleGroup, read_yaml};
-use crate::duration::{format_duration, parse_duration};
-use crate::evaluation::{GroupEvaluation, Inputs, Querier, Results, is_close};
+use self::failure::TestFailure;
+use crate::definition::{ALERT_NAME, RuleGroup, YamlError, read_yaml};
+use crate::duration::{DurationError, format_duration, parse_duration};
+use crate::evaluation::{GroupEvaluation, Inputs, Permits, Querier, Results, is_close};
 use crate::template::External;
 
 #[derive(Default, Deserialize)]
@@ -84,10 +86,11 @@ struct ExpectedSample {
 }
 
 impl ExpectedSample {
-    fn parse(&self) -> Result<(Labels, SampleValue), String> {
-        let histogram = self.histogram.as_deref().map(str::parse::<NativeHistogram>).transpose()?;
+    fn parse(&self) -> Result<(Labels, SampleValue), TestFailure> {
+        let histogram = self.histogram.as_deref().map(str::parse::<NativeHistogram>);
+        let histogram = histogram.transpose().map_err(TestFailure::Notation)?;
         Ok((
-            notation::labels(&self.labels)?,
+            notation::labels(&self.labels).map_err(TestFailure::Notation)?,
             histogram.as_ref().map_or(self.value.into(), SampleValue::from),
         ))
     }
@@ -98,9 +101,9 @@ impl ExpectedSample {
 struct Millis(i64);
 
 impl TryFrom<String> for Millis {
-    type Error = String;
+    type Error = DurationError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, DurationError> {
         parse_duration(&text).map(Millis)
     }
 }
@@ -112,7 +115,7 @@ pub struct TestOutcome {
 }
 
 impl TestFile {
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, YamlError> {
         read_yaml(text)
     }
 
@@ -140,8 +143,10 @@ impl TestFile {
         for (number, test) in (1..).zip(&self.tests) {
             let name =
                 if test.name.is_empty() { format!("test {number}") } else { test.name.clone() };
-            let failures =
-                test.run(&groups, interval_ms, &querier).await.unwrap_or_else(|error| vec![error]);
+            let failures = test
+                .run(&groups, interval_ms, &querier)
+                .await
+                .unwrap_or_else(|error| vec![error.to_string()]);
             outcomes.push(TestOutcome { name, failures });
         }
         outcomes
@@ -155,7 +160,7 @@ impl Test {
         groups: &[RuleGroup],
         interval_ms: i64,
         querier: &Querier,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, TestFailure> {
         let (start_ms, mut failures) = (self.start_ms()?, Vec::new());
         let mut data =
             self.input(start_ms, self.interval.map_or(interval_ms, |interval| interval.0))?;
@@ -180,11 +185,11 @@ impl Test {
                     if let Some(error) =
                         evaluation.state.of(rule).and_then(|state| state.error.as_ref())
                     {
-                        return Err(format!(
-                            "the rule {} fails at {}: {error}",
-                            rule.name,
-                            format_duration(at_ms)
-                        ));
+                        return Err(TestFailure::Rule {
+                            rule: rule.name.clone(),
+                            at_ms,
+                            error: error.clone(),
+                        });
                     }
                 }
             }
@@ -192,7 +197,12 @@ impl Test {
                 .alert_rule_test
                 .iter()
                 .filter(|case| (at_ms..at_ms + interval_ms).contains(&case.eval_time.0));
-            failures.extend(due.filter_map(|case| case.check(&evaluations).err()));
+            for case in due {
+                if let Err(failure) = case.check(&evaluations) {
+                    let time = format_duration(case.eval_time.0);
+                    failures.push(format!("the alert {} at {time}: {failure}", case.alertname));
+                }
+            }
         }
         for case in &self.promql_expr_test {
             let checked = case.check(querier, &data, start_ms).await;
@@ -206,7 +216,7 @@ impl Test {
         Ok(failures)
     }
 
-    fn start_ms(&self) -> Result<i64, String> {
+    fn start_ms(&self) -> Result<i64, TestFailure> {
         let Some(text) = &self.start_timestamp else { return Ok(0) };
         let of_date = || {
             Some(
@@ -219,14 +229,15 @@ impl Test {
             .ok()
             .filter(|seconds| seconds.abs() < 1e10)
             .map(|seconds| (seconds * 1000.0) as i64);
-        of_seconds.or_else(of_date).ok_or_else(|| format!("start_timestamp: {text:?} is no time"))
+        of_seconds.or_else(of_date).ok_or_else(|| TestFailure::StartTimestamp(text.clone()))
     }
 
-    fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, String> {
+    fn input(&self, start_ms: i64, interval_ms: i64) -> Result<Results, TestFailure> {
         let mut data = Results::default();
         for input in &self.input_series {
-            let labels = notation::labels(&input.series)?;
-            for (step, value) in (0..).zip(notation::values(&input.values)?) {
+            let labels = notation::labels(&input.series).map_err(TestFailure::Notation)?;
+            let values = notation::values(&input.values).map_err(TestFailure::Notation)?;
+            for (step, value) in (0..).zip(values) {
                 let time_ms = start_ms.saturating_add(interval_ms.saturating_mul(step));
                 value.into_iter().for_each(|value| data.add(&labels, time_ms, value));
             }
@@ -236,7 +247,7 @@ impl Test {
 }
 
 impl AlertCase {
-    fn check(&self, evaluations: &[GroupEvaluation]) -> Result<(), String> {
+    fn check(&self, evaluations: &[GroupEvaluation]) -> Result<(), TestFailure> {
         let rules = evaluations.iter().flat_map(|evaluation| evaluation.state.rules.values());
         let firing = rules.flat_map(|rule| &rule.alerts).filter(|alert| alert.is_firing());
         let found = firing.filter(|alert| alert.labels.get(ALERT_NAME) == Some(&self.alertname));
@@ -251,19 +262,23 @@ impl AlertCase {
         if found == expected {
             return Ok(());
         }
-        let time = format_duration(self.eval_time.0);
-        Err(format!("the alert {} at {time}: {}", self.alertname, difference(expected, found)))
+        Err(TestFailure::Differs { expected, found })
     }
 }
 
 impl QueryCase {
-    async fn check(&self, querier: &Querier, data: &Results, start_ms: i64) -> Result<(), String> {
+    async fn check(
+        &self,
+        querier: &Querier,
+        data: &Results,
+        start_ms: i64,
+    ) -> Result<(), TestFailure> {
         let found = querier.instant(data, &self.expr, start_ms + self.eval_time.0).await?;
         let found = BTreeMap::from_iter(
             found.iter().map(|sample| (sample.labels.clone(), sample.stored_value())),
         );
         let expected = self.exp_samples.iter().flatten().map(ExpectedSample::parse);
-        let expected = expected.collect::<Result<BTreeMap<_, _>, String>>()?;
+        let expected = expected.collect::<Result<BTreeMap<_, _>, TestFailure>>()?;
         if found.keys().eq(expected.keys())
             && found.values().zip(expected.values()).all(|(a, b)| is_close(a, b))
         {
@@ -276,12 +291,6 @@ impl QueryCase {
             };
             samples.iter().map(line).collect()
         };
-        Err(difference(lines(expected), lines(found)))
+        Err(TestFailure::Differs { expected: lines(expected), found: lines(found) })
     }
-}
-
-fn difference(expected: BTreeSet<String>, found: BTreeSet<String>) -> String {
-    let missing = expected.difference(&found).map(|line| format!("\n  missing:    {line}"));
-    let unexpected = found.difference(&expected).map(|line| format!("\n  unexpected: {line}"));
-    format!("the result differs{}", missing.chain(unexpected).collect::<String>())
 }

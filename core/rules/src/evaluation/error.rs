@@ -1,0 +1,20 @@
+//! Why the evaluation of a rule fails.
+
+use std::time::Duration;
+
+use thiserror::Error;
+use tributary_model::Labels;
+
+#[derive(Debug, Error)]
+pub(crate) enum EvaluationError {
+    #[error("the query is too slow: it took more than {0:?}")]
+    Timeout(Duration),
+    #[error(transparent)]
+    Query(tributary_query::Error),
+    #[error("the result is neither an instant vector nor a scalar")]
+    WrongType,
+    #[error("the rule has {found} {what}, and the limit is {limit}: aggregate them")]
+    TooMany { found: usize, limit: usize, what: &'static str },
+    #[error("two results have the same labels once those of the rule are set: {0}")]
+    SameLabels(Labels),
+}

@@ -1,0 +1,30 @@
+//! Why a test, or one of its cases, fails.
+
+use std::collections::BTreeSet;
+
+use thiserror::Error;
+
+use crate::duration::format_duration;
+use crate::evaluation::EvaluationError;
+
+#[derive(Debug, Error)]
+pub(super) enum TestFailure {
+    /// Labels, values or a histogram are not written in the notation of Prometheus's tests.
+    #[error("{0}")]
+    Notation(String),
+    #[error("start_timestamp: {0:?} is no time")]
+    StartTimestamp(String),
+    #[error("the rule {rule} fails at {}: {error}", format_duration(*.at_ms))]
+    Rule { rule: String, at_ms: i64, error: String },
+    #[error(transparent)]
+    Query(#[from] EvaluationError),
+    /// The alerts or the samples, each as a line.
+    #[error("the result differs{}", difference(.expected, .found))]
+    Differs { expected: BTreeSet<String>, found: BTreeSet<String> },
+}
+
+fn difference(expected: &BTreeSet<String>, found: &BTreeSet<String>) -> String {
+    let missing = expected.difference(found).map(|line| format!("\n  missing:    {line}"));
+    let unexpected = found.difference(expected).map(|line| format!("\n  unexpected: {line}"));
+    missing.chain(unexpected).collect()
+}
