@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use tributary_model::Labels;
+
 use super::aggregate::Aggregate;
 use super::binary::many_to_one::ManyToOne;
 use super::binary::set::Set;
@@ -33,7 +35,7 @@ use crate::plan::{
     BinaryOp, GroupSide, KeptFirst, Matching, Op, Plan, RangeFunction, Root, ScalarFunction,
     Selector, SelectorId,
 };
-use crate::source::{AggregateOp, Aggregation};
+use crate::source::{AggregateOp, Aggregation, Grouping};
 use crate::steps::Steps;
 
 pub(crate) struct Evaluation {
@@ -151,32 +153,13 @@ impl Evaluation {
 
     /// Starts an operation's operator, or computes the result directly if that is cheap.
     fn start(&mut self, op: Op) -> Result<(), Error> {
-        let width = self.steps.count();
         match op {
-            Op::Number(value) => {
-                self.meter.take(width)?;
-                self.push(Operand::Scalar(vec![value; width]))
-            }
-            Op::Time => {
-                self.meter.take(width)?;
-                let seconds = self.steps.iter().map(|time| time as f64 / 1_000.0);
-                self.push(Operand::Scalar(seconds.collect()))
-            }
+            Op::Number(value) => self.number(value),
+            Op::Time => self.time(),
             Op::Select(id) => self.select(id),
-            Op::Negate => match self.pop()? {
-                Operand::Scalar(values) => {
-                    self.push_scalar(values.into_iter().map(|value| -value).collect())
-                }
-                Operand::Vector(frame) => self.run(Negate::new(frame, &self.meter)),
-                Operand::Histograms(_) => Err(wrong_operands()),
-            },
-            Op::VectorOf => {
-                let values = self.pop_scalar()?;
-                let mut columns = Columns::absent(1, width, &self.meter)?;
-                columns.row_mut(0).0.copy_from_slice(&values);
-                columns.row_mut(0).1.fill(true);
-                self.push(Operand::Vector(Frame { labels: vec![Default::default()], columns }))
-            }
+            Op::Negate => self.negate(),
+            Op::VectorOf => self.vector_of_scalar(),
+            Op::ScalarOf => self.scalar_of_vector(),
             Op::Binary { op, to_bool, matching, group } => {
                 self.binary(op, to_bool, matching, group)
             }
@@ -186,58 +169,14 @@ impl Evaluation {
                 self.run(Set::new(left, right, op, &matching))
             }
             Op::Aggregate(aggregation) => self.aggregate(&aggregation),
-            Op::Top { kept_first, grouping } => {
-                let input = self.pop_floats_for(if kept_first == KeptFirst::Highest {
-                    "topk"
-                } else {
-                    "bottomk"
-                })?;
-                let counts = self.pop_scalar()?;
-                let top = Top::new(input, counts, kept_first, &grouping)?;
-                self.run(top)
-            }
-            Op::Quantile(grouping) => {
-                let input = self.pop_floats_for("quantile")?;
-                let kind = ByStepKind::Quantile(self.pop_scalar()?);
-                let quantile = ByStep::new(input, kind, &grouping, &self.meter)?;
-                self.run(quantile)
-            }
-            Op::CountValues { label, grouping } => {
-                let (input, kind) = (self.pop_vector()?, ByStepKind::CountValues(label));
-                let counts = ByStep::new(input, kind, &grouping, &self.meter)?;
-                self.run(counts)
-            }
-            Op::Deviation { is_root, grouping } => {
-                let input = self.pop_floats_for(if is_root { "stddev" } else { "stdvar" })?;
-                let deviation = Aggregate::deviation(input, &grouping, is_root, &self.meter)?;
-                self.run(deviation)
-            }
-            Op::Map(function) => {
-                let frame = self.pop_floats()?;
-                self.run(Map { frame, mapping: Mapping::Value(function.compute()) })
-            }
-            Op::MapWith(function) => {
-                let scalars = self.pop_scalar()?;
-                let compute = match function {
-                    ScalarFunction::Round => map::round,
-                    ScalarFunction::AtLeast => map::at_least,
-                    ScalarFunction::AtMost => map::at_most,
-                };
-                let frame = self.pop_floats()?;
-                self.run(Map { frame, mapping: Mapping::WithScalar(compute, scalars) })
-            }
-            Op::Clamp => {
-                let greatest = self.pop_scalar()?;
-                let mapping = Mapping::Clamp(self.pop_scalar()?, greatest);
-                let frame = self.pop_floats()?;
-                self.run(Map { frame, mapping })
-            }
-            Op::EvaluationTime => {
-                let times = self.steps.iter().map(|time| time as f64 / 1_000.0).collect();
-                let mut frame = self.pop_vector()?;
-                frame.columns.forget_histograms();
-                self.run(Map { frame, mapping: Mapping::Replace(times) })
-            }
+            Op::Top { kept_first, grouping } => self.top(kept_first, &grouping),
+            Op::Quantile(grouping) => self.quantile(&grouping),
+            Op::CountValues { label, grouping } => self.count_values(label, &grouping),
+            Op::Deviation { is_root, grouping } => self.deviation(is_root, &grouping),
+            Op::Map(function) => self.map_floats(Mapping::Value(function.compute())),
+            Op::MapWith(function) => self.map_with_scalar(function),
+            Op::Clamp => self.clamp_values(),
+            Op::EvaluationTime => self.replace_by_evaluation_time(),
             Op::OnlyFloats => {
                 let frame = self.pop_floats()?;
                 self.push(Operand::Vector(frame))
@@ -246,25 +185,7 @@ impl Evaluation {
                 let frame = self.pop_vector()?;
                 self.run(OfHistograms { frame, function })
             }
-            Op::ScalarOf => {
-                let frame = self.pop_floats()?;
-                let value = |step| {
-                    let mut found =
-                        (0..frame.rows()).filter_map(|row| frame.columns.cell(row, step));
-                    found.next().filter(|_| found.next().is_none()).unwrap_or(f64::NAN)
-                };
-                self.push_scalar((0..width).map(value).collect())
-            }
-            Op::Absent(labels) => {
-                let frame = self.pop_vector()?;
-                let mut columns = Columns::absent(1, width, &self.meter)?;
-                let (values, present) = columns.row_mut(0);
-                values.fill(1.0);
-                for (step, present) in present.iter_mut().enumerate() {
-                    *present = (0..frame.rows()).all(|row| frame.columns.cell(row, step).is_none());
-                }
-                self.push(Operand::Vector(Frame { labels: vec![labels], columns }))
-            }
+            Op::Absent(labels) => self.absent(labels),
             Op::Relabel(relabel) => {
                 let mut frame = self.pop_vector()?;
                 for labels in &mut frame.labels {
@@ -272,18 +193,126 @@ impl Evaluation {
                 }
                 self.push(Operand::Vector(frame.merge_equal_rows()?))
             }
-            Op::HistogramQuantile => {
-                let buckets = self.pop_unconverted()?;
-                let function = HistogramFunction::Quantile(self.pop_scalar()?);
-                self.ask_histograms(function, buckets)
-            }
-            Op::HistogramFraction => {
-                let buckets = self.pop_unconverted()?;
-                let upper = self.pop_scalar()?;
-                let function = HistogramFunction::Fraction(self.pop_scalar()?, upper);
-                self.ask_histograms(function, buckets)
-            }
+            Op::HistogramQuantile => self.histogram_quantile(),
+            Op::HistogramFraction => self.histogram_fraction(),
         }
+    }
+
+    fn number(&mut self, value: f64) -> Result<(), Error> {
+        let width = self.steps.count();
+        self.meter.take(width)?;
+        self.push(Operand::Scalar(vec![value; width]))
+    }
+
+    fn time(&mut self) -> Result<(), Error> {
+        self.meter.take(self.steps.count())?;
+        self.push(Operand::Scalar(self.evaluation_seconds()))
+    }
+
+    fn evaluation_seconds(&self) -> Vec<f64> {
+        self.steps.iter().map(|time| time as f64 / 1_000.0).collect()
+    }
+
+    fn negate(&mut self) -> Result<(), Error> {
+        match self.pop()? {
+            Operand::Scalar(values) => {
+                self.push_scalar(values.into_iter().map(|value| -value).collect())
+            }
+            Operand::Vector(frame) => self.run(Negate::new(frame, &self.meter)),
+            Operand::Histograms(_) => Err(wrong_operands()),
+        }
+    }
+
+    fn vector_of_scalar(&mut self) -> Result<(), Error> {
+        let values = self.pop_scalar()?;
+        let mut columns = Columns::absent(1, self.steps.count(), &self.meter)?;
+        columns.row_mut(0).0.copy_from_slice(&values);
+        columns.row_mut(0).1.fill(true);
+        self.push(Operand::Vector(Frame { labels: vec![Default::default()], columns }))
+    }
+
+    fn scalar_of_vector(&mut self) -> Result<(), Error> {
+        let frame = self.pop_floats()?;
+        let value = |step| {
+            let mut found = (0..frame.rows()).filter_map(|row| frame.columns.cell(row, step));
+            let first = found.next();
+            if found.next().is_none() { first.unwrap_or(f64::NAN) } else { f64::NAN }
+        };
+        self.push_scalar((0..self.steps.count()).map(value).collect())
+    }
+
+    fn top(&mut self, kept_first: KeptFirst, grouping: &Grouping) -> Result<(), Error> {
+        let name = if kept_first == KeptFirst::Highest { "topk" } else { "bottomk" };
+        let input = self.pop_floats_for(name)?;
+        let counts = self.pop_scalar()?;
+        self.run(Top::new(input, counts, kept_first, grouping)?)
+    }
+
+    fn quantile(&mut self, grouping: &Grouping) -> Result<(), Error> {
+        let input = self.pop_floats_for("quantile")?;
+        let kind = ByStepKind::Quantile(self.pop_scalar()?);
+        self.run(ByStep::new(input, kind, grouping, &self.meter)?)
+    }
+
+    fn count_values(&mut self, label: String, grouping: &Grouping) -> Result<(), Error> {
+        let input = self.pop_vector()?;
+        self.run(ByStep::new(input, ByStepKind::CountValues(label), grouping, &self.meter)?)
+    }
+
+    fn deviation(&mut self, is_root: bool, grouping: &Grouping) -> Result<(), Error> {
+        let input = self.pop_floats_for(if is_root { "stddev" } else { "stdvar" })?;
+        self.run(Aggregate::deviation(input, grouping, is_root, &self.meter)?)
+    }
+
+    fn map_floats(&mut self, mapping: Mapping) -> Result<(), Error> {
+        let frame = self.pop_floats()?;
+        self.run(Map { frame, mapping })
+    }
+
+    fn map_with_scalar(&mut self, function: ScalarFunction) -> Result<(), Error> {
+        let scalars = self.pop_scalar()?;
+        let compute = match function {
+            ScalarFunction::Round => map::round,
+            ScalarFunction::AtLeast => map::at_least,
+            ScalarFunction::AtMost => map::at_most,
+        };
+        self.map_floats(Mapping::WithScalar(compute, scalars))
+    }
+
+    fn clamp_values(&mut self) -> Result<(), Error> {
+        let greatest = self.pop_scalar()?;
+        let least = self.pop_scalar()?;
+        self.map_floats(Mapping::Clamp(least, greatest))
+    }
+
+    fn replace_by_evaluation_time(&mut self) -> Result<(), Error> {
+        let mut frame = self.pop_vector()?;
+        frame.columns.forget_histograms();
+        self.run(Map { frame, mapping: Mapping::Replace(self.evaluation_seconds()) })
+    }
+
+    fn absent(&mut self, labels: Labels) -> Result<(), Error> {
+        let frame = self.pop_vector()?;
+        let mut columns = Columns::absent(1, self.steps.count(), &self.meter)?;
+        let (values, present) = columns.row_mut(0);
+        values.fill(1.0);
+        for (step, present) in present.iter_mut().enumerate() {
+            *present = (0..frame.rows()).all(|row| frame.columns.cell(row, step).is_none());
+        }
+        self.push(Operand::Vector(Frame { labels: vec![labels], columns }))
+    }
+
+    fn histogram_quantile(&mut self) -> Result<(), Error> {
+        let buckets = self.pop_unconverted()?;
+        let function = HistogramFunction::Quantile(self.pop_scalar()?);
+        self.ask_histograms(function, buckets)
+    }
+
+    fn histogram_fraction(&mut self) -> Result<(), Error> {
+        let buckets = self.pop_unconverted()?;
+        let upper = self.pop_scalar()?;
+        let function = HistogramFunction::Fraction(self.pop_scalar()?, upper);
+        self.ask_histograms(function, buckets)
     }
 
     fn aggregate(&mut self, aggregation: &Aggregation) -> Result<(), Error> {
