@@ -3,12 +3,16 @@
 //!
 //! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`, each evaluation that does
 //! not give the stated result is printed. Experimental features are not supported, so many do not.
+//!
+//! `promqltest_failures.txt` lists those evaluations by script and line, and any other failure or
+//! pass fails the test. `UPDATE_EXPECT=1` writes the list again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::support::MemorySource;
+use expect_test::expect_file;
 use promql_parser::parser::value::ValueType;
 use promql_parser::parser::{AtModifier, Expr, MatrixSelector};
 use regex_automata::meta::Regex;
@@ -17,8 +21,6 @@ use tributary_query::source::Series;
 use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value, notation};
 
 const TOLERANCE: f64 = 1e-6;
-/// How many evaluations gave the stated result when this was last changed. Fewer are a mistake.
-const PASSED: usize = 1245;
 
 type Samples = BTreeMap<i64, SampleValue>;
 type Points = Vec<Option<SampleValue>>;
@@ -45,6 +47,8 @@ struct Script {
     series: BTreeMap<Labels, Samples>,
     passed: usize,
     total: usize,
+    /// The first line of each evaluation that does not give the stated result.
+    failed_lines: Vec<usize>,
 }
 
 #[tokio::test]
@@ -61,6 +65,7 @@ async fn results_are_those_that_prometheus_states() {
     let mut passed = 0;
     let mut total = 0;
     let mut plain = [0; 2];
+    let mut failures = String::new();
     for file in files {
         let name = file.file_name().expect("a file").to_string_lossy().into_owned();
         let text = std::fs::read_to_string(&file).expect("reads");
@@ -68,6 +73,10 @@ async fn results_are_those_that_prometheus_states() {
         println!("{name} {}/{}", script.passed, script.total);
         passed += script.passed;
         total += script.total;
+        writeln!(failures, "# {name}: {} evaluations", script.total).expect("a string takes it");
+        for line in &script.failed_lines {
+            writeln!(failures, "{name}:{line}").expect("a string takes it");
+        }
         if !EXPERIMENTAL.contains(&&*name) {
             plain = [plain[0] + script.plain[0], plain[1] + script.plain[1]];
         }
@@ -77,7 +86,7 @@ async fn results_are_those_that_prometheus_states() {
         "promqltest: {right} of {all} without experimental features"
     ));
     crate::support::conformance::report(&format!("promqltest: {passed} of {total}"));
-    assert!(passed >= PASSED, "{PASSED} passed before");
+    expect_file!["promqltest_failures.txt"].assert_eq(&failures);
 }
 
 async fn run(name: &str, text: &str) -> Script {
@@ -85,11 +94,14 @@ async fn run(name: &str, text: &str) -> Script {
         (Script::default(), Regex::new(EXPERIMENTAL_FUNCTIONS).expect("it is valid"));
     let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines.map(|line| if line.starts_with('#') { "" } else { line }).collect();
-    for block in lines.split(|line| line.is_empty()).filter(|block| !block.is_empty()) {
-        let mut block = block;
+    let mut next_line = 1;
+    for mut block in lines.split(|line| line.is_empty()) {
+        let mut line = next_line;
+        next_line += block.len() + 1;
         while block.first() == Some(&"clear") {
             script.series.clear();
             block = &block[1..];
+            line += 1;
         }
         let Some(first) = block.first() else { continue };
         match first.split_whitespace().next().expect("not empty") {
@@ -107,11 +119,11 @@ async fn run(name: &str, text: &str) -> Script {
                         script.passed += 1;
                         script.plain[0] += usize::from(is_plain);
                     }
-                    Err(reason) => println!(
-                        "{name}: {}{}\n    {reason}",
-                        if is_plain { "" } else { "(experimental) " },
-                        block[0]
-                    ),
+                    Err(reason) => {
+                        script.failed_lines.push(line);
+                        let note = if is_plain { "" } else { "(experimental) " };
+                        println!("{name}:{line}: {note}{}\n    {reason}", block[0]);
+                    }
                 }
             }
             other => panic!("{name}: unknown command {other}"),
