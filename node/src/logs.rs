@@ -2,11 +2,18 @@
 //!
 //! A JSON object has `timestamp`, `level`, `target`, `message` and the event's fields. Panics are logged as JSON too,
 //! so that every line on standard error can be parsed.
+//!
+//! A `tracing` span that the filter enables logs its busy and idle time when it closes. Tributary's
+//! spans have the level `debug`. In JSON, a line inside a span also has `span` and `spans`.
 
 use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
+use tracing::Dispatch;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::util::SubscriberInitExt;
 use tributary_config::{Format, Level, Log};
 
 /// The environment variable that overrides the configured level.
@@ -16,24 +23,32 @@ const FILTER_VARIABLE: &str = "RUST_LOG";
 pub fn start(log: &Log) -> Result<()> {
     let from_env = std::env::var(FILTER_VARIABLE).ok();
     let filter = filter(log, from_env.as_deref())?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    let started = match log.format {
-        Format::Text => lines.with_ansi(io::stderr().is_terminal()).try_init(),
-        Format::Json => {
-            std::panic::set_hook(Box::new(|panic| {
-                let place = panic.location().map(ToString::to_string);
-                let reason = panic.payload_as_str().unwrap_or("unknown");
-                tracing::error!(place, reason, "a task panicked");
-            }));
-            lines
-                .json()
-                .flatten_event(true)
-                .with_current_span(false)
-                .with_span_list(false)
-                .try_init()
-        }
-    };
-    started.map_err(|error| anyhow!("cannot start logging: {error}"))
+    if log.format == Format::Json {
+        std::panic::set_hook(Box::new(|panic| {
+            let place = panic.location().map(ToString::to_string);
+            let reason = panic.payload_as_str().unwrap_or("unknown");
+            tracing::error!(place, reason, "a task panicked");
+        }));
+    }
+    subscriber(log.format, filter, BoxMakeWriter::new(io::stderr), io::stderr().is_terminal())
+        .try_init()
+        .map_err(|error| anyhow!("cannot start logging: {error}"))
+}
+
+fn subscriber(
+    format: Format,
+    filter: EnvFilter,
+    writer: BoxMakeWriter,
+    has_colours: bool,
+) -> Dispatch {
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(writer)
+        .with_span_events(FmtSpan::CLOSE);
+    match format {
+        Format::Text => lines.with_ansi(has_colours).into(),
+        Format::Json => lines.json().flatten_event(true).into(),
+    }
 }
 
 fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
@@ -62,7 +77,39 @@ fn filter_text(level: Level) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tracing::{debug_span, dispatcher};
+
     use super::*;
+
+    /// Returns the log of one span inside another.
+    fn log_of_spans(format: Format, level: Level) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let writer = BoxMakeWriter::new(file.reopen().unwrap());
+        let subscriber = subscriber(format, EnvFilter::new(filter_text(level)), writer, false);
+        dispatcher::with_default(&subscriber, || {
+            let _outer =
+                debug_span!(target: "tributary::query", "request", tenant = "shop").entered();
+            let _inner = debug_span!(target: "tributary::query", "evaluate").entered();
+        });
+        std::fs::read_to_string(file.path()).unwrap()
+    }
+
+    #[test]
+    fn span_logs_its_times_when_it_closes_if_the_level_enables_it() {
+        assert_eq!(log_of_spans(Format::Text, Level::Info), "");
+        assert_eq!(log_of_spans(Format::Json, Level::Info), "");
+
+        let text = log_of_spans(Format::Text, Level::Debug);
+        let inner = r#"request{tenant="shop"}:evaluate: tributary::query: close time.busy="#;
+        assert!(text.contains(inner), "{text}");
+        assert_eq!(text.matches(" time.idle=").count(), 2, "{text}");
+
+        let json = log_of_spans(Format::Json, Level::Debug);
+        let inner: serde_json::Value = serde_json::from_str(json.lines().next().unwrap()).unwrap();
+        assert_eq!(inner["span"]["name"], "evaluate", "{json}");
+        assert_eq!(inner["spans"][0]["tenant"], "shop", "{json}");
+        assert!(inner["time.busy"].is_string() && inner["time.idle"].is_string(), "{json}");
+    }
 
     #[test]
     fn environment_overrides_the_configured_level() {
