@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
@@ -47,9 +47,14 @@ pub const RARE_PATHS: &[&str] = &[
 
 /// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the log of the nodes too.
 pub(crate) fn install() {
-    let reached = registry().with(
-        Reached::default().with_filter(Targets::new().with_target("tributary", Level::DEBUG)),
-    );
+    // Enabled spans would only slow the run down.
+    let events = filter_fn(|metadata| {
+        metadata.is_event()
+            && metadata.target().starts_with("tributary")
+            && *metadata.level() <= Level::DEBUG
+    });
+    let reached =
+        registry().with(Reached::default().with_filter(events.with_max_level_hint(Level::DEBUG)));
     // An `EnvFilter` would create hash maps, and so change the random numbers of the run.
     match std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok()) {
         Some(filter) => reached

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tracing::{error, info, warn};
+use tracing::{Instrument, debug_span, error, info, warn};
 use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
@@ -186,7 +186,13 @@ impl ShardSender {
                 let message = record.and_then(|record| self.decode(&record));
                 if let Some(message) = &message {
                     self.before_sending(message).await;
-                    self.deliver(message, Delivery::First).await?;
+                    let span = debug_span!(
+                        target: "tributary::batch",
+                        "send",
+                        shard = self.shard.0,
+                        bytes = message.payload_bytes(),
+                    );
+                    self.deliver(message, Delivery::First).instrument(span).await?;
                     if let ProducerMessage::Batch(DeltaBatch { watermark_ms, .. })
                     | ProducerMessage::Watermark { watermark_ms, .. } = message
                         && Some(message.producer()) == self.current

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use tracing::{info, warn};
+use tracing::{Instrument, debug_span, info, warn};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::Index;
 use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
@@ -45,7 +45,8 @@ impl Sequencer {
             Ordering::Equal if !has_urgent_samples => return,
             Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead_ms }, self.watermark_ms),
         };
-        match self.flush(producer, scope, watermark_ms).await {
+        let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
+        match self.flush(producer, scope, watermark_ms).instrument(span).await {
             Ok(()) => {
                 // Exemplars wait for the next window: the senders keep only the latest.
                 if watermark_ms > self.watermark_ms {

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
+use tracing::instrument;
 use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
 use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
 
@@ -159,6 +160,13 @@ enum Refusal {
 }
 
 impl ShardReads {
+    #[instrument(
+        target = "tributary::query",
+        name = "read_from_core",
+        level = "debug",
+        skip_all,
+        fields(core = core, shards = shards.len())
+    )]
     async fn read(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, Refusal> {
         let shards = shards.iter().map(|shard| shard.0.into()).collect();
         match self.cluster.node.ask(core, Traffic::Bulk, ReadShards { shards }, request).await {

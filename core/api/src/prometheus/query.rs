@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
+use tracing::{Instrument, debug_span};
 use tributary_model::Naming;
 use tributary_query::{
     Engine, Error as QueryError, OnLarge, Params, QueryAnswer, Steps, Value, json,
@@ -154,7 +155,8 @@ impl QueryRequest {
         work: impl Future<Output = Result<QueryAnswer, QueryError>>,
     ) -> Result<Response, ApiError> {
         let began = Instant::now();
-        let answer = work.await?;
+        let span = debug_span!(target: "tributary::query", "evaluate", query = self.query);
+        let answer = work.instrument(span).await?;
         let (queued, total) = (self.queued, self.queued + began.elapsed());
         let QueryAnswer { mut value, mut warnings, mut infos, samples } = answer;
         let is_empty = match &mut value {
@@ -179,6 +181,7 @@ impl QueryRequest {
             },
             samples: Samples { total_queryable_samples: samples.read, peak_samples: samples.all },
         });
+        let _span = debug_span!(target: "tributary::query", "encode").entered();
         success(Data { value: json::Data(&value), stats }, &warnings, &infos)
     }
 }

@@ -6,6 +6,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use tokio::time::{Instant, timeout};
+use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
 use tributary_query::Error as QueryError;
 
@@ -29,21 +30,27 @@ impl Api {
         let began = Instant::now();
         let attempts = async {
             loop {
-                let running = self.admission().wait_to_run(slot, began).await;
+                let waiting = self.admission().wait_to_run(slot, began);
+                let running = waiting
+                    .instrument(debug_span!(target: "tributary::query", "wait_for_slot"))
+                    .await;
                 let (work, started) =
                     (slot.memory.with(work(running.admitted.clone())), Instant::now());
                 let holding = async move {
                     let _running = running;
                     work.await
                 };
-                let outcome = self.options().workers.run(holding).await;
+                let outcome = self.options().workers.run(holding.in_current_span()).await;
                 self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
                 if !slot.memory.needs_lock() {
                     self.metrics().queries.add(1);
                     return outcome;
                 }
                 drop(outcome);
-                slot.memory.wait_for_lock().await;
+                let waiting = slot.memory.wait_for_lock();
+                waiting
+                    .instrument(debug_span!(target: "tributary::query", "wait_for_memory"))
+                    .await;
             }
         };
         timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
@@ -63,6 +70,12 @@ pub(crate) async fn admit(
         ));
     };
     let slot = api.admission().take_queue_slot(&caller.tenant)?;
+    let span = debug_span!(
+        target: "tributary::query",
+        "request",
+        tenant = %caller.tenant,
+        path = request.uri().path(),
+    );
     let (head, body) = request.into_parts();
     let form = read_form(&head, body, api.options().form_timeout).await?;
     let longest = api.engine().options().timeout;
@@ -72,6 +85,6 @@ pub(crate) async fn admit(
         request.extensions_mut().insert(admitted);
         next.clone().run(request)
     };
-    let response = api.run_admitted(&slot, limit, handle).await?;
+    let response = api.run_admitted(&slot, limit, handle).instrument(span).await?;
     send_holding(slot, response, longest).await
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{error, warn};
+use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
 
 use super::context::{Context, POLL_INTERVAL, Position};
@@ -144,22 +144,40 @@ impl GroupTask {
     /// Returns false if no timestamp was ready.
     async fn run_once(&mut self) -> Result<bool, Deposed> {
         self.skip_old_timestamps();
-        let Some(mut absent) = self.ready(self.next_ms()).await else { return Ok(false) };
+        let Some(absent) = self.ready(self.next_ms()).await else { return Ok(false) };
+        let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled;
+        let span = debug_span!(
+            target: "tributary::rules",
+            "rule_group",
+            %tenant,
+            file,
+            group = group.name,
+        );
+        self.run_ready(absent).instrument(span).await?;
+        Ok(true)
+    }
+
+    /// Carries out a run whose first timestamp is ready, and has to do without `absent`.
+    async fn run_ready(&mut self, mut absent: Absent) -> Result<(), Deposed> {
         let (began, first_ms) = (Instant::now(), self.next_ms());
         let mut has_caught_up = false;
         for _ in 0..RUN_TIMESTAMPS {
-            self.evaluate(absent).await;
+            let span =
+                debug_span!(target: "tributary::rules", "evaluate", time_ms = self.next_ms());
+            self.evaluate(absent).instrument(span).await;
             let next = self.ready(self.next_ms()).await;
             has_caught_up = next.is_none();
             let Some(next) = next.filter(|_| began.elapsed() < RUN_TIME) else { break };
             absent = next;
         }
         let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
-        self.store(first_ms, last_ms).await?;
+        let span = debug_span!(target: "tributary::rules", "store_samples");
+        self.store(first_ms, last_ms).instrument(span).await?;
         let is_too_slow = self.skip_if_too_slow();
         let mut states = std::mem::take(&mut self.unsaved);
         states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
-        self.context.role.save(states).await?;
+        let span = debug_span!(target: "tributary::rules", "save_state");
+        self.context.role.save(states).instrument(span).await?;
         let now_ms = self.context.now_ms();
         let is_current = is_too_slow
             || now_ms - self.due_ms(self.next_ms()) < 2 * PATIENCE_MS
@@ -177,7 +195,7 @@ impl GroupTask {
             let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
             self.context.alertmanagers.notify(&role, &due);
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Whether the rule group is lagging only because other rule groups are, for example by their `query_offset`.

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
+use tracing::{Instrument, debug_span, warn};
 use tributary_model::codec::Writer;
 use tributary_model::{Limit, Tenant};
 use tributary_proto::{
@@ -152,7 +152,10 @@ impl Proposer {
             }
             is_full = bytes >= ENTRY_BYTES || waiting.len() >= ENTRY_COMMANDS;
         }
-        let answers = self.propose(w, waiting.len()).await;
+        let commands = waiting.len();
+        let shard = self.shard.0;
+        let span = debug_span!(target: "tributary::batch", "propose", shard, commands, bytes);
+        let answers = self.propose(w, commands).instrument(span).await;
         for ((waiter, _queue_permit), answer) in waiting.into_iter().zip(answers) {
             self.metrics.count(&answer);
             let _ = waiter.send(answer);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use tracing::error;
+use tracing::{Instrument, debug_span, error};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
@@ -205,7 +205,9 @@ impl ShardService {
             match request {
                 ShardRequest::Apply(ApplyRequest { stream, until, answer }) => {
                     self.idle_from = Instant::now() + IDLE_AFTER;
-                    match self.apply_log(stream, until).await {
+                    let shard = self.options.shard.0;
+                    let span = debug_span!(target: "tributary::batch", "apply", shard);
+                    match self.apply_log(stream, until).instrument(span).await {
                         Err(bug @ ShardError::Bug { .. }) => return Err(bug),
                         applied => drop(answer.send(applied.map_err(|error| self.refused(&error)))),
                     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{Instrument, debug_span, warn};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_proto::{ProposeError, ShardId, poll_off_runtime};
@@ -97,12 +97,14 @@ impl ShardService {
         self.commits = 0;
         self.log_bytes = 0;
         let input = self.state.freeze();
+        let shard = self.options.shard.0;
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
             // Encoded rows take several times the memory of the head, and all shards have checkpoints at the same
             // time.
             let _permit = permits.acquire().await;
-            let done = isolated(writer.checkpoint(input)).await;
+            let span = debug_span!(target: "tributary::batch", "checkpoint", shard);
+            let done = isolated(writer.checkpoint(input)).instrument(span).await;
             (writer, WriterResult::Checkpoint(done))
         });
         Ok(())
